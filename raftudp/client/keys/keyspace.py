@@ -404,11 +404,11 @@ class Keyspace:
     async def renew(
         self, leases: Sequence[int], *, timeout: float | None = None
     ) -> dict[int, LeaseInfo | ClientError]:
-        """Like `keep_alive`, for many leases, with few requests and no log entry. A lease that does
-        not exist gets the time 0.
+        """Like `keep_alive`, for many leases, with few requests. A lease that does not exist gets
+        the time 0.
 
-        A lease is left out if the leader has not applied its grant or end yet. That can take
-        seconds, and the others must not wait. Ask for it again.
+        A lease is left out if the leader has not applied its grant, its end or the renewal of a
+        long time yet. That can take seconds, and the others must not wait. Ask again at once.
         """
         timeout_s, size = call_timeout(timeout, self._timeout_s), wire.RENEWALS_MAXIMUM
         batches = [leases[at : at + size] for at in range(0, len(leases), size)]

@@ -42,8 +42,8 @@ class TimingLeader:
                     assert isinstance(proposal, CommandsProposed)
                     self.proposed += proposal.commands
 
-    def run(self, seconds: int, *, step_us: int = SECOND, commits: bool = True) -> None:
-        for _ in range(seconds * SECOND // step_us):
+    def run(self, seconds: float, *, step_us: int = SECOND, commits: bool = True) -> None:
+        for _ in range(int(seconds * SECOND) // step_us):
             self.now_us += step_us
             self._work()
             while commits and self.proposed:
@@ -116,6 +116,16 @@ def test_a_long_lease_is_renewed_in_the_log_once_between_two_ticks(state: Replic
         leader.run(1)
         assert leader.renew() == HOUR_MS
     assert (state.last_applied, TimingLeader(state).left_s) == (before + 1, 3_601)
+
+
+def test_a_caller_that_asks_again_adds_one_entry_a_second(state: ReplicatedState) -> None:
+    execute(state, GrantLease(7, HOUR_MS))
+    leader = TimingLeader(state)
+    leader.run(100)
+    for _ in range(16):
+        assert leader.renew() is None
+        leader.run(1 / 8, step_us=SECOND // 8, commits=False)
+    assert len(leader.proposed) == 2
 
 
 def test_a_leader_first_applies_the_earlier_terms(state: ReplicatedState) -> None:

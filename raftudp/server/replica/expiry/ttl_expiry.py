@@ -294,12 +294,16 @@ class LeaseExpiry(TtlExpiry):
         super().__init__(state_machine, log_work)
         self._unlogged: dict[bytes, None] = {}
         """The long leases for which `step` must propose a renewal."""
+        self._logging: set[tuple[bytes, int]] = set()
+        """The leases that were in `_unlogged` lately, each with the clock's reading."""
+        self._logging_until_us = 0
 
     def _deadline_us(self) -> int:
         return NOW if self._unlogged else super()._deadline_us()
 
     def stop(self) -> None:
         self._unlogged.clear()
+        self._logging.clear()
         super().stop()
 
     def step(self, now_us: int) -> tuple[list[Input], int]:
@@ -320,9 +324,17 @@ class LeaseExpiry(TtlExpiry):
         if self._is_leading:
             for name in names:
                 if self._renew(name, now_us) is None and self._must_log(name):
-                    self._unlogged[name] = None
-                    self.alarm.set()
+                    self._log_renewal(name, now_us)
         return Renewal(request.request, names, self._leadership)
+
+    def _log_renewal(self, name: bytes, now_us: int) -> None:
+        # Clients ask again until the entry is applied. It is only repeated in case it was refused.
+        if now_us >= self._logging_until_us:
+            self._logging, self._logging_until_us = set(), now_us + RETRY_US
+        if (renewal := (name, self._state_machine.store.clock.reading_us)) not in self._logging:
+            self._logging.add(renewal)
+            self._unlogged[name] = None
+            self.alarm.set()
 
     def finish_renewal(
         self, renewal: Renewal, now_us: int, unapplied: UnappliedCommands | None = None
