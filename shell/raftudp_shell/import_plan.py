@@ -12,7 +12,14 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from raftudp.client import many_keys
 from raftudp.core.store.keys.items import Item
-from raftudp.limits import KEY_MEMORY_BYTES, KIB, LOCK_PREFIX, LONG_PAGE_BYTES, LONG_PAGE_ITEMS
+from raftudp.limits import (
+    KEY_BYTES_MAXIMUM,
+    KEY_MEMORY_BYTES,
+    KIB,
+    LOCK_PREFIX,
+    LONG_PAGE_BYTES,
+    LONG_PAGE_ITEMS,
+)
 from raftudp.operations.administration.change_counts import ChangeCount
 from raftudp_shell.key_files.file_warnings import shown_name
 from raftudp_shell.reserved_keys import is_protected
@@ -101,6 +108,8 @@ class ImportPlan:
             if item is None:
                 self.added.add(key)
                 present, growth = None, len(key) + len(value) + KEY_MEMORY_BYTES
+            elif self._is_held_claim(item):
+                continue  # without its lease, a second worker would get the job
             else:
                 present, growth = item.value, len(value) - len(item.value)
                 if item.lease or key in with_ttl:
@@ -118,6 +127,13 @@ class ImportPlan:
                 self.freed_bytes -= growth
             changes.append((row, growth, present))
         return changes
+
+    def _is_held_claim(self, item: Item) -> bool:
+        """Whether this is the claim of a worker on a running job."""
+        queue, _, job_id = item.key.partition(b"/claims/")
+        if not (item.lease and job_id) or len(item.key) == KEY_BYTES_MAXIMUM:
+            return False
+        return self._client.get(queue + b"/running/" + job_id) is not None
 
 
 class _PresentItems:
