@@ -48,7 +48,7 @@ SHORT = LONG._replace(size_bytes=12_000)
 def small_steps() -> Iterator[None]:
     """A few keys take many blocks, windows and steps."""
     with (
-        mock.patch.multiple(ordered_records, BLOCK_KEYS_MAXIMUM=4, _HALF=2, _MERGE_KEYS_MAXIMUM=0),
+        mock.patch.multiple(ordered_records, BLOCK_KEYS_MAXIMUM=4),
         mock.patch.multiple(change_log, UNSORTED_MAXIMUM=2, STEP_WORK=2),
         mock.patch.object(keyspace_reads, "WINDOW_KEYS", 2),
         mock.patch.object(event_reads, "STEP_WORK", 3),

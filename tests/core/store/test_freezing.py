@@ -41,7 +41,7 @@ SLICE_RESULTS = 2
 def small_limits() -> Iterator[None]:
     """Small blocks and small slices, so that random logs reach the bounds."""
     with (
-        mock.patch.multiple(ordered_records, BLOCK_KEYS_MAXIMUM=2, _HALF=1, _MERGE_KEYS_MAXIMUM=0),
+        mock.patch.multiple(ordered_records, BLOCK_KEYS_MAXIMUM=2),
         mock.patch.multiple(
             state_machine,
             SNAPSHOT_SLICE_BYTES=SLICE_BYTES,

@@ -27,7 +27,7 @@ changes = st.lists(st.tuples(keys, st.none() | st.binary(max_size=3)), max_size=
 @pytest.fixture(scope="module", autouse=True)
 def small_blocks() -> Iterator[None]:
     """Use blocks so small that a few keys fill several of them."""
-    with mock.patch.multiple(ordered_records, BLOCK_KEYS_MAXIMUM=4, _HALF=2, _MERGE_KEYS_MAXIMUM=1):
+    with mock.patch.multiple(ordered_records, BLOCK_KEYS_MAXIMUM=4):
         yield
 
 

@@ -89,9 +89,7 @@ programs = st.lists(operations, min_size=8, max_size=25)
 
 
 def small_blocks() -> AbstractContextManager[object]:
-    return mock.patch.multiple(
-        ordered_records, BLOCK_KEYS_MAXIMUM=2, _HALF=1, _MERGE_KEYS_MAXIMUM=0
-    )
+    return mock.patch.multiple(ordered_records, BLOCK_KEYS_MAXIMUM=2)
 
 
 def log_of(before_level: list[Operation], after_level: list[Operation]) -> list[Entry]:

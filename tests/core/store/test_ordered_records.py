@@ -20,7 +20,7 @@ changes = st.lists(st.tuples(keys, st.none() | st.binary(max_size=2)), max_size=
 @pytest.fixture(scope="module", autouse=True)
 def small_blocks() -> Iterator[None]:
     """Use blocks so small that random changes split and merge them."""
-    with mock.patch.multiple(module, BLOCK_KEYS_MAXIMUM=4, _HALF=2, _MERGE_KEYS_MAXIMUM=1):
+    with mock.patch.multiple(module, BLOCK_KEYS_MAXIMUM=4):
         yield
 
 
@@ -121,9 +121,7 @@ def test_an_empty_block_is_joined_to_a_large_one():
 
 def test_emptied_blocks_do_not_stay():
     """Deleting most of the keys leaves few blocks."""
-    with mock.patch.multiple(
-        module, BLOCK_KEYS_MAXIMUM=BLOCK_KEYS_MAXIMUM, _HALF=341, _MERGE_KEYS_MAXIMUM=85
-    ):
+    with mock.patch.multiple(module, BLOCK_KEYS_MAXIMUM=BLOCK_KEYS_MAXIMUM):
         records = OrderedRecords()
         for number in range(20_000):
             records.put(b"%06d" % (number * 7_919 % 20_000), b"r")

@@ -302,7 +302,7 @@ def test_the_native_module_applies_batches(
     batched, plain = (ReplicatedState(decode_command, limits) for _ in range(2))
     entries = entries_of(wanted)
     position = 0
-    with mock.patch.multiple(ordered_records, BLOCK_KEYS_MAXIMUM=2, _HALF=1, _MERGE_KEYS_MAXIMUM=0):
+    with mock.patch.multiple(ordered_records, BLOCK_KEYS_MAXIMUM=2):
         while position < len(entries):
             applied: list[AppliedWrite] = []
             end = position + batched.apply_small_writes(entries, position, COMMAND, applied)[0]

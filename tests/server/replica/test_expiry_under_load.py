@@ -60,9 +60,8 @@ def test_the_delay_in_a_flood_is_bounded(
         for step in range(len(WRITES[kind](0))):
             cluster.ask([cluster.write(one, [each[step] for each in own[one]]) for one in own])
     cluster.run_until(lambda: not ends)
-    # A lease with a key is more work to end than to create. So the first ones, which nothing has
-    # slowed, end more than a second late.
-    limit_s = 4 if level < LASTING_TIMES else 1.25 if kind == "leased keys" else 0.5
+    # At level 9, one cheap command creates a key and a lease. Nothing slows the first of them.
+    limit_s = 1.5 if level < LASTING_TIMES else 0.5
     assert 0 <= min(delays_us) <= max(delays_us) < limit_s * SECOND
 
 

@@ -155,7 +155,7 @@ def test_many_keys_are_read_and_expire_in_steps() -> None:
         return proposed, work
 
     with (
-        mock.patch.multiple(ordered_records, BLOCK_KEYS_MAXIMUM=4, _HALF=2, _MERGE_KEYS_MAXIMUM=0),
+        mock.patch.multiple(ordered_records, BLOCK_KEYS_MAXIMUM=4),
         mock.patch.object(ttl_expiry.TtlExpiry, "step", counted),
     ):
         cluster = InMemoryCluster(3).create_cluster()

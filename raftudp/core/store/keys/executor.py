@@ -44,7 +44,7 @@ from raftudp.core.store.keys.commands import (
 from raftudp.core.store.keys.counters import sum_of, to_receipt
 from raftudp.core.store.keys.intervals import Interval
 from raftudp.core.store.keys.key_value_store import KeyValueStore
-from raftudp.core.store.keys.leases import FIND_WORK, lease_name
+from raftudp.core.store.keys.leases import FIND_WORK, INDEX_BLOCK_KEYS, lease_name
 from raftudp.core.store.keys.range_reads import SEEK_WORK, window_at
 from raftudp.core.store.keys.records import (
     KeyValue,
@@ -281,7 +281,7 @@ class KeyspaceExecutor:
 
     def _work_of_leased(self, count: int) -> int:
         """To find so many keys of a lease in one block of the index, and to delete them."""
-        seeking = min(SEEK_WORK, len(self.store.leases.index) // PASSED_PER_KEY)
+        seeking = min(INDEX_BLOCK_KEYS, len(self.store.leases.index)) // PASSED_PER_KEY
         return CHANGE_WORK + seeking + LEASED_KEY_WORK * count
 
     def _work_of_txn(self, txn: Txn) -> int:

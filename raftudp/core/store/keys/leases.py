@@ -16,6 +16,10 @@ from raftudp.limits import LEASE_ID_BYTES
 
 FIND_WORK: Final = BLOCK_KEYS_MAXIMUM // PASSED_PER_KEY
 """To find the next key of a lease in the index."""
+INDEX_BLOCK_KEYS: Final = 84
+"""The end of a lease searches a block of the index. With the usual blocks, that would take longer
+than to create the lease, and expiry would fall behind. A dict with 128 slots holds so many keys.
+"""
 _STALE_PER_STEP: Final = 256
 
 
@@ -41,7 +45,7 @@ class Leases:
         self._records = records
         self.times: Final = TimesToLive(clock)
         """By `lease_name`."""
-        self.index: Final = OrderedRecords()
+        self.index: Final = OrderedRecords(INDEX_BLOCK_KEYS)
         """Its keys are the name of a lease, followed by a key."""
 
     def get(self, lease: int) -> TimeToLive | None:

@@ -22,16 +22,16 @@ BLOCK_KEYS_MAXIMUM: Final = 682
 """A dict with 1,024 slots holds this many keys before it grows. Half of them fit exactly into 512
 slots.
 """
-_HALF: Final = BLOCK_KEYS_MAXIMUM // 2
-_MERGE_KEYS_MAXIMUM: Final = BLOCK_KEYS_MAXIMUM // 8
 
 
 class OrderedRecords:
     """A map from bytes to bytes. Finding a key takes one bisection. Ranges are sorted when read."""
 
-    __slots__ = ("blocks", "key_count", "lower_bounds", "size_bytes")
+    __slots__ = ("block_keys", "blocks", "key_count", "lower_bounds", "size_bytes")
 
-    def __init__(self) -> None:
+    def __init__(self, block_keys: int = BLOCK_KEYS_MAXIMUM) -> None:
+        self.block_keys: Final = min(block_keys, BLOCK_KEYS_MAXIMUM)
+        """The most keys in a block."""
         self.blocks: list[dict[bytes, bytes]] = [untracked({})]
         """In key order. Keys inside a block are not sorted. A block is empty only if it is the only
         one.
@@ -83,7 +83,7 @@ class OrderedRecords:
         """
         self.key_count += 1
         self.size_bytes += size_bytes
-        if len(self.blocks[position]) > BLOCK_KEYS_MAXIMUM:
+        if len(self.blocks[position]) > self.block_keys:
             self._split(position)
 
     def delete(self, key: bytes) -> bytes | None:
@@ -94,7 +94,7 @@ class OrderedRecords:
         if record is not None:
             self.key_count -= 1
             self.size_bytes -= len(key) + len(record)
-            if len(block) <= _MERGE_KEYS_MAXIMUM and len(self.blocks) > 1:
+            if len(block) <= (self.block_keys // 8 or 1) and len(self.blocks) > 1:
                 self._merge(max(position, 1))
         return record
 
@@ -103,11 +103,11 @@ class OrderedRecords:
         taken = 0
         while taken < len(keys):
             block = self.blocks[-1]
-            if len(block) >= _HALF:
+            if len(block) >= self.block_keys // 2:
                 block = untracked({})
                 self.blocks.append(block)
                 self.lower_bounds.append(keys[taken])
-            end = taken + _HALF - len(block)
+            end = taken + self.block_keys // 2 - len(block)
             block.update(zip(keys[taken:end], records[taken:end], strict=True))
             taken = min(end, len(keys))
         self.key_count += len(keys)
@@ -162,7 +162,7 @@ class OrderedRecords:
     def count_roughly(self, start: bytes, end: bytes) -> int:
         """An upper limit of that number. No key is visited."""
         first, last = self._positions(start, end)
-        return min(self.key_count, (last + 1 - first) * BLOCK_KEYS_MAXIMUM)
+        return min(self.key_count, (last + 1 - first) * self.block_keys)
 
     def cut(self, start: bytes, end: bytes) -> OrderedRecords:
         """Remove these keys and return them. Only the keys of the first and last block are visited.
@@ -170,7 +170,7 @@ class OrderedRecords:
         So `size_bytes` still includes them. The caller must subtract their size.
         """
         first, last = self._positions(start, end)
-        taken = OrderedRecords()
+        taken = OrderedRecords(self.block_keys)
         taken.blocks = self.blocks[first : last + 1]
         taken.lower_bounds = self.lower_bounds[first : last + 1]
         for edge in sorted({first, last}):
@@ -186,7 +186,7 @@ class OrderedRecords:
 
     def with_same_blocks(self) -> OrderedRecords:
         """A copy that shares the blocks. Neither may change a block, but each can replace one."""
-        copy = OrderedRecords()
+        copy = OrderedRecords(self.block_keys)
         copy.blocks, copy.lower_bounds = self.blocks[:], self.lower_bounds[:]
         copy.key_count = self.key_count
         return copy
@@ -236,7 +236,7 @@ class OrderedRecords:
     def _split(self, position: int) -> None:
         block = self.blocks[position]
         keys = sorted(block)
-        lower, upper = keys[:_HALF], keys[_HALF:]
+        lower, upper = keys[: self.block_keys // 2], keys[self.block_keys // 2 :]
         self.blocks[position : position + 1] = [
             untracked({key: block[key] for key in lower}),
             untracked({key: block[key] for key in upper}),
@@ -246,7 +246,7 @@ class OrderedRecords:
     def _merge(self, position: int) -> None:
         """Merge a block into the one before it, if the result is small or one of them is empty."""
         before, block = self.blocks[position - 1 : position + 1]
-        if len(before) + len(block) <= _HALF or not before or not block:
+        if len(before) + len(block) <= self.block_keys // 2 or not before or not block:
             self.blocks[position - 1 : position + 1] = [untracked({**before, **block})]
             del self.lower_bounds[position]
 
@@ -263,7 +263,7 @@ class OrderedRecords:
         for block, first, end in zip(
             self.blocks, self.lower_bounds, [*self.lower_bounds[1:], None], strict=True
         ):
-            assert len(block) <= BLOCK_KEYS_MAXIMUM
+            assert len(block) <= self.block_keys
             assert all(first <= key and (end is None or key < end) for key in block)
 
 
