@@ -26,6 +26,7 @@ from raftudp.core.store.keys.key_value_store import KeyValueStore
 from raftudp.core.store.keys.range_reads import read_page
 from raftudp.core.store.keys.records import KeyValue, key_value_of
 from raftudp.core.store.keys.revisions import STEP, Revisions, revision_by_clock
+from raftudp.core.store.keys.times_to_live import TimeToLive
 from raftudp.core.store.keys.visibility import USER_KEYS
 from raftudp.core.store.slices import Slice
 from raftudp.core.store.state_machine import ReplicatedState
@@ -283,7 +284,7 @@ def test_a_write_can_keep_the_time_to_live_of_a_key(keeps_lease: bool) -> None:
     write_again = k.Txn((), (k.PutKey(b"a", b"new", 0, False, keeps_lease),), ())
     execute(machine, PutWithTtl(b"a", b"old", 1_000, None, None), write_again)
     assert items_of(machine)[b"a"].value == b"new"
-    assert machine.ttls.get(b"a") == ((4, 1_000) if keeps_lease else None)
+    assert machine.ttls.get(b"a") == (TimeToLive(4, 1_000) if keeps_lease else None)
 
 
 @pytest.mark.parametrize(

@@ -10,6 +10,7 @@ from raftudp.core.store.keys import commands as k
 from raftudp.core.store.keys.records import KeyValue, key_value_of, record_of
 from raftudp.core.store.keys.revisions import ETCD_LEAD, STEP
 from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
+from raftudp.core.store.keys.times_to_live import TimeToLive
 from raftudp.core.store.login_record import LoginRecord, encode_logins
 from raftudp.core.store.machine_slice import MachineSlice
 from raftudp.core.store.restores.commands import (
@@ -217,8 +218,8 @@ def test_times_to_live_begin_at_the_switch() -> None:
     leased = k.Txn((), (k.PutKey(b"a", b"", 7),))
     state = state_with(k.GrantLease(7, 5_000), leased, c.PutWithTtl(b"b", b"", 6_000, None, None))
     run(state, BEGIN, backup_of(state), SWITCH)
-    assert state.store.leases.get(7) == (state.last_applied, 5_000)
-    assert state.ttls.get(b"b") == (state.last_applied, 6_000)
+    assert state.store.leases.get(7) == TimeToLive(state.last_applied, 5_000)
+    assert state.ttls.get(b"b") == TimeToLive(state.last_applied, 6_000)
     run(state, k.RevokeLease(7))
     assert values(state) == {b"b": b""}
 

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from raftudp.core.store.keys.leases import lease_name
 from raftudp.core.store.keys.records import KeyValue, key_value_of
-from raftudp.core.store.keys.times_to_live import ttl_from
+from raftudp.core.store.keys.times_to_live import TimeToLive, ttl_from
 from raftudp.limits import SNAPSHOT_SLICE_BYTES
 from raftudp.operations.administration.etcd_files import records, snapshot
 from tests.operations.administration.etcd_files import (
@@ -64,7 +64,7 @@ def test_leases_come_in_the_order_of_their_names() -> None:
     ids = [*range(1, 2_100), 2**63 - 1, -(2**63), -1]
     slices = slices_of(member_file([], {b"lease": [lease_record(lease, 7) for lease in ids]}))
     assert [name for names, _ in slices for name in names] == sorted(map(lease_name, ids))
-    assert {ttl_from(record) for _, stored in slices for record in stored} == {(1, 7_000)}
+    assert {ttl_from(record) for _, stored in slices for record in stored} == {TimeToLive(1, 7_000)}
 
 
 NUMBERS = st.integers(0, 2**64 - 1)

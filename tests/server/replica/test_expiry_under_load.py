@@ -13,8 +13,11 @@ from raftudp.core.store.commands import Operation, Put, PutWithTtl
 from raftudp.core.store.keys.commands import GrantLease, Increment, PutKey, Txn
 from raftudp.core.store.keys.times_to_live import TimesToLive
 from raftudp.feature_level import LASTING_TIMES
-from raftudp.limits import LOCK_PREFIX
-from raftudp.server.replica.expiry.ttl_expiry import TtlExpiry
+from raftudp.limits import ITERATION_SHARE_WORK, LOCK_PREFIX
+from raftudp.server.replica.expiry.ttl_expiry import LeaseExpiry, TtlExpiry
+from raftudp.server.replica.scheduling.log_work import LogWork
+from tests.core.store.applying import execute
+from tests.core.store.test_keyspace import enabled
 from tests.server.replica import metered_cluster
 from tests.server.replica.metered_cluster import MeteredCluster, key
 
@@ -92,3 +95,14 @@ def test_late_expiry_slows_only_the_writes_that_add_to_it(burst: MeteredCluster)
     for kind in ("keys", "counters", "leases"):
         assert ended_during(lambda n, kind=kind: WRITES[kind](n + 100 * len(kind))[0]) > 640
     assert burst.store.get(key(9_998)), "they need not wait for the end of the burst"
+
+
+def test_a_large_lease_ends_although_slowed_writes_fill_the_log() -> None:
+    state, log_work = enabled(), LogWork(ITERATION_SHARE_WORK)
+    execute(state, GrantLease(1, TTL_MS), *(Txn((), (PutKey(key(n), b"", 1),)) for n in range(200)))
+    while log_work.has_room:
+        log_work.add(ITERATION_SHARE_WORK)
+    expiry = LeaseExpiry(state, log_work)
+    expiry.lead()
+    expiry.step(0)
+    assert expiry.step(3 * SECOND)[0]

@@ -213,7 +213,7 @@ class TtlExpiry:
         expiry = self._expiry_of(key, ttl)
         work = self._state_machine.work_of(expiry)
         if work > STEP_WORK:
-            if not self._log_work.has_room:
+            if not self._log_work.has_room_for_expiry:
                 self._ends[key] = now_us + POSTPONED_US
                 return [], SEEK_WORK
             self._log_work.add(work)

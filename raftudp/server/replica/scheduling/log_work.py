@@ -17,6 +17,7 @@ class LogWork:
 
     def __init__(self, share: int) -> None:
         self._work_maximum = UNAPPLIED_SHARES_MAXIMUM * share
+        self._reserve = share
         self.work = 0
         self._proposed = 0
         """The part that the core has not seen yet."""
@@ -27,6 +28,11 @@ class LogWork:
     def has_room(self) -> bool:
         """Whether one more long command may be proposed, however long it is."""
         return self.work < self._work_maximum
+
+    @property
+    def has_room_for_expiry(self) -> bool:
+        """Expiry has a reserve, because waiting writes take all other room at once."""
+        return self.work < self._work_maximum + self._reserve
 
     def add(self, work: int) -> None:
         """Called when a long command is proposed in the core's next step."""

@@ -11,6 +11,7 @@ from raftudp.common.compat.limits import COMMAND_BYTES_OLD, KEY_BYTES_OLD, VALUE
 from raftudp.core.store import commands as c
 from raftudp.core.store.commands import Operation, Outcome
 from raftudp.core.store.keys import commands as k
+from raftudp.core.store.keys.times_to_live import TimeToLive
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.formats.encoding.records import encode_command
 from raftudp.limits import TOKEN_BYTES_MAXIMUM
@@ -100,4 +101,8 @@ def test_a_restored_key_has_its_time_to_live_only_at_level_6() -> None:
     assert apply(machine_at(KEYSPACE), command).outcome is Outcome.INVALID
     apply(machine := machine_at(ONE_REVISION), command)
     (item,) = machine.store.items()
-    assert (item.create_revision, item.version, machine.ttls.get(b"k")) == (2, 7, (3, 5_000))
+    assert (item.create_revision, item.version, machine.ttls.get(b"k")) == (
+        2,
+        7,
+        TimeToLive(3, 5_000),
+    )
