@@ -106,6 +106,16 @@ def test_the_next_client_is_told_before_the_release_is_committed() -> None:
     assert leader.change(FREE) == []
 
 
+def test_a_release_ends_the_time_for_an_attempt() -> None:
+    """The client has had its turn, so a client that asks later does not wait for it."""
+    leader = Leader()
+    for number in range(3):
+        leader.queues.expect_releases((KEY,), leader.now_us)
+        leader.change(FREE)
+        assert leader.wait(number, number) == [LockTurn(number)]
+        leader.change(TAKEN)
+
+
 @pytest.mark.parametrize("wait_ms", [0, 1_000])
 def test_waiting_ends(wait_ms: int) -> None:
     """The client learns that it is not its turn yet. A client that disappears leaves nothing."""

@@ -114,7 +114,10 @@ class LockQueues:
         """
         for key in keys:
             queue = self.by_key.get(key)
-            if queue is not None and queue.waiting and 2 * self._work < self._budget.share:
+            if queue is None:
+                continue
+            queue.next_us = now_us  # the client that was told last has had its turn
+            if queue.waiting and 2 * self._work < self._budget.share:
                 self._tell_first(key, queue, now_us)
                 self.alarm.set()
 
