@@ -12,7 +12,7 @@ from raftudp.gateways.etcd.protocol.messages import pb
 from tests.suites.calls.programs import KEYS, SOCKET_FILE, TOKEN_NAME, VALUE, Cluster
 from tests.suites.calls.scheduler import scheduler
 from tests.suites.performance.api_loads import kubernetes_update
-from tests.suites.performance.stress.grpc_client import Connection
+from tests.suites.performance.grpc_client import Connection
 
 
 class EtcdCaller:

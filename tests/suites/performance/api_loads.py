@@ -17,13 +17,13 @@ from raftudp.gateways.etcd.protocol.messages import pb
 from raftudp.limits import ETCD_OPERATIONS_MAXIMUM
 from tests.suites.performance.comparison.group import Values
 from tests.suites.performance.etcd_members import etcd_generator
-from tests.suites.performance.measuring import AbsentError, children_s, processor_s
-from tests.suites.performance.sides import TIMEOUT_S, Etcd, output_of
-from tests.suites.performance.stress.grpc_client import (
+from tests.suites.performance.grpc_client import (
     CallError,
     Connection,
     connect,
 )
+from tests.suites.performance.measuring import AbsentError, children_s, processor_s
+from tests.suites.performance.sides import TIMEOUT_S, Etcd, output_of
 
 T = TypeVar("T")
 

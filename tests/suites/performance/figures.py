@@ -1,8 +1,7 @@
-"""The figures of one measurement, and their spread over several rounds."""
+"""The figures of one measurement, and tables of them."""
 
 from __future__ import annotations
 
-import statistics
 from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -42,28 +41,6 @@ class Figure(NamedTuple):
         """Create a figure from recorded times."""
         times_us = [latencies.percentile_us(share) or 0 for share in (0.5, 0.99, 0.999)]
         return cls(rate_per_s, *(time_us / 1e3 for time_us in (*times_us, latencies.longest_us)))
-
-
-class Spread(NamedTuple):
-    """The values of several rounds."""
-
-    median: float
-    least: float
-    most: float
-
-    @classmethod
-    def of(cls, values: Sequence[float]) -> Spread:
-        return cls(statistics.median(values), min(values), max(values))
-
-    def text(self, digits: int) -> str:
-        """For example `2.1 (1.9 to 2.4)`."""
-        median, least, most = (f"{value:,.{digits}f}" for value in self)
-        return median if least == most else f"{median} ({least} to {most})"
-
-
-def ratio(ours: Sequence[float], theirs: Sequence[float]) -> Spread:
-    """The ratio for each round, because the speed of the machine affects both sides of a round."""
-    return Spread.of([our / their for our, their in zip(ours, theirs, strict=True)])
 
 
 def table(heads: Sequence[str], rows: Sequence[Sequence[str]]) -> str:

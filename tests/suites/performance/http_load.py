@@ -36,12 +36,12 @@ class Load(asyncio.Protocol):
         self._transport.write(self._next_request())
 
 
-def http_load(method: str, connections: int, target: Target, seconds: float) -> Values:
-    """PUTs of many keys, or GETs of one."""
-    keys = [b"benchmark-%06d" % number for number in range(KEYS if method == "PUT" else 1)]
+def http_load(connections: int, target: Target, seconds: float) -> Values:
+    """PUTs of many keys."""
+    keys = [b"benchmark-%06d" % number for number in range(KEYS)]
     port, token = target.http or (target.grpc_port(), None)
     request = partial(gateway_request, token) if token else etcd_request
-    requests = cycle([request(method, key) for key in keys])
+    requests = cycle([request(key) for key in keys])
     statuses: list[int] = []
 
     async def load() -> Values:
@@ -61,7 +61,7 @@ def http_load(method: str, connections: int, target: Target, seconds: float) -> 
 
     result = run(load())
     if set(statuses) != {200}:
-        raise AbsentError(f"{method} was answered with the statuses {sorted(set(statuses))}")
+        raise AbsentError(f"a write was answered with the statuses {sorted(set(statuses))}")
     return result
 
 
@@ -70,13 +70,11 @@ def _request(line: str, header: str, body: bytes) -> bytes:
     return head.encode() + body
 
 
-def etcd_request(method: str, key: bytes) -> bytes:
-    fields = {"key": key, "value": VALUE} if method == "PUT" else {"key": key}
+def etcd_request(key: bytes) -> bytes:
+    fields = {"key": key, "value": VALUE}
     body = json.dumps({name: base64.b64encode(data).decode() for name, data in fields.items()})
-    path = "/v3/kv/put" if method == "PUT" else "/v3/kv/range"
-    return _request(f"POST {path}", "Content-Type: application/json", body.encode())
+    return _request("POST /v3/kv/put", "Content-Type: application/json", body.encode())
 
 
-def gateway_request(token: str, method: str, key: bytes) -> bytes:
-    line, body = f"{method} /v1/keys/{key.decode()}", VALUE if method == "PUT" else b""
-    return _request(line, f"Authorization: Bearer {token}", body)
+def gateway_request(token: str, key: bytes) -> bytes:
+    return _request(f"PUT /v1/keys/{key.decode()}", f"Authorization: Bearer {token}", VALUE)

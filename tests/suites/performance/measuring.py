@@ -7,11 +7,8 @@ import os
 import re
 import resource
 import sys
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable
 from pathlib import Path
-from typing import TypeVar
-
-T = TypeVar("T")
 
 TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 USER_FIELD = 11
@@ -50,11 +47,6 @@ def peak_bytes(process: int) -> int:
 
 def reset_peak(process: int) -> None:
     Path(f"/proc/{process}/clear_refs").write_text("5")
-
-
-def in_turn(rounds: int, sides: Sequence[T]) -> Iterator[tuple[int, T]]:
-    """Each side with the number of its round. The order is reversed each time."""
-    return ((n, side) for n in range(rounds) for side in sides[:: -1 if n % 2 else 1])
 
 
 def tell(text: str) -> None:

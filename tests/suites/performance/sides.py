@@ -155,7 +155,6 @@ class Raftudp(Side):
         *,
         on_disk: bool = False,
         replicas: int = 3,
-        is_pure_python: bool = False,
         source: Path = ROOT,
     ) -> None:
         super().__init__()
@@ -163,8 +162,6 @@ class Raftudp(Side):
         names = [f"ss-{place}" for place in range(replicas)]
         disks = {name: self.directory / f"data-{name}" for name in names} if on_disk else None
         self.cluster = RealCluster(self.directory, replicas, disks=disks, host=replica_host())
-        self._settings = {"RAFTUDP_NATIVE": "0"} if is_pure_python else {}
-        self.cluster.environment.update(self._settings)
         self.cluster.sources = dict.fromkeys(names, source)
 
     def start(self) -> None:
@@ -212,21 +209,13 @@ class Raftudp(Side):
         words = [sys.executable, "-m", "tests.suites.performance.load_generator"]
         words += [f"--clients={load.clients}"]
         words += [*generator_options(self, load, seconds), f"--leader={self.leader_process()}"]
-        return Figure(**json.loads(output_of(words, self.source, **self._settings)))
+        return Figure(**json.loads(output_of(words, self.source)))
 
     def run_program(self, module: str, seconds: float) -> dict[str, float]:
         """Run a program of this folder with this side's client. Returns the figures it prints."""
         words = [sys.executable, "-m", f"tests.suites.performance.{module}", *self.where]
         words += [f"--seconds={seconds}", *map(str, self.processes())]
-        return json.loads(output_of(words, self.source, **self._settings))
-
-    def benchmark(self, *words: str) -> Figure:
-        """Run `raftudp benchmark` with one level and one kind of operation."""
-        command = [sys.executable, "-m", "raftudp", "benchmark", *self.where, *words, "--json"]
-        (result,) = json.loads(output_of(command))["results"]
-        if result["errors"] or result["p50_ms"] is None:
-            raise AbsentError(f"{result['errors']} operations failed, or none succeeded")
-        return Figure(*map(result.get, Figure._fields))
+        return json.loads(output_of(words, self.source))
 
 
 class Etcd(Side):

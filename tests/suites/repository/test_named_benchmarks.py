@@ -7,7 +7,7 @@ import re
 import pytest
 
 from tests.suites.performance.brief_runs import BRIEF_RUNS
-from tests.suites.repository.test_references import ROOT, text_files
+from tests.suites.repository.test_references import text_files
 
 WITHOUT_FIGURES = ("integration.prompt_picture", "released.", "repository.generated")
 WORDS = r"((?: [a-z][\w-]*)*)"
@@ -18,7 +18,7 @@ def untested(page: str) -> list[str]:
     page = page.replace("tox -e benchmarks --", "python -m tests.suites.performance.compare")
     runs, missing = [command.split() for command in BRIEF_RUNS], []
     for module, loads in re.findall(rf"python3?\s+-m\s+tests\.suites\.([\w.]+){WORDS}", page):
-        if module.startswith(WITHOUT_FIGURES) or module.endswith(".NAME"):
+        if module.startswith(WITHOUT_FIGURES):
             continue
         words = [word for run in runs if run[0] == module for word in run]
         missing += [
@@ -32,14 +32,6 @@ def untested(page: str) -> list[str]:
 def test_the_commands_of_all_pages_have_a_run() -> None:
     pages = [path.read_text("utf-8") for path in text_files() if path.suffix == ".md"]
     assert not untested("\n".join(pages)), "add them to tests/suites/performance/brief_runs.py"
-
-
-def test_the_table_of_tools_has_runs() -> None:
-    page = (ROOT / "tests/suites/performance/README.md").read_text("utf-8")
-    cells = re.findall(r"(?m)^\| (`.+?`) \|", page.partition("## Other tools")[2].split("\n#")[0])
-    names = re.findall("`(.+?)`", " ".join(cells))
-    assert names
-    assert not untested("\n".join(f"python -m tests.suites.performance.{one}" for one in names))
 
 
 @pytest.mark.parametrize("page", ["`python -m tests.suites.new`", "tox -e benchmarks -- http new"])

@@ -11,7 +11,7 @@ import pytest
 from raftudp import LocalCluster
 from raftudp.gateways.etcd.protocol.messages import pb
 from tests.suites.integration.etcd.servers import OPEN, server_process, tcp_ports
-from tests.suites.performance.stress.grpc_client import Call, Connection, connect, encoded
+from tests.suites.performance.grpc_client import Call, Connection, connect, encoded
 
 pytestmark = pytest.mark.usefixtures("real_commands")
 

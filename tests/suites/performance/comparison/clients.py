@@ -61,20 +61,15 @@ def _generated(prefix: str, *names: str) -> dict[str, Measure]:
     return {f"{prefix}-{name}": partial(_by_generator, LOADS[name]) for name in names}
 
 
-def _programs(styles: tuple[str, ...], *names: str) -> dict[str, Measure]:
-    return {
-        f"{style}-{name}": partial(_by_program, style, LOADS[name])
-        for name in names
-        for style in styles
-    }
-
-
+OWN = ("write-one", "read-one", "write-clients", "read-clients", "write-20kB", "write-1MB")
 GROUPS = (
-    Group(lambda _: pair_of(on_disk(), EtcdTarget()), _generated("own", *LOADS)),
+    Group(lambda _: pair_of(on_disk(), EtcdTarget()), _generated("own", *OWN)),
     Group(
         lambda _: pair_of(on_disk(), EtcdTarget(), package_version("grpcio")),
-        _programs(("threads",), "write-one", "read-one")
-        | _programs(("threads", "asyncio"), "write-64B", "read-64B", "read-1MB", "write-1MB"),
+        {
+            "asyncio-write-64B": partial(_by_program, "asyncio", LOADS["write-64B"]),
+            "threads-read-1MB": partial(_by_program, "threads", LOADS["read-1MB"]),
+        },
     ),
     Group(
         lambda _: pair_of(Raftudp(), PySyncObj(), package_version("PySyncObj")),
@@ -91,5 +86,4 @@ GROUPS = (
             **_generated("release", *LOADS),
         },
     ),
-    Group(lambda _: pair_of(on_disk(), on_disk(is_pure_python=True)), _generated("pure", *LOADS)),
 )

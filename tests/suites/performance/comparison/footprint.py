@@ -16,9 +16,10 @@ from tests.suites.performance.comparison.group import Group, Pair, Values
 from tests.suites.performance.measuring import resident_bytes
 from tests.suites.performance.release import with_release
 from tests.suites.performance.sides import Etcd, Raftudp, output_of
-from tests.suites.performance.start_up import CACHED, KEY, PROGRAMS
 
-RAFTUDP = str(PROGRAMS / "raftudp")
+RAFTUDP = str(Path(sys.executable).with_name("raftudp"))
+KEY = "benchmark-000000"
+CACHED = {"PYTHONDONTWRITEBYTECODE": ""}
 
 
 def _command_ms(words: Sequence[str], source: Path = ROOT, /, **settings: str) -> float:

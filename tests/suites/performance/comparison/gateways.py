@@ -63,10 +63,8 @@ GROUP = Group(
         "api-write-one": Generated(PUT, 1, 1),
         "api-write-64": Generated(PUT, 64, 64),
         "api-read-different": loads.read_keys,
-        "api-update": loads.update_objects,
         "api-range": _read_range,
-        "http-write": partial(http_load, "PUT", 32),
-        "http-read": partial(http_load, "GET", 32),
+        "http-write": partial(http_load, 32),
     },
 )
 RELEASE_GROUP = Group(_with_release, {f"release-{name}": GROUP.loads[name] for name in GROUP.loads})

@@ -14,7 +14,6 @@ from typing import NamedTuple
 
 from tests.suites.performance.comparison.group import Group, Pair, Values
 from tests.suites.performance.etcd_members import member_command
-from tests.suites.performance.figures import ROOT
 from tests.suites.performance.links.hosts import Hosts, Link, address_of, build_emulator
 from tests.suites.performance.links.measurements import (
     ETCD_MEMBERS,
@@ -22,7 +21,6 @@ from tests.suites.performance.links.measurements import (
     MB,
     SECOND_CLIENT,
     Cluster,
-    Sources,
     tcp_time_s,
 )
 
@@ -62,7 +60,7 @@ def _with_etcd(_scale: float) -> Iterator[Pair]:
     with _hosts() as hosts:
         for place, host in enumerate(ETCD_MEMBERS):
             hosts.start(host, *member_command(place, members, peers, hosts.directory))
-        cluster = Cluster(hosts, Sources(ROOT, ROOT), on_disk=True)
+        cluster = Cluster(hosts, on_disk=True)
         ours = partial(cluster.begin, "small_writes", system="raftudp", clients=CLIENTS)
         yield Pair(Writers(hosts, ours), Writers(hosts, theirs))
 
@@ -91,7 +89,7 @@ def _with_tcp(scale: float) -> Iterator[Pair]:
         return cluster.run("backup", file=str(file))
 
     with _hosts() as hosts:
-        cluster = Cluster(hosts, Sources(ROOT, ROOT))
+        cluster = Cluster(hosts)
         cluster.fill(size_bytes, LINK)
         yield Pair(back_up, partial(tcp_time_s, hosts, size_bytes))
 

@@ -29,8 +29,8 @@ def _measure(load: str, side: Raftudp | Peer, seconds: float) -> Values:
     return json.loads(output_of([*words, *side.where, *map(str, side.processes())], source))
 
 
-def _loads(prefix: str) -> dict[str, Measure]:
-    return {f"{prefix}-{load}": partial(_measure, load) for load in LOADS}
+def _loads(prefix: str, *loads: str) -> dict[str, Measure]:
+    return {f"{prefix}-{load}": partial(_measure, load) for load in loads}
 
 
 @contextmanager
@@ -44,7 +44,7 @@ def _with_peer(kind: type[ZooKeeper | Redis], scale: float) -> Iterator[Pair]:
 
 
 GROUPS = (
-    Group(partial(_with_peer, ZooKeeper), _loads("kazoo")),
-    Group(partial(_with_peer, Redis), _loads("rq")),
-    Group(with_release, _loads("release")),
+    Group(partial(_with_peer, ZooKeeper), _loads("kazoo", "increments", "jobs")),
+    Group(partial(_with_peer, Redis), _loads("rq", *LOADS)),
+    Group(with_release, _loads("release", *LOADS)),
 )

@@ -25,11 +25,11 @@ from typing import NamedTuple
 from raftudp.errors import ClientError
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
 from raftudp.limits import ETCD_OPERATIONS_MAXIMUM
-from tests.suites.integration.replicas import clean_environment, until_timeout
+from tests.suites.integration.replicas import clean_environment, time_s, until_timeout
 from tests.suites.performance.comparison.group import Group, Pair, Values
 from tests.suites.performance.etcd_members import etcd_program, find_leader
 from tests.suites.performance.figures import ROOT
-from tests.suites.performance.growth import bring_back
+from tests.suites.performance.grpc_client import CallError, Connection, connect
 from tests.suites.performance.measuring import (
     AbsentError,
     peak_bytes,
@@ -37,8 +37,6 @@ from tests.suites.performance.measuring import (
 )
 from tests.suites.performance.release import released_source
 from tests.suites.performance.sides import TIMEOUT_S, Etcd, Raftudp
-from tests.suites.performance.stress.grpc_client import CallError, Connection, connect
-from tests.suites.performance.stress.trial import for_each
 
 PREFIX = b"/registry/pods/"
 VALUE_BYTES = 250
@@ -156,9 +154,16 @@ class Ours(Raftudp):
 
     def catch_up(self) -> Result:
         begin()
-        if (time_s := bring_back(self.cluster)) is None:
-            raise AbsentError("the empty replica did not catch up in time")
-        return Result(time_s, self._new_terms())
+        cluster = self.cluster
+        with cluster.client() as client:
+            follower = min(set(cluster.names) - {cluster.leader(client)})
+        cluster.kill(follower)
+        shutil.rmtree(cluster.directory / f"data-{follower}")
+        cluster.start(follower)
+        for _ in until_timeout(timeout_s=TIMEOUT_S):
+            if event := cluster.became_voter(follower):
+                return Result(time_s(event) - cluster.started_s[follower], self._new_terms())
+        raise AbsentError("the empty replica did not catch up in time")
 
     def _command(self, *words: str) -> int:
         where = (f"--servers={self.cluster.servers}", f"--key-file={self.cluster.key_file}")
@@ -274,8 +279,14 @@ async def connection_to(address: str) -> closing[Connection]:
 
 
 async def write_all(address: str, transactions: Iterable[Proto]) -> None:
+    remaining = iter(transactions)
+
+    async def write(connection: Connection) -> None:
+        for transaction in remaining:
+            await connection.ask("KV/Txn", transaction)
+
     with await connection_to(address) as connection:
-        await for_each(transactions, 8, lambda each: connection.ask("KV/Txn", each))
+        await asyncio.gather(*(write(connection) for _ in range(8)))
 
 
 async def first_answer(addresses: Sequence[str], request: Proto) -> Proto:

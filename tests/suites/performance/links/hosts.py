@@ -26,12 +26,6 @@ class Link(NamedTuple):
     loss_percent: float = 0
     queue_ms: float = 100
 
-    def __str__(self) -> str:
-        rate = f"{self.mbit:g} Mbit/s" if self.mbit < 1000 else f"{self.mbit / 1000:g} Gbit/s"
-        loss = f", {self.loss_percent:g}% loss" if self.loss_percent else ""
-        queue = f", queue of {self.queue_ms:g} ms" if self.queue_ms != FAST.queue_ms else ""
-        return f"{self.round_trip_ms:g} ms, {rate}{loss}{queue}"
-
 
 FAST = Link(0, 100_000)
 """For the preparation of a measurement."""
@@ -91,15 +85,13 @@ class Hosts:
         self.tell(self._emulator, line)
         return [int(number) for number in self._read_line(self._emulator).split()]
 
-    def start(self, host: int, *words: object, cwd: Path = ROOT) -> subprocess.Popen[bytes]:
+    def start(self, host: int, *words: object) -> subprocess.Popen[bytes]:
         """Start a server. Its messages go to a file in the directory."""
         with (self.directory / f"host-{host}.log").open("ab") as log:
-            return self._spawn(self._on(host, *words), cwd, log.fileno())
+            return self._spawn(self._on(host, *words), log.fileno())
 
-    def begin_task(
-        self, host: int, task: str, *, source: Path = ROOT, **arguments: object
-    ) -> subprocess.Popen[bytes]:
-        """Start a function of `tasks.py`, with the raftudp in the folder `source`."""
+    def begin_task(self, host: int, task: str, **arguments: object) -> subprocess.Popen[bytes]:
+        """Start a function of `tasks.py`."""
         words = (
             sys.executable,
             "-m",
@@ -107,7 +99,7 @@ class Hosts:
             task,
             json.dumps(arguments),
         )
-        return self._spawn(self._on(host, *words), source)
+        return self._spawn(self._on(host, *words))
 
     def result_of(self, task: subprocess.Popen[bytes]) -> Any:
         """The next value that a task prints. Raises TimeLimitError or AbsentError."""
@@ -123,16 +115,14 @@ class Hosts:
     def _on(self, host: int, *words: object) -> list[str]:
         return ["nsenter", f"--net={self._namespaces[host]}", *map(str, words)]
 
-    def _spawn(
-        self, words: list[str], cwd: Path = ROOT, log: int | None = None
-    ) -> subprocess.Popen[bytes]:
+    def _spawn(self, words: list[str], log: int | None = None) -> subprocess.Popen[bytes]:
         process = subprocess.Popen(
             words,
             bufsize=0,  # `select` can't see what waits in a buffer
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE if log is None else log,
             stderr=log,
-            cwd=cwd,
+            cwd=ROOT,
             env={**clean_environment(), "PYTHONPATH": str(ROOT)},
             start_new_session=True,
         )

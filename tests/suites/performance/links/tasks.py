@@ -19,7 +19,7 @@ from itertools import count
 from pathlib import Path
 from typing import Any, TypeAlias
 
-from raftudp import AsyncClient, Client, ClientError
+from raftudp import AsyncClient, Client
 from raftudp.client.steps import AdminSteps
 
 TIMEOUT_S = 60.0
@@ -46,18 +46,6 @@ def leader(place: Place) -> Task:
             time.sleep(0.05)
 
 
-def ready(place: Place, server: str) -> Task:
-    """Report the start of this program, and then the time at which a replica is ready."""
-    with Client(**place) as client:
-        yield "started"
-        while True:
-            (report,) = client.ask_status([server], timeout=0.05).values()
-            if not isinstance(report, ClientError) and report.answer.state == "ready":
-                yield time.monotonic()
-                return
-            time.sleep(0.02)
-
-
 def fill(place: Place, size_bytes: int, value_bytes: int = FILL_VALUE_BYTES) -> Task:
     """Write so much data."""
 
@@ -74,36 +62,6 @@ def fill(place: Place, size_bytes: int, value_bytes: int = FILL_VALUE_BYTES) -> 
     yield "done"
 
 
-def writes(place: Place, value_bytes: int, outstanding: int, warm_s: float, seconds: float) -> Task:
-    """The writes per second, after the time to warm up."""
-    value, durations = os.urandom(value_bytes), []
-
-    async def write(client: AsyncClient, key: str, start_s: float) -> None:
-        while (began_s := time.monotonic()) < start_s + seconds:
-            await client.put(key, value)
-            if time.monotonic() >= start_s:
-                durations.append(time.monotonic() - began_s)
-
-    async def run() -> None:
-        async with AsyncClient(**place, timeout=TIMEOUT_S) as client:
-            await client.put("first", "")
-            start_s = time.monotonic() + warm_s
-            await asyncio.gather(*(write(client, f"key-{n}", start_s) for n in range(outstanding)))
-
-    asyncio.run(run())
-    # Little's law. Counting would depend on where the time ends between two bursts of answers.
-    yield outstanding * len(durations) / sum(durations)
-
-
-def put_and_get(place: Place, value_bytes: int) -> Task:
-    """The time of one write, and that of one read. The client knows the leader already."""
-    value = os.urandom(value_bytes)
-    with Client(**place, timeout=TIMEOUT_S) as client:
-        client.put("first", "")
-        yield _time_of(lambda: client.put("large", value))
-        yield _time_of(lambda: client.get("large"))
-
-
 def backup(place: Place, file: str) -> Task:
     """The time of a backup. The client knows the leader already."""
     from raftudp.operations.administration.administrative_command import CommandSettings
@@ -112,13 +70,6 @@ def backup(place: Place, file: str) -> Task:
     with Client(**place) as client:
         client.get("first")
         yield _time_of(lambda: back_up(AdminSteps(client), Path(file), CommandSettings(TIMEOUT_S)))
-
-
-def list_all(place: Place) -> Task:
-    """The time of a list of all keys. The client knows the leader already."""
-    with Client(**place, timeout=TIMEOUT_S) as client:
-        client.get("first")
-        yield _time_of(client.list)
 
 
 def small_writes(system: str, place: Place, clients: int) -> Task:
@@ -184,18 +135,14 @@ def tcp_sender() -> Task:
 
 
 def tcp_receiver(sender: str, size_bytes: int) -> Task:
-    """The time from the request to the last byte, on a connection that is open already. A line of
-    input ends the download early. The second result is the number of bytes.
-    """
+    """The time from the request to the last byte, on a connection that is open already."""
     Path("/proc/sys/net/ipv4/tcp_rmem").write_text("4096 131072 134217728")
     with socket.create_connection((sender, TCP_PORT)) as connection:
-        began_s, received_bytes = time.monotonic(), 0
+        began_s = time.monotonic()
         connection.sendall(str(size_bytes).encode())
-        while sys.stdin not in select.select([sys.stdin, connection], [], [])[0]:
-            if not (data := connection.recv(len(CHUNK))):
-                break
-            received_bytes += len(data)
-        yield time.monotonic() - began_s, received_bytes
+        while connection.recv(len(CHUNK)):
+            pass
+        yield time.monotonic() - began_s
 
 
 def _time_of(function: Callable[[], object]) -> float:
