@@ -17,6 +17,7 @@ import time
 import traceback
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
+from itertools import product
 from pathlib import Path
 
 from tests.suites.performance.comparison import (
@@ -27,6 +28,7 @@ from tests.suites.performance.comparison import (
     failover,
     footprint,
     gateways,
+    locks,
     lossy_links,
     queues,
     restores,
@@ -54,6 +56,7 @@ GROUPS = (
     restores.RELEASE_GROUP,
     coordination.GROUP,
     *queues.GROUPS,
+    locks.GROUP,
 )
 LOADS = [name for group in GROUPS for name in group.loads]
 PUBLISHED = {row.load for row in ROWS}
@@ -103,7 +106,7 @@ def stopping_rule(load: str, options: argparse.Namespace) -> Callable[[Rounds, R
     """Tells whether a load that begins now has enough rounds."""
     began_s = time.monotonic()
     ends_s = {
-        row.figure: began_s + options.limit * (1 if row in MAIN_ROWS else MINOR_SHARE)
+        row: began_s + options.limit * (1 if row in MAIN_ROWS else MINOR_SHARE)
         for row in ROWS
         if row.load == load
     }
@@ -116,11 +119,15 @@ def stopping_rule(load: str, options: argparse.Namespace) -> Callable[[Rounds, R
             return False
         return all(
             time.monotonic() >= end_s
-            or Compared.of(figure, ours, theirs).verdict is not Verdict.UNCLEAR
-            for figure, end_s in ends_s.items()
+            or Compared.of(row.figure, ours, theirs, row.peer).verdict is not Verdict.UNCLEAR
+            for row, end_s in ends_s.items()
         )
 
     return is_enough
+
+
+def peers_of(load: str) -> list[str]:
+    return [row.peer for row in ROWS if row.load == load and row.peer]
 
 
 def measure(group: Group, options: argparse.Namespace) -> Iterator[tuple[str, Measured]]:
@@ -139,7 +146,8 @@ def measure(group: Group, options: argparse.Namespace) -> Iterator[tuple[str, Me
                 while waiting:
                     name = waiting.pop(0)
                     is_enough = stopping_rule(name, options)
-                    sides = alternate(pair, group.loads[name], is_enough, options.seconds, limit_s)
+                    load, peers = group.loads[name], peers_of(name)
+                    sides = alternate(pair, load, is_enough, options.seconds, limit_s, peers)
                     yield name, Measured(*sides, options.seconds, *where, versions)
         except Exception as error:  # the other loads can still be measured
             if not isinstance(error, AbsentError):
@@ -152,13 +160,13 @@ def measure(group: Group, options: argparse.Namespace) -> Iterator[tuple[str, Me
 def text_of(name: str, measured: Measured) -> str:
     """All figures of a load, also those that the results leave out."""
     rows, shown = [], {row.figure for row in ROWS if row.load == name}
-    for figure, ours in measured.ours.items():
-        theirs = measured.theirs.get(figure, [])
+    for (figure, ours), peer in product(measured.ours.items(), peers_of(name) or [""]):
+        theirs = measured.theirs.get(key := data.key_of(figure, peer), [])
         cells = [spread_text(side) if side else "" for side in (ours, theirs)]
         has_ratio = theirs and all(ours) and all(theirs)
         ratio = Estimate.of(ours, theirs).text() if has_ratio else ""
-        verdict = Compared.of(figure, *measured[:2]).verdict.name if figure in shown else ""
-        rows.append([figure, *cells, ratio, str(len(ours)), verdict.lower()])
+        verdict = Compared.of(figure, *measured[:2], peer).verdict.name if figure in shown else ""
+        rows.append([key, *cells, ratio, str(len(ours)), verdict.lower()])
     return table([name, "raftudp", "other side", "ratio", "rounds", "raftudp is"], rows)
 
 

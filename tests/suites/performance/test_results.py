@@ -14,6 +14,7 @@ import pytest
 
 from tests.suites.performance import compare
 from tests.suites.performance.comparison.group import Group, Pair, Values, alternate
+from tests.suites.performance.locks.one_round import Turn, rate_per_s, tokens_rise
 from tests.suites.performance.measuring import AbsentError
 from tests.suites.performance.report import data
 from tests.suites.performance.report.chart import chart_text
@@ -27,11 +28,13 @@ pytestmark = pytest.mark.release
 
 
 def measured(figure: str, ours: list[float], commit: str = "first") -> Measured:
-    return Measured({figure: ours * 3}, {figure: [10, 20] * 3}, 1, commit, "a machine", ["etcd 3"])
+    return Measured(
+        {figure: ours * 3}, {figure: [10, 20] * 3}, 1, commit, f"{commit} machine", ["etcd 3"]
+    )
 
 
 RESULTS = {
-    "own-write-1MB": measured(RATE, [4, 8]),
+    "api-write-one": measured(RATE, [4, 8]),
     "own-write-one": measured(RATE, [10.2, 20]),
     "own-read-one": measured(RATE, [8, 25]),
     "failover": measured("time_s", [4, 6], "second"),
@@ -43,7 +46,7 @@ def test_a_lower_rate_is_worse_and_a_lower_time_is_better() -> None:
     assert "| 5.66/s (4 to 8) | 14.1/s (10 to 20) | 0.40 (0.40 to 0.40) | 6 | etcd |" in page
     assert "**raftudp is better** in: pause after the leader dies." in page
     slower = [line for line in page.splitlines() if line.startswith("- [")]
-    assert slower == ["- [Large values](#large-values): **writes of 1 MB**."]
+    assert slower == ["- [Through a gateway](#through-a-gateway): **writes from one caller**."]
     bars = [one.get("class") for one in ElementTree.fromstring(chart_text(RESULTS))][-11::3]
     assert bars == ["better", "equal", "unclear", "worse"]
 
@@ -55,12 +58,14 @@ def test_equal_means_are_not_called_equal_if_the_rounds_vary() -> None:
 
 
 def test_the_quantiles_are_those_of_the_tables() -> None:
-    assert [*map(student_t, (2, 5, 30))] == pytest.approx([14.09, 4.773, 3.030], rel=0.002)
+    assert [*map(student_t, (2, 5, 30))] == pytest.approx([4.303, 2.571, 2.042], rel=0.002)
 
 
-@pytest.mark.parametrize(("truth", "right"), [(1, Verdict.EQUAL), (0.89, Verdict.WORSE)])
+@pytest.mark.parametrize(
+    ("truth", "right"), [(1, Verdict.EQUAL), (1.07, Verdict.EQUAL), (0.8, Verdict.WORSE)]
+)
 def test_ending_at_the_first_verdict_seldom_gives_a_false_one(truth: float, right: Verdict) -> None:
-    """The ratios vary by 15%, as on a virtual machine."""
+    """The ratios vary by 15%, as on a virtual machine. Equal clusters can differ by 7%."""
     noise, options = Random(0), compare.parse_options(["--limit=1e6"])
 
     def one_round(mean: float, _seconds: float) -> Values:
@@ -80,16 +85,43 @@ def test_a_load_without_a_verdict_ends_at_its_limit() -> None:
         assert compare.stopping_rule("own-read-one", options)(*sides) == is_enough
 
 
-def test_a_load_from_another_commit_is_named() -> None:
-    assert "| commit | first; second for `failover` |" in page_text(RESULTS)
+def test_each_row_has_its_own_machine() -> None:
+    results = RESULTS | {"own-read-clients": measured(RATE, [1, 2], "third")}
+    page, table = (" ".join(text(results).split()) for text in (page_text, headlines_text))
+    assert "commit third with `--seconds 1` on third machine: reads from 64 clients." in page
+    assert "Machine B has second machine." in table
+    assert "| etcd: 14.1 s | raftudp | B |" in table
+
+
+def test_several_peers_take_turns_and_the_readme_has_the_fastest_other_system() -> None:
+    load, order = "lock-one-name-8", []
+
+    def one_round(rate: float, _seconds: float) -> Values:
+        order.append(rate)
+        return {RATE: rate}
+
+    pair = Pair(2, {"two writes": 9, "etcd": 1, "ZooKeeper": 3, "previous release": 4})
+    sides = alternate(pair, one_round, lambda *_: len(order) > 4, 1, 1e4, compare.peers_of(load))
+    assert order == [2, 1, 3, 4, 4, 3, 1, 2]
+    table = headlines_text({load: Measured(*sides, 1, "", "", []).only([RATE])})
+    assert table.endswith(
+        "- |\n| one lock, 8 callers in turn | 2/s | ZooKeeper: 3/s | ZooKeeper | A |"
+    )
+
+
+def test_a_round_of_locks_counts_whole_turns_and_finds_a_stale_token() -> None:
+    turns = [Turn(number / 4, number) for number in reversed(range(9))]
+    assert rate_per_s(turns, 0.3, 0.9) == 4
+    assert tokens_rise(turns)
+    assert not tokens_rise([*turns, Turn(3, 8)])
 
 
 def test_rows_loads_and_saved_figures_agree() -> None:
     """No figure is shown twice, and none that was saved is hidden."""
-    shown = {(row.load, row.figure) for row in ROWS}
+    shown = {(row.load, data.key_of(row.figure, row.peer)) for row in ROWS}
     assert len(shown) == len(ROWS)
     assert sorted(compare.parse_options([]).loads) == sorted(compare.PUBLISHED)
-    assert {(name, figure) for name, one in data.read().items() for figure in one.ours} <= shown
+    assert {(name, figure) for name, one in data.read().items() for figure in one.theirs} <= shown
 
 
 @pytest.mark.parametrize("option", ["--rounds=5", "--seconds=0.4", "--scale=0.1"])

@@ -86,4 +86,5 @@ GROUPS = (
             **_generated("release", *LOADS),
         },
     ),
+    Group(lambda _: pair_of(on_disk(), on_disk()), _generated("same-code", "write-one")),
 )

@@ -1,15 +1,15 @@
-"""A group of loads that share two running systems, and the rounds of one load."""
+"""A group of loads that share their running systems, and the rounds of one load."""
 
 from __future__ import annotations
 
 import signal
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any, NamedTuple, TypeAlias
 
 from tests.suites.performance.measuring import AbsentError, processor_s
-from tests.suites.performance.report.data import Rounds
+from tests.suites.performance.report.data import Rounds, key_of
 from tests.suites.performance.sides import Side
 
 PAUSE_S, PAUSES_MAXIMUM = 0.1, 10
@@ -29,6 +29,7 @@ class Pair(NamedTuple):
 
     ours: Any
     theirs: Any
+    """One side, or a dictionary of several. A row's `peer` then selects one."""
     processes: Sequence[int] = ()
     """A round begins when these are idle."""
     version: str = ""
@@ -53,17 +54,19 @@ def alternate(
     is_enough: Callable[[Rounds, Rounds], bool],
     seconds: float,
     limit_s: float,
+    peers: Collection[str] = (),
 ) -> tuple[Rounds, Rounds]:
     """Measure the sides in turn. Raises AbsentError if a round takes longer than the limit."""
     ours: Rounds = {}
     theirs: Rounds = {}
-    sides = [(pair.ours, ours), (pair.theirs, theirs)]
+    others = [(pair.theirs[peer], theirs, peer) for peer in peers] or [(pair.theirs, theirs, "")]
+    sides = [(pair.ours, ours, ""), *others]
     while True:
-        for side, figures in sides:
+        for side, figures, peer in sides:
             wait_until_idle(pair.processes)
             with _time_limit(limit_s):
                 for name, value in measure(side, seconds).items():
-                    figures.setdefault(name, []).append(float(f"{value:.4g}"))
+                    figures.setdefault(key_of(name, peer), []).append(float(f"{value:.4g}"))
         if is_enough(ours, theirs):
             return ours, theirs
         sides.reverse()

@@ -14,6 +14,11 @@ Rounds: TypeAlias = dict[str, list[float]]
 """For each figure of one side, its value in each round."""
 
 
+def key_of(figure: str, peer: str) -> str:
+    """The key in `Rounds`. `peer` is empty unless the load has several other sides."""
+    return f"{figure}:{peer}" if peer else figure
+
+
 class Measured(NamedTuple):
     """One load. It has its own circumstances, because it can be measured again alone."""
 
@@ -25,7 +30,10 @@ class Measured(NamedTuple):
     versions: list[str]
 
     def only(self, figures: Collection[str]) -> Measured:
-        ours, theirs = ({name: side[name] for name in sorted(figures)} for side in self[:2])
+        ours, theirs = (
+            {key: side[key] for key in sorted(side) if key.partition(":")[0] in figures}
+            for side in self[:2]
+        )
         return self._replace(ours=ours, theirs=theirs)
 
 

@@ -5,15 +5,14 @@ from __future__ import annotations
 import re
 import textwrap
 from collections import defaultdict
-from collections.abc import Callable
+from string import ascii_uppercase
 
-from tests.suites.performance.report.data import Measured, Results, mean_text, spread_text
-from tests.suites.performance.report.sections import ROWS, SECTIONS, Section, headlines
+from tests.suites.performance.report.data import Results, mean_text, spread_text
+from tests.suites.performance.report.sections import SECTIONS, Section, headlines
 from tests.suites.performance.report.verdict import (
     CONFIDENCE,
-    LEAD,
+    MARGIN,
     ROUNDS_MINIMUM,
-    TOLERANCE,
     Verdict,
 )
 from tests.suites.repository.generated import table
@@ -28,13 +27,14 @@ PAGE = """\
 
 ![The main figures of the tables below, as factors between the two systems](results.svg)
 
-All servers and clients [shared one machine](#method), so rely on the ratios more than on the rates.
+All servers and clients of a row shared one machine, which is named below its table. So rely on the
+ratios, and do not compare the rates of different rows.
 You can also [measure your own cluster](../../../raftudp/docs/guides/operate/benchmark.md).
 
 ## Where raftudp is slower
 
-Here the ratio is worse for raftudp by {lead:.0%} or more, even if the verdict is unclear.
-Bold means a factor of two or more.
+Here the ratio is worse for raftudp by more than [the margin](#method), even if the verdict is
+unclear. Bold means a factor of two or more.
 [Where the time goes](README.md#where-the-time-goes) gives reasons.
 
 {slower}
@@ -49,25 +49,25 @@ column. p99 is the time within which 99% of the requests were answered.
 
 ## Method
 
-{circumstances}
+Each round gives one ratio. A row has their geometric mean, and its {confidence:.0%} confidence
+interval (Student's t, on the logarithms). One rule gives all verdicts:
 
-Each round gives one ratio. A row has their geometric mean, and its {confidence:.1%} confidence
-interval (Student's t, on the logarithms). The first line that applies gives the verdict:
-
-| verdict | condition |
+| verdict | the whole interval lies |
 | --- | --- |
-| a side is better | the interval excludes 1, and this side leads by {lead:.0%} or more |
-| equal | the whole interval lies between {lowest:.2f} and {tolerance:.2f} |
-| unclear | neither: the rounds vary too much for their number |
+| a side is better | below {lowest:.2f}, or above {margin:.2f} |
+| equal | between {lowest:.2f} and {margin:.2f} |
+| unclear | in none of these ranges |
 
-By default, a load runs at least {rounds} rounds. It continues, two rounds at a time, until its rows
-have a verdict or its time is over. Each such test can err, so the confidence level is high. The
-interval covers only the noise within one run: another day or machine can give another ratio. Even
-two clusters of the same code, side by side, have differed by 7%.
+This margin is needed because the interval covers only the noise within one run. Two clusters of the
+same code have differed by 7%, and four runs of one comparison gave ratios from 0.87 to 1.11.
+Another machine can change a ratio by more.
+
+A load runs at least {rounds} rounds. By default it continues, two rounds at a time, until its rows
+have a verdict or its time is over.
 
 - Unless a table says otherwise, each store has three servers that sync to disk, with default
   settings. Only etcd's quota is raised. Packets have at most 1,500 bytes, as on Ethernet.
-- The two sides take turns, and their order changes with each round. The other side is idle
+- The sides take turns, and their order is reversed after each round. The others are idle
   meanwhile. Related loads share their clusters.
 - Unless a table says otherwise, keys have 16 bytes and values 64. Writes go to up to 10,000 keys.
   Reads are linearizable, and all ask for one key.
@@ -86,40 +86,40 @@ two clusters of the same code, side by side, have differed by 7%.
 def page_text(results: Results) -> str:
     return PAGE.format(
         answer=_answer(results) or NOTHING,
-        lead=LEAD - 1,
         confidence=CONFIDENCE,
-        lowest=1 / TOLERANCE,
-        tolerance=TOLERANCE,
+        lowest=1 / MARGIN,
+        margin=MARGIN,
         rounds=ROUNDS_MINIMUM,
         slower="\n".join(filter(None, (_slower(one, results) for one in SECTIONS)))
         or "None was measured.",
         sections="\n\n".join(_section(section, results) for section in SECTIONS),
-        circumstances=_circumstances(results) if results else NOTHING,
     )
 
 
 def headlines_text(results: Results) -> str:
+    machines = dict(
+        zip(sorted({row.machine for row in headlines(results)}), ascii_uppercase, strict=False)
+    )
     rows = [
         [
             title,
             mean_text(one.ours, one.unit),
             f"{other}: {mean_text(one.theirs, one.unit)}",
             _winner(one.verdict, other),
+            machines[machine],
         ]
-        for title, other, one in headlines(results)
+        for title, other, one, machine in headlines(results)
     ]
     if not rows:
         return NOTHING
-    shown = {row.load: results[row.load] for row in ROWS if row.headline and row.load in results}
-    etcd = " and ".join(one for one in _versions(shown) if one.startswith("etcd"))
-    machine = _usual(shown, lambda one: one.machine)
     about = (
-        f"Three servers with disks and their clients share one machine: {machine}."
-        f" Plain reads and writes have values of 64 bytes. The comparison is with {etcd},"
-        " with kazoo on three ZooKeepers, and with a single Redis, which has RQ for jobs."
-        f' "Equal" means that the difference is below {TOLERANCE - 1:.0%}.'
+        "Each store has three servers with disks, except Redis, which has one. If several systems"
+        " were measured, the row shows the fastest. The servers and clients of a row share one"
+        " machine."
     )
-    return f"{_wrapped(about)}\n\n{table(['figure', 'raftudp', 'other system', 'better'], rows)}"
+    about += "".join(f" Machine {letter} has {machine}." for machine, letter in machines.items())
+    heads = ["figure", "raftudp", "other system", "better", "machine"]
+    return f"{_wrapped(about)}\n\n{table(heads, rows)}"
 
 
 def _answer(results: Results) -> str:
@@ -139,7 +139,7 @@ def _slower(section: Section, results: Results) -> str:
     titles = [
         f"**{row.title}**" if one.advantage.mean <= 1 / 2 else row.title
         for row in section.rows
-        if (one := row.compared(results)) and one.advantage.mean <= 1 / LEAD
+        if (one := row.compared(results)) and one.advantage.mean < 1 / MARGIN
     ]
     anchor = re.sub("[,']", "", section.title.lower()).replace(" ", "-")
     return _wrapped(f"- [{section.title}](#{anchor}): {'; '.join(titles)}.", "  ") if titles else ""
@@ -150,44 +150,34 @@ def _section(section: Section, results: Results) -> str:
     for row in section.rows:
         if one := row.compared(results):
             sides = (spread_text(side, one.unit) for side in (one.ours, one.theirs))
-            winner = _winner(one.verdict, section.other)
+            winner = _winner(one.verdict, row.peer or section.other)
             rows.append([row.title, *sides, one.ratio.text(), str(len(one.ours)), winner])
         else:
             rows.append([row.title, "not measured", "", "", "", ""])
     heads = ["figure", "raftudp", section.other, "ratio", "rounds", "better"]
     text = "\n\n".join(map(_wrapped, section.text.split("\n\n")))
-    return f"### {section.title}\n\n{text}\n\n{table(heads, rows)}"
+    parts = [f"### {section.title}", text, table(heads, rows), *_circumstances(section, results)]
+    return "\n\n".join(parts)
 
 
 def _winner(verdict: Verdict, other: str) -> str:
     return {Verdict.BETTER: "raftudp", Verdict.WORSE: other}.get(verdict, verdict.name.lower())
 
 
-def _circumstances(results: Results) -> str:
-    rows = [
-        ["commit", _usual(results, lambda one: one.commit)],
-        ["machine and etcd", _usual(results, _machine_and_etcd)],
-        ["versions", ", ".join(_versions(results))],
-        ["usual length of a round", _usual(results, lambda one: f"{one.seconds:g} s")],
-    ]
-    return table(["measured with", ""], rows)
-
-
-def _machine_and_etcd(one: Measured) -> str:
-    return ", ".join([one.machine, *(name for name in one.versions if name.startswith("etcd"))])
-
-
-def _versions(results: Results) -> list[str]:
-    return sorted({version for one in results.values() for version in one.versions})
-
-
-def _usual(results: Results, describe: Callable[[Measured], str]) -> str:
-    """The description of most loads, followed by the exceptions."""
-    loads = defaultdict(list)
-    for name, measured in results.items():
-        loads[describe(measured)].append(f"`{name}`")
-    usual, *others = sorted(loads, key=lambda text: -len(loads[text]))
-    return "; ".join([usual, *(f"{text} for {', '.join(loads[text])}" for text in others)])
+def _circumstances(section: Section, results: Results) -> list[str]:
+    """A paragraph for each run that the rows are from. The largest run does not list its rows."""
+    titles = defaultdict(list)
+    for row in section.rows:
+        if one := results.get(row.load):
+            run = f"at commit {one.commit} with `--seconds {one.seconds:g}` on {one.machine}"
+            titles[run].append(row.title)
+    if not titles:
+        return []
+    usual, *others = sorted(titles, key=lambda run: -len(titles[run]))
+    loads = [results[row.load] for row in section.rows if row.load in results]
+    versions = ", ".join(sorted({version for one in loads for version in one.versions}))
+    exceptions = [f"These were measured {run}: {'; '.join(titles[run])}." for run in others]
+    return [*map(_wrapped, [f"Measured {usual}. Versions: {versions}.", *exceptions])]
 
 
 def _wrapped(text: str, indent: str = "") -> str:

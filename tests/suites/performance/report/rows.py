@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from tests.suites.performance.report.data import Results, Rounds
+from tests.suites.performance.report.data import Results, Rounds, key_of
 from tests.suites.performance.report.verdict import Estimate, Verdict
 
 RATE = "rate_per_s"
@@ -20,9 +20,10 @@ class Compared(NamedTuple):
     is_rate: bool
 
     @classmethod
-    def of(cls, figure: str, ours: Rounds, theirs: Rounds) -> Compared:
+    def of(cls, figure: str, ours: Rounds, theirs: Rounds, peer: str = "") -> Compared:
         unit, factor = ("/s", 1) if figure == RATE else UNITS[figure.rpartition("_")[2]]
-        our, their = ([value * factor for value in side[figure]] for side in (ours, theirs))
+        sides = ours[figure], theirs[key_of(figure, peer)]
+        our, their = ([value * factor for value in side] for side in sides)
         return cls(our, their, unit, figure == RATE)
 
     @property
@@ -46,10 +47,12 @@ class Row(NamedTuple):
     figure: str = RATE
     headline: str = ""
     """Its name in the summary, the chart and the README, if it is shown there."""
+    peer: str = ""
+    """The other side, if the load has several."""
 
     def compared(self, results: Results) -> Compared | None:
         """None if it was not measured."""
         measured = results.get(self.load)
-        if measured is None or self.figure not in measured.ours:
+        if measured is None or key_of(self.figure, self.peer) not in measured.theirs:
             return None
-        return Compared.of(self.figure, measured.ours, measured.theirs)
+        return Compared.of(self.figure, measured.ours, measured.theirs, self.peer)

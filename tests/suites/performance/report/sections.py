@@ -2,13 +2,24 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Sequence
 from typing import NamedTuple
 
 from tests.suites.performance.report.data import Results
 from tests.suites.performance.report.rows import Compared, Row
 
-ETCD, RELEASE = "etcd", "previous release"
+ETCD, ZOOKEEPER, RELEASE, TWO_WRITES = "etcd", "ZooKeeper", "previous release", "two writes"
+LOCKS = (
+    Row("lock-one-name-1", "1 caller, one name", headline="a lock, taken by one caller"),
+    Row("lock-new-names-1", "1 caller, a new name each time"),
+    Row(
+        "lock-new-names-8", "8 callers, a new name each time", headline="separate locks, 8 callers"
+    ),
+    Row("lock-one-name-2", "2 callers, one name"),
+    Row("lock-one-name-8", "8 callers, one name", headline="one lock, 8 callers in turn"),
+)
+WATCH = Row("watch-delay", "median delay", "p50_ms", "a change reaches a watch")
 
 
 class Section(NamedTuple):
@@ -16,6 +27,18 @@ class Section(NamedTuple):
     text: str
     rows: Sequence[Row]
     other: str = ETCD
+
+
+def _beside(row: Row, *peers: str) -> list[Row]:
+    """The row for each peer. Only other systems are in the headlines."""
+    return [
+        row._replace(
+            title=f"{row.title} ({peer})",
+            headline=row.headline if peer in (ETCD, ZOOKEEPER) else "",
+            peer=peer,
+        )
+        for peer in peers
+    ]
 
 
 SECTIONS = (
@@ -31,16 +54,39 @@ SECTIONS = (
             Row("own-write-clients", "writes from 64 clients", headline="writes from 64 clients"),
             Row("own-write-clients", "p99 of writes from 64 clients", "p99_ms"),
             Row("own-read-one", "reads from one client", headline="reads from one client"),
-            Row("own-read-clients", "reads from 64 clients", headline="reads from 64 clients"),
+            Row("own-read-clients", "reads from 64 clients"),
             Row("footprint", "`raftudp get` against `etcdctl get`", "get_ms"),
         ),
+    ),
+    Section(
+        "Delay of a watch",
+        "One Python process changes a key about 30 times a second. The delay is the time from the"
+        " start of its call until another process has the value. kazoo's `DataWatch` needs a read"
+        " for this, because ZooKeeper's notification has no value.",
+        _beside(WATCH, ZOOKEEPER, RELEASE),
+        "other side",
+    ),
+    Section(
+        "Locks",
+        "The figures are empty `with` blocks a second. Each caller is a Python process with a"
+        " blocking client of its own, which stays connected to the leader. All sides take turns in"
+        ' each round. With one name, a round checks that the fencing tokens rise. "Two writes" are'
+        " a `put` and a `delete` in raftudp, which is the least that a lock can cost.\n\n"
+        "etcd is called through its service Lock, in JSON, with one lease for each caller."
+        " ZooKeeper is called through kazoo's `Lock`, which needs one more write for a new name. It"
+        " first gets over 30,000 unmeasured requests, because Java starts slowly.",
+        [
+            *(one for row in LOCKS[:2] for one in _beside(row, TWO_WRITES)),
+            *(one for row in LOCKS for one in _beside(row, ETCD, ZOOKEEPER, RELEASE)),
+        ],
+        "other side",
     ),
     Section(
         "Large values",
         "One client of the same load generators has 64 requests at a time, or two with 1 MB.",
         (
             Row("own-write-20kB", "writes of 20 kB"),
-            Row("own-write-1MB", "writes of 1 MB", headline="writes of 1 MB"),
+            Row("own-write-1MB", "writes of 1 MB"),
         ),
     ),
     Section(
@@ -73,7 +119,7 @@ SECTIONS = (
             Row(
                 "api-write-one", "writes from one caller", headline="one writer through etcd's API"
             ),
-            Row("api-write-64", "writes from 64 callers", headline="64 writers through etcd's API"),
+            Row("api-write-64", "writes from 64 callers"),
             Row("api-read-different", "reads of different keys from 64 callers"),
             Row("api-range", "ranges of 100 keys from 16 callers"),
             Row("http-write", "writes over HTTP from 32 callers"),
@@ -86,12 +132,7 @@ SECTIONS = (
         " share the processors with the store. Rounds are three times as long as usual.",
         (
             Row("kubernetes", "updates"),
-            Row(
-                "kubernetes",
-                "processor time of the store for an update",
-                "servers_us",
-                "processor time per Kubernetes update",
-            ),
+            Row("kubernetes", "processor time of the store for an update", "servers_us"),
         ),
     ),
     Section(
@@ -108,12 +149,7 @@ SECTIONS = (
         " usual. At 1% loss, p99 lies at the edge of the writes that wait for a timeout, and jumps"
         " between two values. So that row has the mean of the slowest 5%, which includes them all.",
         (
-            Row(
-                "loss-1",
-                "slowest 5% of writes at 1% loss",
-                "slowest_ms",
-                "slowest 5% of writes at 1% packet loss",
-            ),
+            Row("loss-1", "slowest 5% of writes at 1% loss", "slowest_ms"),
             Row("loss-5", "median of writes at 5% loss", "p50_ms"),
             Row("loss-5", "p99 of writes at 5% loss", "p99_ms"),
         ),
@@ -149,9 +185,7 @@ SECTIONS = (
         (
             Row("footprint", "an empty server", "server_bytes"),
             Row("footprint", "an empty server with raftudp's etcd gateway", "with_gateway_bytes"),
-            Row(
-                "restores", "a server with 200,000 keys", "server_bytes", "memory with 200,000 keys"
-            ),
+            Row("restores", "a server with 200,000 keys", "server_bytes"),
         ),
     ),
     Section(
@@ -166,9 +200,9 @@ SECTIONS = (
         " job until it is finished. An unmeasured load comes first, because Java starts slowly.",
         (
             Row("kazoo-increments", "increments from 16 callers", headline="counter, 16 callers"),
-            Row("kazoo-jobs", "jobs of 8 workers", headline="job queue, 8 workers"),
+            Row("kazoo-jobs", "jobs of 8 workers"),
         ),
-        "ZooKeeper",
+        ZOOKEEPER,
     ),
     Section(
         "Counters and queues on Redis",
@@ -179,7 +213,7 @@ SECTIONS = (
         " that adds a job to the start of its function, for jobs that are at least 0.1 s apart.",
         (
             Row("rq-increments", "increments from 16 callers", headline="counter, 16 callers"),
-            Row("rq-jobs", "jobs of 8 workers", headline="job queue, 8 workers"),
+            Row("rq-jobs", "jobs of 8 workers"),
             Row("rq-start", "time until one of 16 idle workers starts a job", "p50_ms"),
         ),
         "Redis",
@@ -201,7 +235,8 @@ SECTIONS = (
     ),
     Section(
         "Compared with the previous release",
-        "Each side has its own replicas, gateways and clients. Under the steady load, 48 clients"
+        "The other side is the last release before the measured commit."
+        " Each side has its own replicas, gateways and clients. Under the steady load, 48 clients"
         " write about 500 times a second at random moments, and three watch all keys.",
         (
             Row("release-write-one", "writes from one client"),
@@ -224,6 +259,12 @@ SECTIONS = (
         ),
         RELEASE,
     ),
+    Section(
+        "Compared with itself",
+        "Both clusters run the same code, so any difference is an error of the method.",
+        (Row("same-code-write-one", "writes from one client"),),
+        "second cluster",
+    ),
 )
 ROWS = [row for section in SECTIONS for row in section.rows]
 MAIN_ROWS = [row for one in SECTIONS for row in one.rows if row.headline or one.other == RELEASE]
@@ -234,6 +275,7 @@ class Headline(NamedTuple):
     title: str
     other: str
     compared: Compared
+    machine: str
 
     @property
     def label(self) -> str:
@@ -241,10 +283,11 @@ class Headline(NamedTuple):
 
 
 def headlines(results: Results) -> list[Headline]:
-    """The figures for the README, as far as they were measured."""
-    return [
-        Headline(row.headline, section.other, one)
-        for section in SECTIONS
-        for row in section.rows
-        if row.headline and (one := row.compared(results))
-    ]
+    """The figures for the README, as far as they were measured, each with its strongest peer."""
+    by_title = defaultdict(list)
+    for section in SECTIONS:
+        for row in section.rows:
+            if row.headline and (one := row.compared(results)):
+                other, machine = row.peer or section.other, results[row.load].machine
+                by_title[row.headline].append(Headline(row.headline, other, one, machine))
+    return [min(rows, key=lambda row: row.compared.advantage.mean) for rows in by_title.values()]

@@ -14,16 +14,12 @@ from math import cos, exp, inf, log, pi, sqrt, tan
 from statistics import fmean, stdev
 from typing import NamedTuple
 
-CONFIDENCE = 0.995
-"""A load ends at its first verdict, so each pair of rounds is a new chance for a false one. This
-level is high enough for that: test_results.py counts the false verdicts."""
+CONFIDENCE = 0.95
 ROUNDS_MINIMUM = 6
 """Fewer rounds agree by chance too often."""
-LEAD = 1.05
-"""A side with a smaller lead is not called better."""
-TOLERANCE = 1.1
-"""The sides are equal if the interval excludes a larger factor between them. It is above `LEAD`,
-so enough rounds always give a verdict."""
+MARGIN = 1.15
+"""Two clusters of the same code can differ by nearly this factor, however many rounds they run. So
+a verdict needs the whole interval on one side of it. test_results.py counts the false verdicts."""
 
 
 class Verdict(Enum):
@@ -51,11 +47,11 @@ class Estimate(NamedTuple):
     @property
     def verdict(self) -> Verdict:
         """If above 1 is better."""
-        if self.low > 1 and self.mean >= LEAD:
+        if self.low > MARGIN:
             return Verdict.BETTER
-        if self.high < 1 and self.mean <= 1 / LEAD:
+        if self.high < 1 / MARGIN:
             return Verdict.WORSE
-        if self.low >= 1 / TOLERANCE and self.high <= TOLERANCE:
+        if self.low >= 1 / MARGIN and self.high <= MARGIN:
             return Verdict.EQUAL
         return Verdict.UNCLEAR
 
