@@ -69,6 +69,17 @@ class Transacted(NamedTuple):
         return self.done
 
 
+class LockTaken(Swapped):
+    """The result of a write that took a lock, if the leader has sent the token with it."""
+
+    value: bytes
+    """The value of the lock's key."""
+
+
+class LockUnwanted(Transacted):
+    """The result of a release, if the leader knows of no other client that wants the lock."""
+
+
 class Renewed(NamedTuple):
     """A renewal was executed. True if the key was renewed."""
 

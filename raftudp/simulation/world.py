@@ -561,7 +561,8 @@ class World:
             f" {newest and len(newest.committed)} committed; operators"
             f" {[o.name for o in self.administrators.running]}; watchers"
             f" {[one.position for one in self._watchers]}; lockers"
-            f" {[one.has_finished for one in self._lockers]}; {where} {self.restores.unsettled}"
+            f" {[one.has_finished for one in self._lockers]}, without a turn"
+            f" {sorted(self._resource.unserved)}; {where} {self.restores.unsettled}"
             f" {self.service.unsettled}"
         )
 

@@ -179,7 +179,7 @@ class Looper:
     def _begin(self) -> None:
         now_us = self._began_us = self._schedule.now_us
         self._lock = LockProgress(KEY, b"%d" % self._number, 10_000, self._random)
-        self._own_locks.line_up(self._lock, now_us, SECOND)
+        self._own_locks.line_up(self._lock, now_us, 2 * SECOND)
         self._ask()
 
     def _ask(self) -> None:

@@ -65,8 +65,8 @@ def held(world: World) -> LockProgress:
     return lock
 
 
-def test_a_free_lock_needs_two_requests() -> None:
-    """One writes the key, the other reads the token of exactly this write."""
+def test_the_token_is_read_if_the_result_lacks_it() -> None:
+    """One request writes the key, the other reads the token of exactly this write."""
     world = World()
     lock = progress()
     sent_us = world.now_us

@@ -268,7 +268,7 @@ class LockJob(KeeperJob, Generic[KeeperT, HeldT]):
             self.held.lost.set()
         self._wanted.own_locks.end(self._progress, boot_us())
         if request := self._progress.release(boot_us(), self._wanted.cluster()):
-            yield AskCluster(request, self.end_s, is_cancellable=False)
+            self._progress.released((yield AskCluster(request, self.end_s, is_cancellable=False)))
 
 
 class AcquireCall:

@@ -49,7 +49,7 @@ class LockAttempt:
         """Whether a write that can take the lock has no result yet."""
         self._has_unknown_write = False
         if wanted.waits:
-            wanted.own_locks.line_up(progress, now_us, timeout_us // 2)
+            wanted.own_locks.line_up(progress, now_us, timeout_us)
 
     @property
     def may_have_lock(self) -> bool:

@@ -26,7 +26,7 @@ from random import Random
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.client.requests import WAIT_MS, Get, ReadChanges, Release
-from raftudp.client.results import Changes, Found, Renewed, Swapped, Value
+from raftudp.client.results import Changes, Found, LockTaken, LockUnwanted, Renewed, Swapped, Value
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.commands import PutWithTtl, RenewTtl, Transaction
 from raftudp.core.store.keys.items import Item
@@ -89,7 +89,7 @@ class _Phase(Enum):
     TRYING = auto()
     """It writes the key if it is absent."""
     READING = auto()
-    """It has the lock, and reads its token."""
+    """It has the lock, and reads its token, because the result of the write did not have it."""
     BEGINNING = auto()
     """It has the lock, and must renew it first: the answers took long, or the lock has a hold."""
     WAITING = auto()
@@ -141,6 +141,10 @@ class LockProgress:
         """The earliest time for the next attempt that is made only to find the leader."""
         self._pause_us = 0
         """How long to leave the lock to others at first, if the leader has no queue."""
+        self._first_wait_us = 0
+        """How long the leader may hold the first request for a turn."""
+        self._is_unwanted = False
+        """Whether no other client wanted the lock when it was released."""
         self._waiting_since_us: int | None = None
         """When this client learned first that another one had the lock."""
         self.releases_missed = 0
@@ -184,10 +188,15 @@ class LockProgress:
         in_time_us = self.until_us - self._ttl_ms * 1_000 // RENEWALS_PER_TTL
         return self.is_held and self._sent_us < self.due_us < in_time_us
 
-    def wait_behind(self, earlier: LockProgress, pause_us: int) -> None:
+    def wait_behind(self, earlier: LockProgress, pause_us: int, timeout_us: int) -> None:
         """This client had the lock until now, so clients that wait for it go first. If the leader
         has no queue, they get it in a pause of this length.
         """
+        if earlier._is_unwanted:
+            return
+        # Without an answer before its timeout, the caller could not say that the lock is taken.
+        if timeout_us >= 2 * WAIT_MS * 1_000:
+            self._first_wait_us = WAIT_MS * 1_000
         self._phase, self._pause_us = _Phase.WAITING, pause_us
         self._cluster, self._read_up_to = earlier._cluster, earlier.revision
 
@@ -197,7 +206,7 @@ class LockProgress:
         if self._phase is _Phase.WAITING:
             where = self._cluster or cluster
             if where is not None and not (self._is_free and now_us >= self._try_us):
-                wait_us = WAIT_MS * 1_000 if self.has_waited else 0
+                wait_us = WAIT_MS * 1_000 if self.has_waited else self._first_wait_us
                 if self._is_free:
                     wait_us = self._try_us - now_us
                 wait_ms = -(-wait_us // 1_000)
@@ -235,6 +244,10 @@ class LockProgress:
         expected = ((self.key, self.value or self.revision),)
         return Release(Transaction(expected, (), (self.key,)), where)
 
+    def released(self, result: Value | ClientError) -> None:
+        """Called when the release has ended."""
+        self._is_unwanted = isinstance(result, LockUnwanted)
+
     def _is_in(self, cluster: Cluster | None) -> bool:
         """Whether the latest attempt was made in this cluster and epoch, as far as is known."""
         return cluster is None or self._cluster in (None, cluster)
@@ -247,6 +260,8 @@ class LockProgress:
         match value:
             case Swapped(swapped, revision):
                 self._receive_attempt(revision, now_us, swapped=swapped)
+                if isinstance(value, LockTaken) and self._is_in(cluster):
+                    self._receive_token(Item(self.key, value.value, revision), now_us)
             case Found(item):
                 self._receive_token(item if self._is_in(cluster) else None, now_us)
             case Changes():

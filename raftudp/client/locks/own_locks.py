@@ -1,8 +1,8 @@
 """Which locks a client uses and holds, and when it must let others go first.
 
 A client that releases a lock could take it again before those who wait hear of the release. So it
-asks the leader for its turn first. If the leader has no queue, a client that does this for a while
-pauses once, for longer than the delay of a watch.
+asks the leader for its turn first, unless the leader has said that nobody waits. If the leader has
+no queue, a client that does this for a while pauses once, for longer than the delay of a watch.
 """
 
 import threading
@@ -103,14 +103,14 @@ class OwnLocks:
             return 0
         return max(turn.ended_us + PAUSE_US - now_us, 0)
 
-    def line_up(self, progress: "LockProgress", now_us: int, pause_us_maximum: int) -> None:
+    def line_up(self, progress: "LockProgress", now_us: int, timeout_us: int) -> None:
         """Called when the client wants a lock. If it had the same one until now, let others go
         first.
         """
         turn = self._ended.get(progress.key)
         if turn is not None and now_us < turn.ended_us + PAUSE_US:
-            pause_us = min(self.pause_us(progress.key, now_us), pause_us_maximum)
-            progress.wait_behind(turn.progress, pause_us)
+            pause_us = min(self.pause_us(progress.key, now_us), timeout_us // 2)
+            progress.wait_behind(turn.progress, pause_us, timeout_us)
 
     def begin(self, progress: "LockProgress", now_us: int) -> None:
         """Called when the client got a lock."""

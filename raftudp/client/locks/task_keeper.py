@@ -1,4 +1,7 @@
-"""Drives the keeper of an `AsyncClient`, with a task that runs while there are jobs."""
+"""Drives the keeper of an `AsyncClient`, with callbacks of the event loop.
+
+A task would not do: `asyncio.run` cancels all tasks when it ends, and blocks may run after that.
+"""
 
 from __future__ import annotations
 
@@ -29,8 +32,8 @@ class TaskKeeper(Keeper):
         super().__init__(submit, own_locks)
         self._require_open = require_open
         self._settle = settle
-        self._task: asyncio.Task[None] | None = None
-        self._woken = asyncio.Event()
+        self._woken_in: asyncio.AbstractEventLoop | None = None
+        """The event loop that is about to run a turn."""
         self._timer: asyncio.TimerHandle | None = None
 
     async def enter(self, job: KeeperJob) -> None:
@@ -40,9 +43,6 @@ class TaskKeeper(Keeper):
         begun = asyncio.Event()
         job.on_begin = begun.set
         self._start(job)
-        if self._task is None or self._task.done() or self._task.cancelling():
-            self._task = asyncio.create_task(self._run())
-            self._task.add_done_callback(lambda _: self._wake())
         self._wake()
         await self._wait(job, begun)
         if job.error is not None:
@@ -71,24 +71,18 @@ class TaskKeeper(Keeper):
             raise
 
     def _wake(self) -> None:
-        if self._task is None or not self._task.done():
-            self._woken.set()
-        elif (self._posted or self._jobs) and not self._loop.is_closed():
-            # `asyncio.run` cancels all tasks when it ends. Blocks and `close` may run after that.
+        has_work = self._posted or self._jobs
+        if has_work and self._woken_in is not self._loop and not self._loop.is_closed():
             self._loop.call_soon(self._timed_turn)
+            self._woken_in = self._loop
 
-    def _timed_turn(self) -> bool:
-        """Run a turn, and set the timer for the next one. Returns whether there is work left."""
+    def _timed_turn(self) -> None:
+        """Run a turn, and set the timer for the next one."""
+        self._woken_in = None
         if self._timer is not None:
             self._timer.cancel()
         wait_s = self._turn()
         self._timer = None if wait_s is None else self._loop.call_later(wait_s, self._wake)
-        return wait_s is not None
-
-    async def _run(self) -> None:
-        while self._timed_turn():
-            await self._woken.wait()
-            self._woken.clear()
 
 
 class AsyncLostEvent(asyncio.Event):

@@ -9,13 +9,17 @@ from contextlib import suppress
 from functools import partial
 from math import inf
 from queue import Empty, SimpleQueue
-from typing import Protocol
+from typing import Final, Protocol
 
+from raftudp.client.connection.uwsgi import uwsgi_will_fork
 from raftudp.client.locks.keeper import Keeper, Submit
 from raftudp.client.locks.keeper_job import KeeperJob
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.common.clock import monotonic_s
 from raftudp.errors import ClientError, OutcomeUnknown
+
+LINGER_S: Final = 0.1
+"""How long the thread waits for another job, so that a loop does not start one for each block."""
 
 
 class _SessionThread(Protocol):
@@ -86,12 +90,21 @@ class ThreadKeeper(Keeper):
         while self._posted and self._running.acquire(blocking=False):
             try:
                 self._thread_id = threading.get_ident()
-                while (wait_s := self._turn()) is not None:
-                    with suppress(Empty):
-                        self._woken.get(timeout=wait_s)
+                while self._wait(self._turn()):
+                    pass
             finally:
                 self._thread_id = None
                 self._running.release()
+
+    def _wait(self, wait_s: float | None) -> bool:
+        """Wait for the next turn. Returns whether the thread is still needed."""
+        if wait_s is None and (self.own_locks.is_closed or uwsgi_will_fork()):
+            return False
+        try:
+            self._woken.get(timeout=LINGER_S if wait_s is None else wait_s)
+        except Empty:
+            return wait_s is not None
+        return True
 
     def _log_in_thread(self, write: Callable[[], None]) -> None:
         with suppress(RuntimeError):  # no thread can start; the renewals matter more

@@ -18,6 +18,8 @@ REVISION_FIELDS: Final[dict[type, str]] = {
     results.Deleted: "revision",
     results.Swapped: "revision",
     results.Transacted: "revision",
+    results.LockTaken: "revision",
+    results.LockUnwanted: "revision",
     results.Renewed: "revision",
     results.Executed: "revision",
     results.RestoreResult: "revision",

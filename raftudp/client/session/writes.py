@@ -20,6 +20,8 @@ from raftudp.client.requests import LONG_VALUE_BYTES, is_long
 from raftudp.client.results import (
     Deleted,
     Executed,
+    LockTaken,
+    LockUnwanted,
     Renewed,
     Replied,
     RestoreResult,
@@ -195,9 +197,15 @@ class PendingWrite(PendingOperation):
             case OpenSession() | UseMachine() | CompareMachines() | ExpireKey():
                 raise AssertionError("no caller waits for the opening of a session")
 
-    def value_of_call(self, answer: Called) -> Executed | Replied | OutcomeUnknown:
+    def value_of_call(self, answer: Called) -> Value | OutcomeUnknown:
         """The result for the caller. If it is invalid, a repetition would not help."""
         if not is_keyspace_operation(self.operation):
+            if isinstance(self.operation, PutWithTtl):
+                taken = LockTaken(True, answer.revision, self.request_id)
+                taken.value = answer.data
+                return taken
+            if isinstance(self.operation, Transaction):
+                return LockUnwanted(True, answer.revision, self.request_id)
             return Replied(answer.data, answer.status, answer.revision)
         if answer.status is CallStatus.FAILED:
             why = f"the replica can't encode its result: {answer.data.decode(errors='replace')}"

@@ -23,7 +23,7 @@ from raftudp.core.store.keys.intervals import range_after
 if TYPE_CHECKING:
     from raftudp.formats.wire.admin_messages import AnswerToAdmin, RequestOfAdmin
 
-PROTOCOL: Final = 4
+PROTOCOL: Final = 5
 """The version of these messages. It rises with each release that adds a request or an answer, and
 if a release that is too old has the same one.
 """
@@ -191,7 +191,7 @@ class Called(NamedTuple):
     """The answer of a user's own state machine to one command, after it was committed and applied.
 
     It takes the place of a `WriteResult`. It also answers the commands of etcd's API, with data in
-    the format of `formats.encoding.keyspace`.
+    the format of `formats.encoding.keyspace`, and from protocol 5 on some writes of a lock.
     """
 
     client_id: bytes

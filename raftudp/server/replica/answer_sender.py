@@ -28,6 +28,7 @@ from raftudp.server.replica.compat.translator import (
 )
 from raftudp.server.replica.guards.availability import Availability
 from raftudp.server.replica.received import (
+    BATCHING_ORIGINS,
     AnswerTo,
     Observer,
     Origin,
@@ -190,7 +191,7 @@ def _checked_body(origin: Origin, answer: Answer) -> bytes:
     body = encode_answer(answer)
     if len(body) > MESSAGE_BYTES_MAXIMUM:
         raise EncodeError(f"it has {len(body)} bytes, and the limit is {MESSAGE_BYTES_MAXIMUM}")
-    if type(origin) is Origin and type(answer) not in _WITH_DATA:
+    if type(origin) in BATCHING_ORIGINS and type(answer) not in _WITH_DATA:
         try:
             decode_answer(body)
         except DecodeError as error:

@@ -30,6 +30,12 @@ class Origin(NamedTuple):
         return len(self.process) > IDENTIFIER_BYTES
 
 
+class PlainLockOrigin(Origin):
+    """A client of protocol 3 or 4. It expects a `WriteResult` for each write of a lock."""
+
+    __slots__ = ()
+
+
 class UnbatchedOrigin(Origin):
     """A client of protocol 1 (version 0.7.0) or 2. It does not know `CalledBatch`."""
 
@@ -57,8 +63,12 @@ EARLIER_ORIGINS: Final[dict[str, type[Origin]]] = {
     "": UnversionedOrigin,
     "p1": UnbatchedOrigin,
     "p2": UnbatchedOrigin,
+    "p3": PlainLockOrigin,
+    "p4": PlainLockOrigin,
 }
 """By the sender's name in the envelope. All other clients have an `Origin`."""
+BATCHING_ORIGINS: Final = (Origin, PlainLockOrigin)
+"""The clients that know `CalledBatch`."""
 
 
 class ReceivedRequest(NamedTuple):

@@ -34,7 +34,7 @@ from raftudp.formats.wire.client_messages import (
 from raftudp.formats.wire.part_sender import SHORT_BYTES
 from raftudp.limits import BODY_BYTES_MINIMUM, COMMANDS_PER_REQUEST_MAXIMUM, IDENTIFIER_BYTES
 from raftudp.server.replica.failed_answers import fault_of, substitute_for
-from raftudp.server.replica.received import AnswerTo, FormatFault, Origin
+from raftudp.server.replica.received import BATCHING_ORIGINS, AnswerTo, FormatFault, Origin
 from raftudp.server.replica.scheduling.alarms import NOW, Alarm
 
 ANSWER_OVERHEAD_BYTES: Final = 64
@@ -89,7 +89,7 @@ class ResponseBatcher:
 
     def add_called(self, origin: Origin, called: Called) -> None:
         """Add the receipt of a command, or the answer of a user's state machine."""
-        knows_batches = type(origin) is Origin
+        knows_batches = type(origin) in BATCHING_ORIGINS
         if knows_batches and len(called.data) <= _SURELY_SMALL_BYTES:
             self.is_empty = False
             self._calls.setdefault((origin, called.client_id), []).append(called)

@@ -139,6 +139,7 @@ class ClientService:
             sender.reports,
             data_limit,
             lock_queues=self.lock_queues,
+            has_queue=sender.translator.locks.has_queue,
             keyspace=self._keyspace,
             ttl_expiry=self.ttl_expiry,
             log_work=self.log_work,

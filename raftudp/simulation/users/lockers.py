@@ -3,6 +3,9 @@
 They run the real `LockProgress`, with clocks of their own, and stand still at random moments. So
 some of them use the protected resource after they have lost the lock. The resource refuses them by
 their fencing tokens.
+
+After the faults, all take the lock without a rest until each has had it. So a run with a starved
+waiter does not finish.
 """
 
 from __future__ import annotations
@@ -14,7 +17,7 @@ from raftudp.client.locks.lock_progress import LockProgress, key_of
 from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Renewed, Value
 from raftudp.core.consensus.vocabulary import Cluster
-from raftudp.errors import ClientError
+from raftudp.errors import ClientError, StoreFull
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
@@ -60,6 +63,8 @@ class Resource:
         """By token."""
         self.highest_granted = 0
         """The highest token that any client got."""
+        self.unserved: set[str] = set()
+        """The clients that have not had the lock since the faults ended."""
 
     @property
     def newest_cluster(self) -> Cluster | None:
@@ -86,6 +91,7 @@ class Resource:
                     f"{locker.name} got the lock with {token}, and {last.locker.name} still holds"
                     f" it with {self.highest_granted}",
                 )
+        self.unserved.discard(locker.name)
         self._grants[token] = _Grant(locker, cluster, now_us)
         self.highest_granted = max(self.highest_granted, token)
 
@@ -134,11 +140,16 @@ class Locker(SimulatedCaller):
     @property
     def has_finished(self) -> bool:
         """Whether it has released the lock for good."""
-        return self._progress is None and self._is_finishing
+        return self._progress is None and self._may_stop
+
+    @property
+    def _may_stop(self) -> bool:
+        return self._is_finishing and not self._resource.unserved
 
     def finish(self) -> None:
-        """Don't get the lock again."""
-        self._is_finishing = True
+        """Stop when each client has had the lock once more."""
+        self._is_finishing, self._uses_left = True, 0
+        self._resource.unserved.add(self.name)
 
     def has_lock(self, token: int) -> bool:
         """Whether its own clock says that it still holds the lock with this token."""
@@ -156,13 +167,13 @@ class Locker(SimulatedCaller):
     # ---- the lock
 
     def _begin(self) -> None:
-        if self._is_finishing:
+        if self._may_stop:
             return
         self._progress = LockProgress(LOCK, self.name.encode(), TTL_MS, self._random)
         if self._earlier is not None:
-            self._progress.wait_behind(self._earlier, 0)
+            self._progress.wait_behind(self._earlier, 0, TIMEOUT_US)
         self._has_token = False
-        self._uses_left = self._random.randrange(USES_MAXIMUM)
+        self._uses_left = 1 if self._is_finishing else self._random.randrange(USES_MAXIMUM)
         self._ask()
 
     def _ask(self) -> None:
@@ -174,7 +185,7 @@ class Locker(SimulatedCaller):
             return
         now_us = self._now_us()
         is_over = progress.is_lost or (progress.is_held and now_us >= progress.until_us)
-        if is_over or (self._is_finishing and not progress.is_held):
+        if is_over or (self._may_stop and not progress.is_held):
             self._release()
             return
         if progress.due_us > now_us:
@@ -208,10 +219,14 @@ class Locker(SimulatedCaller):
         self._handle = 0
         progress = self._progress
         if progress is None:  # the release has ended
+            if self._earlier is not None:
+                self._earlier.released(value)
             self._rest()
             return
         if isinstance(value, ClientError):
             progress.fail(value, self._now_us())
+            if isinstance(value, StoreFull):  # the limit stays after the faults
+                self._resource.unserved.discard(self.name)
         else:
             progress.receive(value, self._now_us(), self._session.roster.cluster)
             if isinstance(value, Renewed) and value.done:
@@ -225,7 +240,8 @@ class Locker(SimulatedCaller):
     def _release(self) -> None:
         assert self._progress is not None
         cluster = self._session.roster.cluster
-        self._earlier = self._progress if self._random.random() < LINE_UP_SHARE else None
+        lines_up = self._is_finishing or self._random.random() < LINE_UP_SHARE
+        self._earlier = self._progress if lines_up else None
         request, self._progress = self._progress.release(self._now_us(), cluster), None
         if request is None:
             self._rest()
@@ -233,7 +249,8 @@ class Locker(SimulatedCaller):
             self._submit(request)
 
     def _rest(self) -> None:
-        self._schedule.after(self._random.randrange(REST_US), self._begin)
+        rest_us = 0 if self._is_finishing else self._random.randrange(REST_US)
+        self._schedule.after(rest_us, self._begin)
 
     # ---- the resource
 
@@ -248,7 +265,7 @@ class Locker(SimulatedCaller):
             self._release()
             return
         self._uses_left -= self._uses_left > 0
-        if self._random.random() < STANDSTILL_SHARE:
+        if not self._is_finishing and self._random.random() < STANDSTILL_SHARE:
             self._stand_still(progress)
         else:
             self._resource.use(self, progress.token)

@@ -10,6 +10,7 @@ import pytest
 from raftudp.client.requests import Get, Release
 from raftudp.core.store.commands import Put, PutWithTtl, RenewTtl, Transaction
 from raftudp.errors import NoAnswer, NotDone, OutcomeUnknown
+from raftudp.server.replica.requests.write_requests import WriteRequests
 from tests.gateways.http.world import Served, World
 from tests.in_memory_async_client import Pause, failing
 
@@ -58,8 +59,11 @@ def test_a_late_renewal_does_not_shorten_a_lock(
     ],
     ids=["write", "read of the token"],
 )
-def test_a_lost_answer_is_unknown(world: World, fault: Any) -> None:
-    """The release in the background may never arrive."""
+def test_a_lost_answer_is_unknown(
+    world: World, fault: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The release in the background may never arrive. An older leader sends no token."""
+    monkeypatch.setattr(WriteRequests, "_lock_receipt", lambda *_: None)
     http = world.gateway(timeout_s=0.5)
     http.client.before = failing(LOST, lambda operation: isinstance(operation, Release))
     http.client.after = fault

@@ -5,24 +5,27 @@ from __future__ import annotations
 import pytest
 
 from raftudp.core.consensus.state import NEVER
-from raftudp.core.store.commands import Delete, Put, PutWithTtl
+from raftudp.core.store.commands import Delete, Put, PutWithTtl, Transaction
 from raftudp.core.store.keys.changes import Loss, Place
 from raftudp.core.store.keys.history import HistoryLimits
 from raftudp.formats.wire.client_messages import (
     Answer,
+    Called,
     LockTurn,
     LockWait,
     RefusalReason,
     RequestRefused,
     WatchPage,
+    WriteAnswer,
 )
 from raftudp.formats.wire.compat.messages import WAITS_FOR_LOCK, WatchAnswer, WatchRequest
 from raftudp.limits import WATCHES_MAXIMUM
 from raftudp.server.replica.compat.changes import decode_changes
 from raftudp.server.replica.compat.locks import OLD_CLIENT_US, OldLocks
-from raftudp.server.replica.received import Origin, UnversionedOrigin
+from raftudp.server.replica.received import EARLIER_ORIGINS, Origin, UnversionedOrigin
 from raftudp.server.replica.requests.lock_queues import (
     ATTEMPT_US,
+    CONTENDED_US,
     KEPT_US,
     LockQueues,
 )
@@ -39,6 +42,7 @@ from tests.server.replica.watched_store import SECOND, WatchedStore
 
 KEY = b"raftudp/lock/a"
 TAKEN, FREE = Put(KEY, b"1 me"), Delete(KEY)
+ATTEMPT, RELEASE = PutWithTtl(KEY, b"me", 10_000, 0, 1), Transaction((), (), (KEY,))
 
 
 class Leader(WatchedStore):
@@ -200,6 +204,37 @@ def test_the_version_of_a_client_is_seen_in_its_attempt(
         attempt = PutWithTtl(KEY, b"me", 10_000, 0, minimum)
         client.execute(attempt)
         assert queues.has_queue(KEY, cluster.now_us) is has_queue
+
+
+def test_a_release_says_if_nobody_wants_the_lock(
+    cluster: InMemoryCluster, client: InMemoryClient, leader: Node
+) -> None:
+    """Its client may then take it again without asking for its turn."""
+
+    def is_unwanted() -> bool:
+        return Called in map(type, client.execute(RELEASE))
+
+    client.execute(ATTEMPT)
+    assert is_unwanted()
+    for _ in range(2):
+        client.execute(ATTEMPT)
+    assert not is_unwanted(), "the client whose attempt has failed is not in the queue yet"
+    cluster.run(CONTENDED_US)
+    client.execute(ATTEMPT)
+    client.send(leader, LockWait(1, KEY, 1, 1_000))
+    assert not is_unwanted()
+    client.execute(ATTEMPT)
+    assert is_unwanted()
+    leader.replica.service.sender.translator.locks.note_attempt(KEY, cluster.now_us)
+    client.execute(ATTEMPT)
+    assert not is_unwanted(), "without a queue, the leader does not know who waits"
+
+
+@pytest.mark.parametrize("name", ["p2", "p3", "p4"])
+def test_older_clients_get_plain_results(client: InMemoryClient, name: str) -> None:
+    client.origin = EARLIER_ORIGINS[name](*client.origin)
+    for write in (ATTEMPT, RELEASE):
+        assert only(client.execute(write), WriteAnswer)
 
 
 def test_no_deadline_is_left_without_a_queue() -> None:

@@ -39,6 +39,7 @@ def test_the_class_name_of_a_restore(running: str, restored: str, is_proposed: b
         responses,
         [],
         Mock(),
+        has_queue=lambda *_: True,
         lock_queues=Mock(),
         keyspace=Mock(epoch=1),
         ttl_expiry=Mock(),

@@ -33,6 +33,8 @@ ATTEMPT_US: Final = 50_000
 """How long a client has for its attempt before the next one is told."""
 KEPT_US: Final = 1_000_000
 """How long an empty queue is kept after a client was told."""
+CONTENDED_US: Final = 1_000_000
+"""How long a client whose attempt has failed may need to join the queue."""
 
 
 @dataclass(slots=True)
@@ -68,6 +70,8 @@ class LockQueues:
         self._responses = responses
         self.by_key: dict[bytes, _Queue] = {}
         """By the key of the lock."""
+        self._failed_us: OrderedDict[bytes, int] = OrderedDict()
+        """The latest failed attempt by key, the oldest one first."""
         self._count = 0
         """How many requests wait."""
         self._due: OrderedDict[bytes, bool] = OrderedDict()
@@ -120,6 +124,21 @@ class LockQueues:
             if queue.waiting and 2 * self._work < self._budget.share:
                 self._tell_first(key, queue, now_us)
                 self.alarm.set()
+
+    def note_failed_attempt(self, key: bytes, now_us: int) -> None:
+        """Called when a client has found the lock taken."""
+        failed_us = self._failed_us
+        failed_us[key] = now_us
+        failed_us.move_to_end(key)
+        while next(iter(failed_us.values())) + CONTENDED_US <= now_us:
+            failed_us.popitem(last=False)
+
+    def is_wanted(self, key: bytes, now_us: int) -> bool:
+        """Whether a client waits for this lock, has its turn, or is about to join the queue."""
+        queue = self.by_key.get(key)
+        if queue is not None and (queue.waiting or now_us < queue.next_us):
+            return True
+        return key in self._failed_us and now_us < self._failed_us[key] + CONTENDED_US
 
     def refuse_all(self, reason: RefusalReason) -> None:
         """Refuse all requests, because this replica is not the leader any more."""

@@ -74,6 +74,7 @@ from raftudp.formats.wire.client_messages import (
 )
 from raftudp.limits import (
     ITERATION_SHARE_WORK,
+    LOCK_PREFIX,
     PENDING_WRITES_MAXIMUM,
     SMALL_WORK,
     TOKEN_MINIMUM_MAXIMUM,
@@ -161,6 +162,7 @@ class WriteRequests:
         data_limit: DataLimit,
         *,
         lock_queues: LockQueues,
+        has_queue: Callable[[bytes, int], bool],
         keyspace: KeyspaceRequests,
         ttl_expiry: TtlExpiry,
         log_work: LogWork,
@@ -193,6 +195,7 @@ class WriteRequests:
         self._audit = TokenAudit(state_machine, reports)
         self.data_limit = data_limit
         self._lock_queues = lock_queues
+        self._has_queue = has_queue
         self._keyspace = keyspace
         self._ttl_expiry = ttl_expiry
         self._time_of_day_us = time_of_day_us
@@ -464,6 +467,8 @@ class WriteRequests:
         self.data_limit.forget(key)
         if self._audit.pending:
             self._audit.end(key, "done" if result.outcome is Outcome.DONE else "not done")
+        if result.outcome is Outcome.DIFFERENT and type(command.operation) is PutWithTtl:
+            self._lock_queues.note_failed_attempt(command.operation.key, now_us)
         work = self._answer(pending.origin, key, result, now_us, command.operation)
         duration_us = now_us - pending.received_us
         self.durations.note(duration_us)
@@ -579,10 +584,33 @@ class WriteRequests:
                 called = Called(client_id, sequence, revision, CallStatus.DONE, b"")
                 steps = self._answer_later(origin, called, data)
                 self._turns.add((origin.process, Called), (origin, key), steps, now_us)
+        elif (
+            is_done
+            and type(origin) is Origin
+            and (receipt := self._lock_receipt(operation, revision, now_us)) is not None
+        ):
+            self._responses.add_called(
+                origin, Called(client_id, sequence, revision, CallStatus.DONE, receipt)
+            )
         else:
             written = WriteResult(sequence, outcome, revision)
             self._responses.add_written([(origin, client_id, written)])
         return 0
+
+    def _lock_receipt(self, done: Operation | None, revision: int, now_us: int) -> bytes | None:
+        """The value of a lock that was taken, or b"" for the release of one that nobody wants. Each
+        saves the client a request. None for any other write.
+        """
+        match done:
+            case PutWithTtl(key, expected=0, token_minimum=int()):
+                # If the write is a repetition, another client may have the lock by now.
+                item = None if self._state_machine.is_half_applied else self._state_machine.get(key)
+                if item is not None and item.revision == revision:
+                    return item.value
+            case Transaction(deletes=[key]) if key.startswith(LOCK_PREFIX):
+                if self._has_queue(key, now_us) and not self._lock_queues.is_wanted(key, now_us):
+                    return b""
+        return None
 
     def _answer_later(
         self, origin: Origin, called: Called, steps: Stepwise[bytes]

@@ -13,14 +13,16 @@ from contextlib import AsyncExitStack, ExitStack, suppress
 from functools import partial
 from queue import SimpleQueue
 from types import FrameType
+from unittest.mock import Mock
 
 import pytest
 
 from raftudp import Client, LockLost, NotDone
-from raftudp.client.locks import held_lock
+from raftudp.client.locks import held_lock, thread_keeper
 from raftudp.client.locks.presence import Presence
 from raftudp.client.locks.thread_keeper import LostEvent
-from raftudp.core.store.commands import RenewTtl
+from raftudp.client.requests import ReadChanges, Release
+from raftudp.core.store.commands import PutWithTtl, RenewTtl
 from tests.in_memory_async_client import Pause
 from tests.suites.integration.replicas import wait_until
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
@@ -53,6 +55,57 @@ def test_many_blocks_share_a_thread(servers: ScriptedServers) -> None:
             blocks.enter_context(client.lock(f"n{number}", ttl=TTL_S))
             blocks.enter_context(client.present(f"k{number}", "", ttl=TTL_S))
         assert len(sys._current_frames()) <= threads + 1
+
+
+def test_blocks_in_a_loop_start_one_thread(
+    servers: ScriptedServers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(thread_keeper, "LINGER_S", TTL_S)
+    with Client(servers.addresses, key=KEY, timeout=60) as client:
+        start = Mock(wraps=client._thread.start_thread)
+        monkeypatch.setattr(client._thread, "start_thread", start)
+        for name in "abc":
+            with client.lock(name, ttl=TTL_S):
+                pass
+    client._keeper._wake()  # its thread would outlast the test
+    assert start.call_count == 1
+
+
+def record_requests(client: Holder) -> list[type]:
+    async def record(operation: object) -> None:
+        kinds.append(type(operation))
+
+    kinds: list[type] = []
+    client.before = record
+    return kinds
+
+
+@with_holder
+async def test_a_free_lock_takes_two_requests(client: Holder) -> None:
+    """Also if the client has just released it."""
+    requests = record_requests(client)
+    for name in "aab":
+        async with client.lock(name, ttl=TTL_S):
+            pass
+    assert requests == [PutWithTtl, Release] * 3
+
+
+@with_holder
+async def test_a_contended_lock_takes_three_requests(client: Holder) -> None:
+    """The clients take turns. The clock of the leader stands still, so none waits for a timer."""
+
+    async def loop(one: Holder) -> None:
+        for _ in range(3):
+            async with one.lock("n", ttl=TTL_S) as held:
+                holders[held.token] = one
+                await one.pass_time(0)
+
+    holders: dict[int, Holder] = {}
+    async with Holder(client.replicas) as other:
+        requests, _ = record_requests(client), record_requests(other)
+        await asyncio.gather(loop(client), loop(other))
+    assert [holders[token] for token in sorted(holders)] == [client, other] * 3
+    assert requests == [PutWithTtl, Release, *[ReadChanges, PutWithTtl, Release] * 2]
 
 
 @with_holder

@@ -117,18 +117,18 @@ async def test_wrong_arguments_are_explained(client: Holder) -> None:
 
 
 @with_holder
-async def test_many_leases_share_a_task_and_requests(client: Holder) -> None:
+async def test_many_leases_share_requests(client: Holder) -> None:
     """Also if they began at different times."""
     tasks, kept = len(asyncio.all_tasks()), []
     async with AsyncExitStack() as blocks:
         for _ in range(2 * RENEWALS_MAXIMUM):
             kept.append(await blocks.enter_async_context(client.lease(TTL_S)))
             client.now_us += 100_000
-        assert len(asyncio.all_tasks()) == tasks + 1
+        assert len(asyncio.all_tasks()) == tasks
         for _ in range(TTL_S + 10):
             await client.pass_time(1)
         assert client.renewals == 3 * 2 and not any(lease.lost.is_set() for lease in kept)
-    assert await client.leases() == [] and len(asyncio.all_tasks()) == tasks
+    assert await client.leases() == []
     with pytest.raises(LeaseNotFound, match="block has ended"):
         kept[0].check()
 
@@ -213,11 +213,9 @@ async def test_a_cancellation_at_any_moment_leaves_no_lease(client: Holder) -> N
 
 @with_holder
 async def test_closing_the_client_revokes_its_leases(client: Holder) -> None:
-    """Also after its tasks were cancelled, as `asyncio.run` does. Granted leases stay."""
+    """Granted leases stay."""
     granted = await client.grant_lease(TTL_S)
     async with client.lease(TTL_S) as lease, Holder(client.replicas) as other:
-        client._keeper._task.cancel()
-        await client.pass_time(1)
         await client.close()
         assert lease.lost.is_set() and await other.leases() == [granted.id]
     with pytest.raises(ClientError, match="closed"):
