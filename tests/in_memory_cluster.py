@@ -27,7 +27,7 @@ from raftudp.core.consensus.messages import AddressedMessage
 from raftudp.core.consensus.server import Server, ServerConfiguration
 from raftudp.core.consensus.trace import TraceEvent
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership, Role, ServerId
-from raftudp.core.store.commands import Command, Operation
+from raftudp.core.store.commands import Command, Operation, Outcome, PutWithTtl, Transaction
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.core.store.user_machine.runner import MachineRunner
 from raftudp.errors import EncodeError
@@ -46,6 +46,7 @@ from raftudp.formats.wire.admin_messages import (
 from raftudp.formats.wire.batches import join_runs
 from raftudp.formats.wire.client_messages import (
     Answer,
+    Called,
     GetRequest,
     Read,
     ReadAnswer,
@@ -419,4 +420,7 @@ class InMemoryClient:
 
     def result(self, operation: Operation) -> WriteResult:
         """Let the leader execute one operation."""
-        return only(self.execute(operation), WriteAnswer).results[0]
+        match answers := self.execute(operation):
+            case [Called(_, sequence, revision)] if isinstance(operation, PutWithTtl | Transaction):
+                return WriteResult(sequence, Outcome.DONE, revision)  # of a lock
+        return only(answers, WriteAnswer).results[0]
