@@ -39,11 +39,12 @@ UNSENT_BATCHES_MAXIMUM: Final = 64
 feed's watchers, because they share the batches.
 """
 PAUSE_S_PER_WATCHER: Final = 0.002
-PAUSE_S_MINIMUM: Final = 0.01
 PAUSE_S_MAXIMUM: Final = 2.0
 """After a batch, a feed pauses. So 1,000 watchers get about 500 batches per second at most, however
 fast keys change. A change after a quiet time is sent at once.
 """
+EMPTY_PAUSE_S_MAXIMUM: Final = 0.01
+"""After an empty batch. Keys between the prefixes of a token may change all the time."""
 HEARTBEAT_S: Final = 10.0
 """A quiet stream gets its position this often. That also keeps proxies from closing it."""
 STARTS_MAXIMUM: Final = 4
@@ -215,8 +216,8 @@ class SharedWatches:
         return _Watcher(feed, open_source, start, Share(self._turns))
 
     def _pause_s(self, read: Changes) -> float:
-        pause_s = self._watchers * PAUSE_S_PER_WATCHER if read.changes else 0
-        return min(max(PAUSE_S_MINIMUM, pause_s), PAUSE_S_MAXIMUM)
+        longest_s = PAUSE_S_MAXIMUM if read.changes else EMPTY_PAUSE_S_MAXIMUM
+        return min(self._watchers * PAUSE_S_PER_WATCHER, longest_s)
 
     async def _send_contents(self, keys: KeySet, send: SendEvents, token_name: str) -> Position:
         async with self._starts:
