@@ -284,6 +284,8 @@ def test_thousands_of_watches_are_sent_in_small_bursts_and_seldom() -> None:
 def test_watches_stay_with_a_replica_that_answers_nothing_but_its_status(count: int) -> None:
     """They repeat slowly, do not fail at their timeout, and continue when the replica does."""
     world = BusyWorld(20_000)
+    if count > 1:  # a single watch would ask the leader, with which many do not stay
+        world.session._search.leader = None
     world.ask(WATCH)
     (address,) = {address for _, address in world.sent}
     world.rate = 0

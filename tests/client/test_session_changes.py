@@ -9,6 +9,7 @@ import pytest
 from raftudp.client.keys.watches import WatchProgress
 from raftudp.client.requests import ReadChanges, WatchedRange, WatchKey
 from raftudp.client.results import Changes, Listing, Written
+from raftudp.client.session.change_requests import FEW_WATCHES
 from raftudp.core.store.commands import Delete, Put
 from raftudp.core.store.keys.changes import KeyChange, Loss, Place
 from raftudp.core.store.keys.commands import Failure
@@ -62,6 +63,7 @@ def test_any_replica_answers() -> None:
 def test_a_session_stays_with_a_replica_that_answers() -> None:
     """So each watch costs one request at a time."""
     world = changed()
+    world.session._search.leader = None
     for _ in range(9):
         world.ask(read())
     asked = [
@@ -69,6 +71,33 @@ def test_a_session_stays_with_a_replica_that_answers() -> None:
         for replica in world.replicas.values()
     ]
     assert sorted(asked) == [0, 0, 9]
+
+
+def watches_at_leader(world: World) -> int:
+    return sum(isinstance(request, Watch) for request in world["ss-0"].received)
+
+
+@pytest.mark.parametrize(("count", "at_leader"), [(FEW_WATCHES, FEW_WATCHES), (FEW_WATCHES + 1, 0)])
+def test_only_a_few_watches_prefer_the_leader(count: int, at_leader: int) -> None:
+    world = changed()
+    world.ask(read())
+    world["ss-0"].received.clear()
+    watched, leader = world.session._watched, world.session._search.leader
+    assert watched is not None
+    assert watched.current is None, "later, many watches would stay with the leader"
+    watched.current = next(s for s in world.session.roster.servers.values() if s is not leader)
+    for number in range(count):
+        world.submit(read()._replace(prefix=b"%d" % number))
+    world.run_for(SECOND // 100)
+    assert watches_at_leader(world) == at_leader
+
+
+def test_a_leader_without_room_is_asked_once() -> None:
+    world = changed()
+    world["ss-0"].script = refuses(RefusalReason.OVERLOADED, Watch)
+    for _ in range(5):
+        assert isinstance(world.ask(read()), Changes)
+    assert watches_at_leader(world) == 1
 
 
 def test_a_client_that_wants_a_lock_asks_the_leader() -> None:
@@ -113,7 +142,7 @@ def test_a_silent_replica_is_replaced() -> None:
     world = changed()
     world.change("ss-0", "ss-1", is_up=False)
     began_us = world.now_us
-    assert isinstance(world.ask(read()), Changes)
+    assert isinstance(world.ask(read(wait_ms=500)), Changes)
     assert world.now_us - began_us < SECOND
 
 

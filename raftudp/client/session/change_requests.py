@@ -1,13 +1,15 @@
 """Asks replicas for the next changes of keys, for watches and for clients that wait for a lock.
 
-Any replica can answer. A session stays with one as long as it answers, so that the watches of many
-clients are spread over all replicas. If a replica is silent, behind or does not have the changes,
-the next one is asked. If its answer is late, it is also asked for its status. A replica that gives
-it is busy, and the session stays with it: moving on would spread the overload.
+Any replica can answer, but a follower learns of a commit a few milliseconds after the leader. So a
+session with few watches asks the leader, unless that has failed it. Other sessions stay with a
+random replica as long as it answers, which spreads their load. If a replica is silent, behind or
+does not have the changes, the next one is asked. If its answer is late, it is also asked for its
+status. A replica that gives it is busy, and the session stays with it: moving on would spread the
+overload.
 
 A client that waits for a lock asks the leader, which knows whose turn it is. Without a leader, it
 watches the key of the lock like any other. The watches of etcd's API and of a queue's first idle
-worker prefer the leader too, because a follower learns of a commit a few milliseconds later.
+worker prefer the leader in any session.
 
 A large revision comes in many answers of one replica. They are joined here, so callers see only
 whole revisions. If that replica fails meanwhile, the next one is asked for the whole revision.
@@ -71,6 +73,8 @@ they are sent, and not a number of unanswered requests.
 """
 QUIET_REQUESTS_PER_SECOND: Final = 1_000
 """A session with more watches lets each one wait longer at the replica."""
+FEW_WATCHES: Final = 8
+"""A session with more does not prefer the leader."""
 EQUAL_WITHIN_US: Final = 100_000
 """Requests that share a message also time out together. So their times must be this close."""
 ROUNDS_MAXIMUM: Final = 2
@@ -98,7 +102,9 @@ class WatchedServers:
             self._timers, INTEGER_MAXIMUM, INTEGER_MAXIMUM
         )
         self.current: KnownServer | None = None
-        """The server that answered last."""
+        """The server that answered last, unless it was asked for being the leader."""
+        self.failed_leader: KnownServer | None = None
+        """The latest leader that did not help, for example because it has no room for watches."""
         self.answered_us = 0
         """When a request for changes was last answered."""
         self._probed_us: dict[str, int] = {}
@@ -177,6 +183,8 @@ class PendingChanges(PendingRequest):
         """What a server belongs to instead of the wanted cluster and epoch."""
         self._rounds = 0
         """How often all servers were asked."""
+        self._leader: KnownServer | None = None
+        """The server that was chosen for being the leader."""
         self._late_at: KnownServer | None = None
         """The server that is asked again, because its answer is late."""
         self._late_count = 0
@@ -246,7 +254,8 @@ class PendingChanges(PendingRequest):
             self._ask_later(now_us)
             return
         # A server that may not answer is asked not to wait, so that its silence is noticed soon.
-        answers = not self.tries and server in (watched.current, self.requests.search.serving)
+        known = watched.current, self._leader, self.requests.search.serving
+        answers = not self.tries and server in known
         wait_ms = self._wait_ms(now_us) if answers and not self._held else 0
         request = self._message(wait_ms)
         delivery = self.requests.transport.send(server.address, request, now_us, wanted.cluster)
@@ -306,16 +315,15 @@ class PendingChanges(PendingRequest):
         self.repeat()
 
     def _choose(self) -> KnownServer | None:
-        """The server that answered last, or a random one that was not asked in this round. For a
-        lock, and if the request prefers it, the leader.
+        """The leader, the server that answered last, or a random one that was not asked in this
+        round.
         """
         roster, current = self.requests.roster, self._watched.current
-        useless, leader = self.avoided | self.without_changes, self.requests.search.serving
-        prefers_leader = self.wanted.prefers_leader or self.wanted.range is not None
-        if self.wanted.is_for_lock:
-            current = leader or current
-        elif prefers_leader and leader is not None and not leader.unanswered_count:
-            current = leader
+        useless, leader = self.avoided | self.without_changes, self._preferred_leader()
+        if leader is not None and leader.address not in useless:
+            self._leader = leader
+            return leader
+        self._leader = None
         if current is not None and current.address not in useless:
             return current
         possible = [s for s in roster.servers.values() if s.address not in useless]
@@ -324,6 +332,18 @@ class PendingChanges(PendingRequest):
             possible = [s for s in members if s.address not in useless]
         answering = [s for s in possible if s.unanswered_count == 0]
         return self._watched.random.choice(answering or possible) if possible else None
+
+    def _preferred_leader(self) -> KnownServer | None:
+        wanted, watched, search = self.wanted, self._watched, self.requests.search
+        if wanted.is_for_lock:
+            return search.serving
+        # Not `serving`: a session that only watches never ends the doubt after a lost datagram.
+        leader = search.open_leader
+        if leader is None or leader.unanswered_count:
+            return None
+        if len(watched.window.sent) <= FEW_WATCHES and leader is not watched.failed_leader:
+            return leader
+        return search.serving if wanted.prefers_leader or wanted.range is not None else None
 
     def _ask_later(self, now_us: int) -> None:
         """Called when each server was asked. End the request if none can help, or begin another
@@ -345,6 +365,8 @@ class PendingChanges(PendingRequest):
         """Called when the server does not help now. The next message goes to another one."""
         if self._watched.current is server:
             self._watched.current = None
+        if self._leader is server:
+            self._watched.failed_leader = server
         self.avoided.add(server.address)
         self._late_at, self._late_count = None, 0
         self.stop_waiting()
@@ -398,7 +420,7 @@ class PendingChanges(PendingRequest):
         now_us: int,
     ) -> None:
         """End with the revisions that are whole. If there is only a part of one, read on."""
-        if not self.wanted.is_for_lock or server is not self.requests.search.serving:
+        if server is not self._leader:
             self._watched.current = server
         held = self._held
         if held and not (changes and changes[0].revision == held[0].revision):
@@ -468,7 +490,7 @@ class PendingChanges(PendingRequest):
 
     def _is_server_busy(self) -> bool:
         """Whether the request only waits for a server that is known to run."""
-        server = self._late_at or self._watched.current
+        server = self._late_at or self._leader or self._watched.current
         if server is None or self.overloaded_server or self._watched.is_silent(server):
             return False
         if server.address in self.avoided or server.address in self.without_changes:
@@ -481,6 +503,7 @@ class PendingChanges(PendingRequest):
         # answered no watch at all.
         if self._watched.answered_us < self.submitted_us:
             self._watched.current = None
+            self._watched.failed_leader = self._leader or self._watched.failed_leader
         if self.wanted.range is None and not self.wanted.is_for_lock:
             self.finish(Changes((), self.wanted.after, more=True))
         else:
