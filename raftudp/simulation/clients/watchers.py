@@ -15,6 +15,8 @@ from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
 
 PREFIXES: Final = (b"", b"k", b"k1")
+LEADER_PREFIX: Final = b"k1"
+"""Only its watchers prefer the leader. The others also test followers, which can be behind."""
 PAUSE_US: Final = 100_000
 """From a failed request to the next one."""
 RESUMED_SHARE: Final = 0.05
@@ -77,6 +79,8 @@ class Watcher(SimulatedCaller):
         if isinstance(request, ListKeys):
             self._committed_before = moment.committed
         self._cluster = moment.cluster
+        if self._prefix != LEADER_PREFIX and (servers := self._session._watched):
+            servers.failed_leader = self._session._search.leader
         self._handle = self._session.submit(request, now_us, now_us + TIMEOUT_US)
         self._settle()
 
