@@ -219,7 +219,8 @@ async def transact(
 ) -> Transacted:
     transaction = calls.transact(expect, put, delete)
     if lease is None:
-        return await run(client, transaction, Transacted, timeout)
+        # The deletion of a lock can result in an internal subclass.
+        return Transacted(*await run(client, transaction, Transacted, timeout))
     return await keyspace_of(client).transact(transaction, calls.lease_id(lease), timeout)
 
 

@@ -91,6 +91,12 @@ async def test_a_free_lock_takes_two_requests(client: Holder) -> None:
 
 
 @with_holder
+async def test_a_transaction_that_deletes_a_lock_has_the_usual_result(client: Holder) -> None:
+    result = await client.transact(delete=["raftudp/lock/n"])
+    assert repr(result).startswith("Transacted(done=True,")
+
+
+@with_holder
 async def test_a_contended_lock_takes_three_requests(client: Holder) -> None:
     """The clients take turns. The clock of the leader stands still, so none waits for a timer."""
 
