@@ -50,7 +50,8 @@ class DiagnosisAnswer(NamedTuple):
     `datagram_bytes`: the size of datagrams on the narrowest path to another replica.
     `lag_bytes`: the committed entries that the slowest follower lacks, if that is over 8 MiB.
     For levels and losses, see `diagnosis.level_figure` and `diagnosis.path_figures`. For a
-    restore, see `diagnosis.restore_report`.
+    restore, see `diagnosis.restore_report`. For pauses, elections and the time of day, see
+    `formats.wire.recent_figures`.
     """
 
 

@@ -187,6 +187,7 @@ class Loop:
         pause_us, self._read_us = now_us - self._read_us - 1_000 * sleep_ms, now_us
         if pause_us > USUAL_DELAY_US:
             replica.note_pause(pause_us - USUAL_DELAY_US)
+            self._telemetry.handle_pause(pause_us, now_us)
         if self._disk is not None and (is_woken or replica.unfinished_writes):
             self._report_durable(self._disk, now_us)
         if datagrams or now_us >= replica.next_deadline():

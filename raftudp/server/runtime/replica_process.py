@@ -242,7 +242,7 @@ def _telemetry(configuration: Configuration) -> Telemetry:
     but not before `SILENT_US`.
     """
     silent_us = max(SILENT_US, 2_000 * configuration.election_timeout_ms_maximum)
-    return Telemetry(configuration.name, silent_us)
+    return Telemetry(configuration.name, silent_us, configuration.election_timeout_ms_minimum)
 
 
 def _run(loop: Loop, data: _ReplicaData, udp_socket: UdpSocket) -> None:

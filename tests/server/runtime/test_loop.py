@@ -17,7 +17,7 @@ from structlog.testing import capture_logs
 
 from raftudp.cli.keygen import keygen
 from raftudp.cli.serve import serve
-from raftudp.common.clock import monotonic_us
+from raftudp.common.clock import monotonic_us, time_of_day_us
 from raftudp.core.consensus.recovered import RecoveredState
 from raftudp.core.consensus.server import Server, ServerConfiguration
 from raftudp.core.consensus.vocabulary import (
@@ -38,6 +38,8 @@ from raftudp.formats.wire.admin_messages import (
     ChallengeAnswer,
     ChallengeRequest,
     CreateCluster,
+    DiagnosisAnswer,
+    DiagnosisRequest,
     Stop,
 )
 from raftudp.formats.wire.client_messages import (
@@ -105,7 +107,8 @@ class Running:
         self.membership = Membership((Member(*peers[0], ME.instance_id), *absent))
         book = AddressBook("ss-0", look_up_for(self.udp_socket.family))
         process, now_us = os.urandom(16), monotonic_us()
-        self.began_us, telemetry = now_us, Telemetry("ss-0")
+        self.began_us, self.skipped_us = now_us, 0
+        telemetry = Telemetry("ss-0", election_timeout_ms=1_000 * WAIT_S)  # for busy machines
         transport = DatagramTransport(process, KEYS, self.udp_socket, book)
         configuration = ServerConfiguration(ME, peers, BODY_BYTES)
         replica = Replica(
@@ -137,7 +140,7 @@ class Running:
             transport=transport,
             addresses=book,
             telemetry=telemetry,
-            clock=monotonic_us,
+            clock=lambda: monotonic_us() + self.skipped_us,
             publisher=publisher,
             stop_settings=StopSettings(stop_timeout_us, 0, [member.name for member in absent]),
             stop_intent=stop_intent or StopIntent(lambda: RETURNS, start=at_once),
@@ -247,6 +250,19 @@ def test_messages_for_an_earlier_instance_are_no_warning(monkeypatch: pytest.Mon
             if refused:
                 break
     assert refused == [{"short": 1}]
+
+
+def test_a_pause_is_logged_and_told_with_the_time_of_day() -> None:
+    with capture_logs() as lines, closing(Running()) as running:
+        running.ask(Hello(1))
+        running.skipped_us = 2 * WAIT_S * 1_000_000
+        before_us = time_of_day_us()
+        answer = running.ask(DiagnosisRequest(2))
+    assert isinstance(answer, DiagnosisAnswer)
+    figures = dict(answer.figures)
+    logged = [line["duration_ms"] for line in lines if line["event"] == "stood_still"]
+    assert logged == [figures["stood_still_us"] // 1_000]
+    assert before_us <= figures["time_of_day_us"] <= time_of_day_us()
 
 
 def test_a_status_is_published(running: Running) -> None:

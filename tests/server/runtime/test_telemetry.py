@@ -11,8 +11,9 @@ import pytest
 from structlog.testing import capture_logs
 
 from raftudp.core.consensus.outputs import FollowerStatus, ServerStatus
-from raftudp.core.consensus.trace import Action, TraceEvent
+from raftudp.core.consensus.trace import HANDOVER, Action, TraceEvent
 from raftudp.core.consensus.vocabulary import Member, Membership, Role, ServerId
+from raftudp.formats.wire.recent_figures import RECENT_US
 from raftudp.server.replica.received import Origin, RequestReport
 from raftudp.server.runtime.log.log_messages import message_of
 from raftudp.server.runtime.log.silent_members import SILENT_US
@@ -80,6 +81,35 @@ def test_the_end_of_a_replica_that_leaves_is_no_warning(
     with capture_logs() as lines:
         telemetry.handle_trace(TraceEvent(Action.OVER, 3, 9, None), 0)
     assert [line["log_level"] for line in lines] == [level]
+
+
+def test_pauses_count_from_the_election_timeout_on(telemetry: Telemetry) -> None:
+    with capture_logs() as lines:
+        for now_us, pause_us in enumerate((800_000, 300_000, 299_999)):
+            telemetry.handle_pause(pause_us, now_us)
+    assert [line["duration_ms"] for line in lines] == [800, 300]
+    assert lines[0]["message"] == "ss-0 stood still for 800 ms. The election timeout is 300 ms."
+    figures = telemetry.recent_trouble.figures
+    assert figures(10) == {"stood_still": 2, "stood_still_us": 800_000, "stood_still_ago_us": 9}
+    assert figures(RECENT_US)["stood_still_us"] == 300_000
+    assert figures(RECENT_US + 1) == {}
+
+
+def test_only_unplanned_changes_of_the_leader_count_as_elections(telemetry: Telemetry) -> None:
+    events = [
+        TraceEvent(Action.FOLLOW, 2, 9, OTHER),
+        TraceEvent(Action.FOLLOW, 2, 9, OTHER),
+        TraceEvent(Action.BECOME_LEADER, 3, 9, None),
+        TraceEvent(Action.GRANT_VOTE, 4, 9, OTHER, HANDOVER),
+        TraceEvent(Action.FOLLOW, 4, 9, OTHER),
+        TraceEvent(Action.OVER, 4, 9, None),
+        TraceEvent(Action.FOLLOW, 5, 9, OTHER),
+    ]
+    with capture_logs():
+        for now_us, event in enumerate(events):
+            telemetry.handle_trace(event, now_us)
+    assert telemetry.recent_trouble.figures(10) == {"elections": 1, "election_ago_us": 8}
+    assert telemetry.recent_trouble.figures(RECENT_US + 2) == {}
 
 
 def test_a_search_for_a_leader_is_logged_once(telemetry: Telemetry) -> None:

@@ -14,6 +14,7 @@ from functools import partial
 from typing import Any, Final
 
 from raftudp.common.sizes import size_text
+from raftudp.core.consensus.configuration import ELECTION_TIMEOUT_MS_MINIMUM
 from raftudp.core.consensus.outputs import ServerStatus
 from raftudp.core.consensus.trace import Action, TraceEvent
 from raftudp.core.consensus.vocabulary import NO_MEMBERSHIP, Membership, ServerId
@@ -30,6 +31,7 @@ from raftudp.server.runtime.log.log_messages import (
 )
 from raftudp.server.runtime.log.member_news import MemberNews
 from raftudp.server.runtime.log.plain_structlog import structlog
+from raftudp.server.runtime.log.recent_trouble import RecentTrouble
 from raftudp.server.runtime.log.silent_members import SILENT_US, SilentMembers
 from raftudp.server.runtime.log.text_lines import text_line, without_routine
 from raftudp.system.network.paths import PathChange
@@ -250,8 +252,17 @@ class RateLimit:
 class Telemetry:
     """Writes the log lines of a replica and of its event loop. It is the replica's `Observer`."""
 
-    def __init__(self, name: str, silent_us: int = SILENT_US) -> None:
-        """`silent_us`: how long a member may not answer before that is logged."""
+    def __init__(
+        self,
+        name: str,
+        silent_us: int = SILENT_US,
+        election_timeout_ms: int = ELECTION_TIMEOUT_MS_MINIMUM,
+    ) -> None:
+        """`silent_us`: how long a member may not answer before that is logged.
+        `election_timeout_ms`: the shortest one.
+        """
+        self._election_timeout_ms = election_timeout_ms
+        self.recent_trouble: Final = RecentTrouble()
         self._log = structlog.get_logger().bind(server=name)
         self.subject: Final = name or "This replica"
         """What sentences call this replica. It has no name only if its settings are wrong."""
@@ -288,6 +299,7 @@ class Telemetry:
 
     def handle_trace(self, event: TraceEvent, now_us: int) -> None:
         """Called when the core reports an event."""
+        self.recent_trouble.note_event(event, now_us)
         if event.action in (Action.FOLLOW, Action.BECOME_LEADER):
             self.leader_changes += 1
             self._followed = (event.term, event.other.name if event.other else "")
@@ -312,6 +324,22 @@ class Telemetry:
             return logging.DEBUG  # it repeats twice a second while there is no quorum
         is_past = event.action is Action.MEMBERSHIP and event.detail
         return logging.DEBUG if is_past else LEVELS[event.action]
+
+    def handle_pause(self, pause_us: int, now_us: int) -> None:
+        """Called when the event loop was late. A pause that can cause an election is logged."""
+        pause_ms = pause_us // 1_000
+        if pause_ms < self._election_timeout_ms:
+            return
+        self.recent_trouble.note_pause(pause_us, now_us)
+        self.log_event(
+            logging.WARNING,
+            "stood_still",
+            message=f"{self.subject} stood still for {pause_ms} ms. The election timeout is"
+            f" {self._election_timeout_ms} ms.",
+            duration_ms=pause_ms,
+            what_to_do="if this repeats, give the replica more processor time or memory, or restart"
+            " all replicas with --election-timeout-ms MIN-MAX, where MIN is twice the pause",
+        )
 
     def handle_state(self, state: str, what_to_do: str, *, is_removed: bool) -> None:
         """Log the replica's state and what to do about it, if one of them has changed.

@@ -17,6 +17,7 @@ from raftudp.diagnosis.machine_figure import machine_figure
 from raftudp.diagnosis.path_figures import path_figures
 from raftudp.diagnosis.stopped_machine import StoppedMachine
 from raftudp.formats.wire import replica_states
+from raftudp.formats.wire.recent_figures import TIME_OF_DAY
 from raftudp.server.replica.replica import Replica
 from raftudp.server.replica.self_report import ROLE_NAMES
 from raftudp.server.runtime.disk_storage import DiskStorage
@@ -71,6 +72,7 @@ class StatusPublisher:
         self._socket = udp_socket
         self._replica = replica
         self._transport = transport
+        transport.timed_figures = self._timed_figures
         self._telemetry = telemetry
         self._health = health
         self._advise = advise
@@ -199,6 +201,9 @@ class StatusPublisher:
             **rare,
             **({} if stopped is None else stopped.figures()),
         }
+
+    def _timed_figures(self, now_us: int) -> dict[str, int]:
+        return {TIME_OF_DAY: time_of_day_us()} | self._telemetry.recent_trouble.figures(now_us)
 
     def _stopped_machine(self) -> StoppedMachine | None:
         index = self._replica.machine_stopped_at

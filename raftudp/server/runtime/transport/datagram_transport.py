@@ -5,7 +5,7 @@ what is sent, and counts both.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -123,6 +123,8 @@ class DatagramTransport:
         """Measured values for clients that ask for a diagnosis. The event loop keeps them
         current.
         """
+        self.timed_figures: Callable[[int], dict[str, int]] = lambda _: {}
+        """Returns further values, which depend on the time of the request."""
         self._unknown_key_us: int | None = None
         """When the latest datagram with an unknown key arrived."""
         self.duplicate_processes = DuplicateProcessWatch()
@@ -285,6 +287,7 @@ class DatagramTransport:
         sizes = self._peer_paths.sizes()
         if near := [name for ago_us, name in heard if ago_us < HEARD_WITHIN_US and name in sizes]:
             figures[DATAGRAM_BYTES] = min(sizes[name].datagram_bytes for name in near)
+        figures |= self.timed_figures(now_us)
         return DiagnosisAnswer(
             request,
             tuple(Heard(name, max(0, ago_us)) for ago_us, name in heard[:HEARD_MAXIMUM]),

@@ -1,0 +1,21 @@
+"""The figures of a diagnosis about a replica's clock, and its recent pauses and elections.
+
+Those of pauses and elections are absent if there were none. They are also the first ones that a
+full answer leaves out.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+RECENT_US: Final = 300_000_000
+"""Pauses and elections count for so long."""
+TIME_OF_DAY: Final = "time_of_day_us"
+"""Microseconds since 1970, when the answer was made."""
+LONGEST_PAUSE: Final = "stood_still_us"
+PAUSES: Final = "stood_still"
+"""How often the replica stood still for at least its shortest election timeout."""
+PAUSE_AGO: Final = "stood_still_ago_us"
+ELECTIONS: Final = "elections"
+"""The terms with a leader, without planned handovers and the first term that the instance saw."""
+ELECTION_AGO: Final = "election_ago_us"

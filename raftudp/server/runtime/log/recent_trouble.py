@@ -1,0 +1,56 @@
+"""Remembers the recent pauses and unplanned elections of a replica, for its diagnosis."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final
+
+from raftudp.core.consensus.trace import HANDOVER, Action, TraceEvent
+from raftudp.formats.wire.recent_figures import (
+    ELECTION_AGO,
+    ELECTIONS,
+    LONGEST_PAUSE,
+    PAUSE_AGO,
+    PAUSES,
+    RECENT_US,
+)
+
+KEPT_MAXIMUM: Final = 1_000
+
+
+class RecentTrouble:
+    """Counts the pauses and elections within `RECENT_US`."""
+
+    def __init__(self) -> None:
+        self._pauses: deque[tuple[int, int]] = deque(maxlen=KEPT_MAXIMUM)
+        """When each one ended, and how long it was."""
+        self._elections_us: deque[int] = deque(maxlen=KEPT_MAXIMUM)
+        self._led_term = 0
+        """The latest term whose leader this instance knew."""
+        self._planned_term = 0
+
+    def note_pause(self, pause_us: int, now_us: int) -> None:
+        self._pauses.append((now_us, pause_us))
+
+    def note_event(self, event: TraceEvent, now_us: int) -> None:
+        if event.detail == HANDOVER:
+            self._planned_term = event.term
+        elif event.action is Action.OVER:
+            self._led_term = 0
+        elif event.action in (Action.FOLLOW, Action.BECOME_LEADER):
+            if self._led_term and event.term not in (self._led_term, self._planned_term):
+                self._elections_us.append(now_us)
+            self._led_term = event.term
+
+    def figures(self, now_us: int) -> dict[str, int]:
+        """Elections come last: if they do not fit into the answer, other replicas tell them."""
+        figures: dict[str, int] = {}
+        since_us = now_us - RECENT_US
+        if pauses_us := [pause_us for end_us, pause_us in self._pauses if end_us > since_us]:
+            figures[LONGEST_PAUSE] = max(pauses_us)
+            figures[PAUSES] = len(pauses_us)
+            figures[PAUSE_AGO] = now_us - self._pauses[-1][0]
+        if elections := sum(then_us > since_us for then_us in self._elections_us):
+            figures[ELECTIONS] = elections
+            figures[ELECTION_AGO] = now_us - self._elections_us[-1]
+        return figures
