@@ -536,7 +536,8 @@ class KeyspaceExecutor:
                 self.change(KeyWrites(deletes=keys), index)
                 if keys:  # from here on, reads wait and renewals learn that the lease has ended
                     leases.times.end(name)
-                yield self._work_of_leased(len(keys))
+                # A full step may have found only deleted keys.
+                yield self._work_of_leased(len(keys) if first is None else DELETED_PER_STEP)
             leases.times.end(name)
         return Failure.NONE, lease.ttl_ms
 
