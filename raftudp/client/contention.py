@@ -136,6 +136,8 @@ class ContendedCall:
         self.turn: Any = None
         """The event that is set when this call is first in its line. None if it was at once."""
         self.had_early_attempt = False
+        self.advice = "Try again with a longer timeout, or spread the data over more keys"
+        """Ends the error about too much contention."""
         self._waiter = waiter
         self._timeout_s = timeout_s
         self._end_s = waiter._raftudp_now_s() + timeout_s
@@ -163,8 +165,7 @@ class ContendedCall:
     def _contention(self) -> NotDone:
         return NotDone(
             f"not done: too much contention for {self.key!r}: other clients changed the key each"
-            " time, or other calls were ahead of this one. Try again with a longer timeout, or"
-            " spread the data over more keys"
+            f" time, or other calls were ahead of this one. {self.advice}"
         )
 
     async def run(self, attempt: Callable[[ContendedCall], Awaitable[T | Conflict]]) -> T:

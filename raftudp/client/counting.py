@@ -25,12 +25,17 @@ from raftudp.core.store.keys.commands import Failure, GetRange, GrantLease, Incr
 from raftudp.core.store.keys.counters import from_receipt
 from raftudp.core.store.keys.intervals import range_after
 from raftudp.core.store.keys.items import Item
+from raftudp.diagnosis.advice import RAISE_LEVEL
 from raftudp.errors import ClientError, InvalidRequest, InvalidValue, LeaseNotFound, NotDone
 from raftudp.formats.wire.client_messages import LifetimeAnswer
 from raftudp.limits import COUNTER_MAXIMUM, RESERVED_PREFIX, TTL_MS_MINIMUM
 
 ASK_LEVEL_AGAIN_S: Final = 5.0
 """While the feature level is too low, one call in this time asks whether it was raised."""
+_FINISH_UPGRADE: Final = (
+    "Increments conflict only because the feature level of the cluster is too low: the last step"
+    f" of an upgrade is open. {RAISE_LEVEL}"
+)
 _USED_METHODS: Final = frozenset({"get", "compare_and_set"})
 _INTEGER: Final = re.compile(rb"\s*-?\d{1,4000}\s*")
 
@@ -68,9 +73,10 @@ async def increment(
         if (number := await _by_command(client, command, timeout_s)) is not None:
             return number
         timeout_s -= client._raftudp_now_s() - began_s
-    return await ContendedCall(client, key, timeout_s).run(
-        partial(_attempt, client, key, by, ttl_ms)
-    )
+    call = ContendedCall(client, key, timeout_s)
+    if began_s < client._raftudp_ask_level_s:
+        call.advice = _FINISH_UPGRADE
+    return await call.run(partial(_attempt, client, key, by, ttl_ms))
 
 
 async def _by_command(client: ClientBase, command: Increment, timeout_s: float) -> int | None:

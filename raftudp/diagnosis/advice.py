@@ -125,6 +125,52 @@ MEMBER_APART = Case(
     "The leader {leader} does not hear {servers}, although this client does: check the network"
     " between them, and the key file.",
 )
+_CHECK_PATH = "that the address is right, and that firewalls admit UDP from this machine and back"
+MEMBER_UNREACHED = Case(
+    "member-down",
+    "The cluster works, but this client can't reach {servers} at {addresses}.",
+    "Other members hear {servers:it|them}. Check " + _CHECK_PATH + ".",
+)
+LEADER_UNREACHED = MEMBER_UNREACHED._replace(
+    cause="leader-unreachable",
+    problem="{servers} leads, but this client can't reach it at {addresses}.",
+    is_urgent=True,
+)
+LEADER_SILENT = Case(
+    "leader-unreachable",
+    "The last known leader, {servers}, does not answer at {addresses}.",
+    "If it has failed, the others elect a new one after their election timeout.",
+)
+FREQUENT_ELECTIONS = Case(
+    "frequent-elections",
+    "The leader changes often: {count} elections in the last {minutes} minutes.",
+)
+ELECTIONS_BY_PAUSES = Case(
+    "",
+    "{servers} stood still for up to {seconds:.1f} s, which is longer than the election timeout.",
+    "Remove CPU limits, and check for swapping and other busy programs. If the pauses remain,"
+    " restart the replicas one at a time with --election-timeout-ms {wanted_ms}"
+    " (RAFTUDP_ELECTION_TIMEOUT_MS).",
+)
+ELECTIONS_UNEXPLAINED = Case(
+    "",
+    "No replica reports a pause.",
+    "Look for restarts (UP in `raftudp status`) and lost datagrams (`raftudp status {leader}`). If"
+    " the network stalls, raise --election-timeout-ms.",
+)
+RAISE_LEVEL = "When you are sure that you won't go back, run `raftudp level raise`"
+UPGRADE_OPEN = Case(
+    "",
+    "The last step of the upgrade is open: the cluster has the feature level {level}, and all"
+    " members support {supported}.",
+    RAISE_LEVEL + ".",
+)
+CLOCKS_DIFFER = Case(
+    "",
+    "The clock of {ahead} is {seconds:,.0f} s ahead of that of {behind}, so merged logs are out of"
+    " order.",
+    "Synchronise the clocks, for example with NTP.",
+)
 REMOVED = Case(
     "removed",
     "{servers} was removed from the cluster, and can't join until you allow it.",
@@ -902,6 +948,12 @@ ERRORS = {
     ),
 }
 """The usual case for the best answer that a request got."""
+ERROR_LEADER_SILENT = Case(
+    "leader-unreachable",
+    "{leader.name} leads according to {servers}, but did not answer this client at"
+    " {leader.address}{also}.",
+    "If this lasts, check " + _CHECK_PATH + ". " + _ASK_WHY,
+)
 ERROR_ONE_SILENT = Case(
     "no-answer", "{asked} did not answer{no_key}. Start it, or check its address and the key"
 )

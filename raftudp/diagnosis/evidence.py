@@ -23,6 +23,8 @@ if TYPE_CHECKING:  # these would delay the first error of a client
 
 UNHEARD_US: Final = 2_000_000
 """A server that another one has not heard for this long is cut off, stopped or overloaded."""
+JUST_HEARD_US: Final = 300_000
+"""Shorter than the wait for a status. So a server that was heard since then ran during that wait."""
 RECENT_REFUSAL_US: Final = 30_000_000
 
 
@@ -196,6 +198,24 @@ class Evidence:
         return [name for name in self.addresses if name not in self.answers]
 
     @cached_property
+    def unreached(self) -> dict[str, list[str]]:
+        """The silent servers that run, each with the servers that have just heard it."""
+        found: dict[str, list[str]] = {}
+        for address, told in self.diagnoses.items():
+            for name, ago_us in told.heard:
+                if name in self.silent and ago_us < JUST_HEARD_US and self.processes is None:
+                    found.setdefault(name, []).append(self.names[address])
+        return found
+
+    @cached_property
+    def silent_leader(self) -> str | None:
+        """The latest leader that a server names, if it does not answer itself."""
+        latest = {answer.cluster for answer in self.newest}
+        led = [a for a in self.answers.values() if a.leader.name and a.cluster in latest]
+        name = max(led, key=lambda answer: answer.term).leader.name if led else None
+        return name if name in self.silent else None
+
+    @cached_property
     def gone(self) -> set[str]:
         """The servers that are known to have lost their data without answering."""
         here = self.processes
@@ -217,7 +237,8 @@ class Evidence:
         """Whether a silent server has a process. None if that is not known."""
         if self.processes is not None:
             return name not in self.processes.stopped
-        return self.listening.get(self.addresses[name])
+        # A firewall that rejects datagrams looks like a port without a process.
+        return name in self.unreached or self.listening.get(self.addresses[name])
 
     def figure(self, figure: str) -> dict[str, int]:
         """One figure of each server that reports it, by name."""

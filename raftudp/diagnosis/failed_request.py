@@ -7,6 +7,7 @@ from typing import Final, NamedTuple, Protocol
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.diagnosis.places import Places
 from raftudp.errors import Diagnosis, NameNotResolved, NoAnswer
+from raftudp.formats.wire.client_messages import LeaderHint
 
 
 class Condition(Enum):
@@ -50,6 +51,7 @@ class Contact(Protocol):
     name: str | None
     condition: Condition
     told_cluster: Cluster | None
+    told_leader: LeaderHint | None
 
 
 class FailedRequest(NamedTuple):
@@ -87,6 +89,14 @@ class FailedRequest(NamedTuple):
         if condition is Condition.NO_LEADER and not self.holding:
             return Condition.EMPTY  # they lost their data after they had reported no leader
         return condition
+
+    @property
+    def silent_leader(self) -> LeaderHint | None:
+        """The leader that all serving replicas name, if it has not answered at all."""
+        named = {one.told_leader for one in self.answered if one.condition is Condition.SERVING}
+        if self.is_directed or len(named) != 1 or (leader := named.pop()) is None:
+            return None
+        return None if any(one.name == leader.name for one in self.answered) else leader
 
     @property
     def unresolved_hosts(self) -> str:

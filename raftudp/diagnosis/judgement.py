@@ -33,7 +33,7 @@ from raftudp.diagnosis.path_figures import ELECTION_TIMEOUT, LAG_BYTES, ROUND_TR
 from raftudp.diagnosis.places import Prompt
 from raftudp.diagnosis.restore_report import RestoreReport, restore_report
 from raftudp.diagnosis.stopped_machine import stopped_machine
-from raftudp.formats.wire import replica_states
+from raftudp.formats.wire import recent_figures, replica_states
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.system.marker.content import MarkerContent, MarkerState
 from raftudp.version import parse_reported_version
@@ -50,6 +50,11 @@ SLOW_US: Final = 200_000
 """A follower that takes this long to answer the leader delays writes."""
 LAG_ENTRIES: Final = 1_000
 """A follower that lacks this many entries is behind."""
+MANY_ELECTIONS: Final = 3
+CALM_US: Final = 60_000_000
+"""After this time with one leader, earlier elections are no longer reported."""
+CLOCKS_APART_US: Final = 1_000_000
+"""All servers are asked at once, and must answer in less than this time."""
 
 
 @overload
@@ -64,7 +69,26 @@ def judge(
         return _replica(evidence)
     if isinstance(evidence, FailedRequest):
         return _request(evidence)
-    return _with_versions(evidence) if plan is None else _objection(evidence, plan)
+    if plan is not None:
+        return _objection(evidence, plan)
+    found = _with_versions(evidence)
+    if found.is_urgent or found.remedy or not evidence.is_open:
+        return found
+    return reduce(Finding.then, side_notes(evidence), found)
+
+
+def side_notes(evidence: Evidence) -> list[Finding]:
+    """What an administrator should know, although it is no failure and has no cause."""
+    return [*filter(None, (versions.open_upgrade(evidence), _differing_clocks(evidence)))]
+
+
+def _differing_clocks(evidence: Evidence) -> Finding | None:
+    times = sorted((us, name) for name, us in evidence.figure(recent_figures.TIME_OF_DAY).items())
+    if not times or (apart_us := times[-1][0] - times[0][0]) < CLOCKS_APART_US:
+        return None
+    return advice.CLOCKS_DIFFER.found(
+        ahead=times[-1][1], behind=times[0][1], seconds=apart_us / 1e6
+    )
 
 
 def _objection(evidence: Evidence, plan: plans.RepairPlan) -> Finding | None:
@@ -223,6 +247,8 @@ def _with_fault(found: Finding, fault: Finding) -> Finding:
 
 def _with_data(evidence: Evidence) -> Finding:
     voters, leader = Voters(evidence), evidence.leader
+    if evidence.silent_leader and evidence.silent_leader in evidence.unreached:
+        return _at_addresses(advice.LEADER_UNREACHED, evidence, [evidence.silent_leader])
     is_reported = "quorum-lost" in evidence.states and not voters.have_majority()
     # To the replicas, a server whose data ended with its process is only unreachable.
     if is_reported or (evidence.gone and voters.is_quorum_lost()):
@@ -244,6 +270,10 @@ def _with_data(evidence: Evidence) -> Finding:
     # Another problem can last for days, and must not hide that a removed user still gets in.
     is_worse = found.cause not in (advice.WORKS.cause, advice.CERTIFICATE_EXPIRING.cause)
     return found.then(files._replace(cause="")) if is_worse else files
+
+
+def _at_addresses(case: Case, evidence: Evidence, names: Sequence[str]) -> Finding:
+    return case.found(servers=names, addresses=Names(evidence.addresses[name] for name in names))
 
 
 def _refused_files(evidence: Evidence) -> Iterator[Finding]:
@@ -325,6 +355,9 @@ def _no_leader(evidence: Evidence, voters: Voters) -> Finding:
     if cut_off and max(1, len({*voters.answering} - {*cut_off})) < voters.needed:
         # No election can succeed, so there is no reason to wait for one.
         return advice.MEMBERS_APART.found(servers=voters.answering)._replace(is_urgent=True)
+    if evidence.silent_leader:
+        found = _at_addresses(advice.LEADER_SILENT, evidence, [evidence.silent_leader])
+        return found if evidence.has_waited else found._replace(cause=advice.ELECTION.cause)
     if slow := _delay(evidence) or _long_round_trip(evidence):
         return advice.SLOW_ELECTION.found(servers=slow.servers).then(slow)
     if not evidence.has_waited:
@@ -348,9 +381,14 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
         if answer.state == replica_states.CATCHING_UP and _numbers(version) < _numbers(newer):
             yield advice.MEMBER_OUTDATED.found(servers=[name], version=version, newer=newer)
     yield _full_store(evidence, leader.name)
-    if missing := [name for name in evidence.silent if name in members]:
-        has_spare = len(Voters(evidence).answering) > _majority_of(len(members))
+    unreached = [name for name in members if name in evidence.unreached]
+    if missing := [name for name in evidence.silent if name in members and name not in unreached]:
+        voters = Voters(evidence)
+        heard = {name for name in (*voters.answering, *unreached) if _is_heard(evidence, name)}
+        has_spare = len({leader.name, *heard}) > voters.needed
         yield _missing(advice.SPARE_DOWN if has_spare else advice.MEMBER_DOWN, evidence, missing)
+    if unreached:
+        yield _at_addresses(advice.MEMBER_UNREACHED, evidence, unreached)
     outside = [name for name in evidence.silent if name not in leader.membership.dismissed]
     if outside and len(members) < SAFE_MEMBERS:
         yield _missing(advice.ONLY_COPY, evidence, outside, members=members, leader=leader.name)
@@ -364,6 +402,7 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
             yield advice.REMOVED.found(evidence.site, [name])
         if answer.state == replica_states.CATCHING_UP or answer.cluster is None:
             yield advice.CATCHING_UP.found(servers=[name])
+    yield _frequent_elections(evidence, leader.name)
     yield _delay(evidence)
     yield _long_round_trip(evidence)
     lacks_much = leader.name in evidence.figure(LAG_BYTES)  # a few entries can have megabytes
@@ -480,18 +519,38 @@ def _delay(evidence: Evidence) -> Finding | None:
     return None
 
 
+def _frequent_elections(evidence: Evidence, leader: str) -> Finding | None:
+    count = max(evidence.figure(recent_figures.ELECTIONS).values(), default=0)
+    ago_us = min(evidence.figure(recent_figures.ELECTION_AGO).values(), default=0)
+    if count < MANY_ELECTIONS or ago_us > CALM_US:
+        return None
+    if pauses := evidence.figure(recent_figures.LONGEST_PAUSE):
+        longest_us = max(pauses.values())
+        reason = advice.ELECTIONS_BY_PAUSES.found(
+            servers=sorted(pauses), seconds=longest_us / 1e6, wanted_ms=_timeouts(2 * longest_us)
+        )
+    else:
+        reason = _long_round_trip(evidence) or advice.ELECTIONS_UNEXPLAINED.found(leader=leader)
+    minutes = recent_figures.RECENT_US // 60_000_000
+    return advice.FREQUENT_ELECTIONS.found(count=count, minutes=minutes).then(reason)
+
+
+def _timeouts(minimum_us: int) -> str:
+    """A value for --election-timeout-ms, rounded up to half a second."""
+    ms = 500 * -(-minimum_us // 500_000)
+    return f"{ms}-{2 * ms}"
+
+
 def _long_round_trip(evidence: Evidence) -> Finding | None:
     round_trips = evidence.figure(ROUND_TRIP)
     if not round_trips:
         return None
     name = max(round_trips, key=round_trips.__getitem__)
-    ms = round_trips[name] / 1000
-    wanted_ms = 500 * -(-int(ms) // 100)  # five round trips, rounded up
     return advice.LONG_ROUND_TRIP.found(
         servers=[name],
-        ms=ms,
+        ms=round_trips[name] / 1000,
         timeout_ms=evidence.figure(ELECTION_TIMEOUT).get(name, 0) // 1000,
-        wanted_ms=f"{wanted_ms}-{2 * wanted_ms}",
+        wanted_ms=_timeouts(5 * round_trips[name]),
     )
 
 
@@ -937,6 +996,8 @@ def _request(failed: FailedRequest) -> Finding:
     case = advice.ERRORS[condition]
     if condition is Condition.NO_LEADER and failed.leaderless_us >= LEADER_MISSED_US:
         case = advice.ERROR_MEMBERS_APART
+    if leader := failed.silent_leader:
+        case = advice.ERROR_LEADER_SILENT
     servers = [(server.name or UNKNOWN_NAME, server.address) for server in asked]
     if condition is Condition.SILENT and len(failed.unresolved) == len(asked):
         case = advice.ERROR_ONE_UNRESOLVED if failed.is_directed else advice.ERROR_UNRESOLVED
@@ -957,6 +1018,7 @@ def _request(failed: FailedRequest) -> Finding:
         no_key="" if failed.has_key else NO_KEY,
         unresolved=hosts,
         also=hosts and f". Can't resolve {hosts}. {advice.RESOLVE_ADVICE}",
+        leader=leader,
         ours=ours,
         theirs=theirs and theirs.cluster_id.hex(),
         used=f", but this client used the cluster {ours} before" if ours else "",

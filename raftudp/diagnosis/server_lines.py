@@ -56,6 +56,8 @@ def _line(evidence: Evidence, report: ServerReport) -> str:
         return f"its name can't be resolved: {address}"
     if name in evidence.without_pod:
         return advice.HINT_NO_POD
+    if report.answer is None and (hearing := evidence.unreached.get(name)):
+        return f"does not answer this client at {address}, but is heard by {listed(hearing, 'and')}"
     if report.answer is None:
         return _SILENCES[evidence.runs(name)].format(address)
     if name in versions.left_behind(evidence):

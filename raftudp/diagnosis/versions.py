@@ -36,6 +36,16 @@ def left_behind(evidence: Evidence) -> list[str]:
     ]
 
 
+def open_upgrade(evidence: Evidence) -> Finding | None:
+    """The note if all members support a higher level than the log has."""
+    told = evidence.figure(SUPPORTED_LEVEL)
+    supported = min((told.get(name, 0) for name in evidence.members), default=0)
+    level = max(evidence.figure(LOG_LEVEL).values(), default=0)
+    if not evidence.is_open or not 0 < level < supported:
+        return None
+    return advice.UPGRADE_OPEN.found(level=level, supported=supported)
+
+
 def _leads_without_old_ones(answer: StatusAnswer) -> bool:
     is_newer = not is_previous(answer.version) and not is_too_old(answer.version)
     return is_newer and answer.role == "leader"

@@ -33,6 +33,7 @@ from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.linearizability import SearchResult, check
 from raftudp.simulation.checks.rising_revisions import check_rising
 from raftudp.simulation.checks.steady_leader import SteadyLeader
+from raftudp.simulation.checks.true_diagnosis import DIAGNOSIS_INTERVAL_US, check_diagnosis
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.clients.clients import (
     CallerEnvironment,
@@ -365,6 +366,8 @@ class World:
                 self.start_holders()
         if "jobs" in self.drawn_faults.faults:
             self.service.start_with_faults()
+        for after_us in range(DIAGNOSIS_INTERVAL_US, safety_us, DIAGNOSIS_INTERVAL_US):
+            self.schedule.after(after_us, lambda: check_diagnosis(self.pods.all_running()))
         self.schedule.run_until(self.schedule.now_us + safety_us)
         upgrade.stop()
         nemesis.stop()

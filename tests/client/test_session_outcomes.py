@@ -438,11 +438,14 @@ def test_an_unknown_write_can_not_be_checked_without_a_leader() -> None:
     assert "When the cluster works again, read the key to check" in str(outcome)
 
 
-def test_an_unanswered_read_says_that_the_leader_was_slow() -> None:
+def test_an_unanswered_read_names_the_silent_leader() -> None:
     """The leader is known, but does not answer."""
     world = World()
     world["ss-0"].is_up = False
-    expect(world.ask(Get(b"k"), SECOND), NoAnswer, reason="slow")
+    outcome = world.ask(Get(b"k"), SECOND)
+    expect(outcome, NoAnswer, reason="slow")
+    assert "ss-0 leads according to ss-1 and ss-2" in str(outcome)
+    assert f"did not answer this client at {world['ss-0'].address}" in str(outcome)
 
 
 def test_an_unanswered_read_says_that_the_cluster_is_not_open() -> None:

@@ -26,6 +26,8 @@ FIGURES = {"unknown_key_ago_us", "disk_write_us", "pause_us", "machine_differs_a
 FIGURES |= {"request_wait_us", "dropped_ago_us", "lag_bytes"}
 FIGURES |= {"round_trip_us", "election_timeout_us"}
 FIGURES |= {"machine_stopped_at", "class:Pad", "refused:key_file"}
+FIGURES |= {"elections", "election_ago_us", "stood_still_us", "time_of_day_us"}
+FIGURES |= {"level", "level_supported"}
 FIGURES |= {"restore", "restore:monday"}
 FIGURES |= {"data_memory_bytes", "data_bytes_maximum", "data_full"}
 
@@ -42,7 +44,7 @@ class Situation(FakeCluster):
         self.options = options = _words(rest.split())
         self.servers = {f"ss-{n}": _words(one.split(",")) for n, one in enumerate(servers.split())}
         super().__init__(
-            leader=next(iter(self.having("leader")), ""),
+            leader=next(iter(self.having("leader") or self.having("followed")), ""),
             membership=Membership(MEMBERSHIP.members[: int(options.get("members", 3))]),
             cluster_id=CLUSTER.cluster_id if "used" in options else None,
         )

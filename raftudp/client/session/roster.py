@@ -64,6 +64,8 @@ class KnownServer:
         """Requests in a row that were not answered."""
         self.told_cluster: Cluster | None = None
         """The cluster of its latest answer."""
+        self.told_leader: LeaderHint | None = None
+        """The leader that it has named. It counts only while its condition is `SERVING`."""
         self.checked_process: bytes | None = None
         """Its process, if that has shown that it speaks the protocol of this version."""
 
@@ -190,7 +192,7 @@ class Roster:
             self.forget_process(server)
             server.process = source.process
             self._by_process[source.process] = server
-        server.is_open = answer.is_open
+        server.is_open, server.told_leader = answer.is_open, answer.leader
         if source.cluster is None:
             self._note(server, Condition.EMPTY)
         elif not answer.leader.name:  # after a restart it does not know yet whether it is open
@@ -210,6 +212,7 @@ class Roster:
         """Record what a refusal shows about the server, for `explain`."""
         self._is_lost |= reason is RefusalReason.TOTAL_LOSS
         if reason is RefusalReason.NOT_LEADER and hint.name:
+            server.told_leader = hint
             self._note(server, Condition.SERVING)
         elif reason in _CONDITIONS_OF_REFUSALS:
             self._note(server, _CONDITIONS_OF_REFUSALS[reason])

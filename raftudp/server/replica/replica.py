@@ -151,7 +151,7 @@ class Replica:
             report=lambda fault: self._observer.handle_format_fault(fault, self._now_us),
         )
         schedule.loading.add(snapshots.load_alarm, lambda allowance, _: snapshots.load(allowance))
-        self._self_report = SelfReport(
+        self.self_report = SelfReport(
             server,
             state,
             identity=settings.identity,
@@ -167,7 +167,7 @@ class Replica:
             schedule=schedule,
             transport=self._transport,
             observer=self._observer,
-            self_report=self._self_report,
+            self_report=self.self_report,
             random_bytes=settings.random_bytes,
             latest_entries=server.latest_entries,
             status=self.latest_status,
@@ -390,7 +390,7 @@ class Replica:
         changed.
         """
         status = self.latest_status = self._server.status(self._now_us)
-        self._self_report.note_status(status)
+        self.self_report.note_status(status)
         self.budget.answers -= self.service.update(status, self._now_us)
 
     # ---- status
@@ -485,4 +485,4 @@ class Replica:
         Ready means: this instance is a voting member of a committed membership, knows a leader, and
         has applied everything that it had when it joined or started.
         """
-        return self._self_report.state_of(self._server.status(now_us))
+        return self.self_report.state_of(self._server.status(now_us))

@@ -125,7 +125,7 @@ class SelfReport:
         """Answer a question about this replica itself. That needs no leader."""
         match request:
             case Status(number):
-                status = self._describe(number, now_us)
+                status = self.describe(number, now_us)
                 return visible_status(status) if origin.is_application else status
             case HistoryRequest():
                 return self._tell_history(request, now_us)
@@ -161,7 +161,8 @@ class SelfReport:
             self._events.latest(now_us),
         )
 
-    def _describe(self, request: int, now_us: int) -> StatusAnswer:
+    def describe(self, request: int, now_us: int) -> StatusAnswer:
+        """The whole status, as an administrator gets it."""
         status = self._server.status(now_us)
         return StatusAnswer(
             request=request,

@@ -15,7 +15,7 @@ from raftudp.common.durations import duration_text
 from raftudp.diagnosis import advice, versions
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
-from raftudp.diagnosis.judgement import judge
+from raftudp.diagnosis.judgement import judge, side_notes
 from raftudp.diagnosis.path_figures import datagram_bytes, follower_losses
 from raftudp.diagnosis.reports import failure_report
 from raftudp.diagnosis.server_lines import hint_of
@@ -72,6 +72,9 @@ def run(context: CommandContext, letters: str | None = None, *, live: str = "") 
             text += ["", backup.text]
     if found.is_urgent:
         text += ["", str(found)]
+    else:
+        for note in side_notes(evidence):
+            text += ["", note.text]
     status = ExitStatus.failed_if(all(report.answer is None for report in wanted))
     return CommandResult(text, objects, status, reports=wanted)
 

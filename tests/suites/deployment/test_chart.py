@@ -491,3 +491,15 @@ def test_the_authorities_of_clients_can_have_their_own_file(tmp_path: Path) -> N
     (file,) = (one["value"] for one in container["env"] if "CLIENT_CA_FILE" in one["name"])
     (mount,) = (one for one in container["volumeMounts"] if file.startswith(one["mountPath"] + "/"))
     assert {"name": mount["name"], "configMap": {"name": "client-authorities"}} in pod["volumes"]
+
+
+def test_the_notes_of_an_upgrade_name_its_last_step(tmp_path: Path) -> None:
+    """The command is a comment, because users paste the notes and it can't be undone."""
+    chart = shutil.copytree(CHART, tmp_path / "chart")
+    # `helm template` does not print the notes.
+    notes = 'notes: {{ include (print .Template.BasePath "/NOTES.txt") . | toJson }}'
+    (chart / "templates/notes.yaml").write_text(notes)
+    for options, starts in (((), []), (("--is-upgrade",), ["#"])):
+        done = run("helm", "template", str(chart), "--show-only=templates/notes.yaml", *options)
+        lines = yaml.safe_load(done.stdout)["notes"].splitlines()
+        assert [line[0] for line in lines if "level raise" in line] == starts

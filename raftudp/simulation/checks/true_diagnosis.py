@@ -1,0 +1,72 @@
+"""`why` never denies a leader that works, whichever of its servers a client can reach.
+
+The check only reads the servers. It sends nothing and draws no random number, so it changes no run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from raftudp.core.consensus.vocabulary import Role
+from raftudp.diagnosis.evidence import JUST_HEARD_US, Evidence
+from raftudp.diagnosis.judgement import judge
+from raftudp.diagnosis.reports import ServerReport
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer, Heard
+from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.network.transport import address_of
+from raftudp.simulation.servers.process import Process
+
+DIAGNOSIS_INTERVAL_US: Final = 1_000_000
+_WITHOUT_LEADER: Final = frozenset(
+    {"election", "members-apart", "votes-refused", "members-down", "members-catching-up"}
+    | {"quorum-lost", "total-loss", "not-created"}
+)
+
+
+def check_diagnosis(running: Sequence[Process]) -> None:
+    """Judge as a client that reaches all servers, all but the leader, or only one follower."""
+    awake = [one for one in running if not one.is_paused]
+    clusters = {one.state.cluster for one in awake} - {None}
+    if len(clusters) != 1 or len({one.name for one in running}) < len(running):
+        return  # there is no single truth
+    leader = max(awake, key=lambda one: (one.state.current_term, one.state.role is Role.LEADER))
+    if not (followers := _working_followers(leader, awake)):
+        return
+    answers = {one.name: one.replica.self_report.describe(0, one.now_us()) for one in awake}
+    for reached in (awake, [one for one in awake if one is not leader], followers[:1]):
+        reports = [ServerReport(address_of(p.name), p.name, answers[p.name], None) for p in reached]
+        diagnoses = {
+            address_of(one.name): DiagnosisAnswer(
+                0, (Heard(leader.name, _silence_us(one)),), "", ()
+            )
+            for one in reached
+            if one in followers
+        }
+        found = judge(Evidence(reports, diagnoses=diagnoses, has_waited=True))
+        if found.cause in _WITHOUT_LEADER:
+            names = ", ".join(one.name for one in reached)
+            text = f"{leader.name} leads a majority, but a client of {names} is told: {found.text}"
+            raise Violation("true diagnosis", text)
+
+
+def _working_followers(leader: Process, awake: Sequence[Process]) -> list[Process]:
+    """The voters that hear this leader. Empty unless they and the leader are a majority."""
+    state, membership = leader.state, leader.state.membership
+    is_leader = state.role is Role.LEADER and membership.is_filled_by(leader.identity)
+    if not is_leader or state.log.membership_index > state.commit_index:
+        return []
+    followers = [
+        one
+        for one in awake
+        if one is not leader
+        and (one.state.leader, one.state.current_term) == (leader.identity, state.current_term)
+        and one.state.membership == membership
+        and membership.is_filled_by(one.identity)
+        and _silence_us(one) < JUST_HEARD_US
+    ]
+    return followers if 2 * (1 + len(followers)) > len(membership.members) else []
+
+
+def _silence_us(follower: Process) -> int:
+    return follower.now_us() - follower.state.election.heard_from_leader_us
