@@ -833,6 +833,7 @@ HINT_SILENT_POD = (
     "did not answer. Kubernetes starts a stopped server again, which takes a few seconds. If this"
     " lasts, 'why' shows what to check"
 )
+HINT_UNREACHED = "does not answer this client at {address}, but is heard by {others}"
 HINT_GONE = "is stopped. Its data was in memory, and is lost"
 HINT_NO_POD = "has no pod, because the StatefulSet was scaled down"
 HINT_NO_MEMBER = "is not a member of the cluster: it has left, or has not joined yet"
@@ -952,7 +953,7 @@ ERROR_LEADER_SILENT = Case(
     "leader-unreachable",
     "{leader.name} leads according to {servers}, but did not answer this client at"
     " {leader.address}{also}.",
-    "If this lasts, check " + _CHECK_PATH + ". " + _ASK_WHY,
+    "If this lasts, check " + _CHECK_PATH + ". `raftudp why` shows more",
 )
 ERROR_ONE_SILENT = Case(
     "no-answer", "{asked} did not answer{no_key}. Start it, or check its address and the key"

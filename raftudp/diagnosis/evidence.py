@@ -24,7 +24,7 @@ if TYPE_CHECKING:  # these would delay the first error of a client
 UNHEARD_US: Final = 2_000_000
 """A server that another one has not heard for this long is cut off, stopped or overloaded."""
 JUST_HEARD_US: Final = 300_000
-"""Shorter than the wait for a status. So a server that was heard since then ran during that wait."""
+"""Shorter than the wait for a status. So a server heard within this time ran during that wait."""
 RECENT_REFUSAL_US: Final = 30_000_000
 
 

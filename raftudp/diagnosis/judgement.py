@@ -370,7 +370,7 @@ def _no_leader(evidence: Evidence, voters: Voters) -> Finding:
 
 def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding | None]:
     """The findings about a cluster with a leader and a majority, the most important first."""
-    answers, members = evidence.answers, Names(evidence.members)
+    answers = evidence.answers
     if not leader.is_open:
         yield _not_open(evidence, leader)
     yield reported_restore(evidence)
@@ -381,20 +381,7 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
         if answer.state == replica_states.CATCHING_UP and _numbers(version) < _numbers(newer):
             yield advice.MEMBER_OUTDATED.found(servers=[name], version=version, newer=newer)
     yield _full_store(evidence, leader.name)
-    unreached = [name for name in members if name in evidence.unreached]
-    if missing := [name for name in evidence.silent if name in members and name not in unreached]:
-        voters = Voters(evidence)
-        heard = {name for name in (*voters.answering, *unreached) if _is_heard(evidence, name)}
-        has_spare = len({leader.name, *heard}) > voters.needed
-        yield _missing(advice.SPARE_DOWN if has_spare else advice.MEMBER_DOWN, evidence, missing)
-    if unreached:
-        yield _at_addresses(advice.MEMBER_UNREACHED, evidence, unreached)
-    outside = [name for name in evidence.silent if name not in leader.membership.dismissed]
-    if outside and len(members) < SAFE_MEMBERS:
-        yield _missing(advice.ONLY_COPY, evidence, outside, members=members, leader=leader.name)
-    if apart := [n for n in evidence.heard_us if n in answers and not _is_heard(evidence, n)]:
-        yield versions.ignored_members(leader, [answers[name] for name in apart])
-        yield advice.MEMBER_APART.found(servers=apart, leader=leader.name)
+    yield from _absent_members(evidence, leader)
     if expired := [each for each in evidence.certificates if each.has_expired]:
         yield expiring_certificate(expired)
     for name, answer in answers.items():
@@ -418,6 +405,25 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
             yield case.found(it=report)
     ages = " ".join(report.text for report in evidence.backups)
     yield advice.WORKS.found(leader=leader.name)._replace(step=ages)
+
+
+def _absent_members(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding | None]:
+    """The findings about servers that this client or the leader does not hear."""
+    answers, members = evidence.answers, Names(evidence.members)
+    unreached = [name for name in members if name in evidence.unreached]
+    if missing := [name for name in evidence.silent if name in members and name not in unreached]:
+        voters = Voters(evidence)
+        heard = {name for name in (*voters.answering, *unreached) if _is_heard(evidence, name)}
+        has_spare = len({leader.name, *heard}) > voters.needed
+        yield _missing(advice.SPARE_DOWN if has_spare else advice.MEMBER_DOWN, evidence, missing)
+    if unreached:
+        yield _at_addresses(advice.MEMBER_UNREACHED, evidence, unreached)
+    outside = [name for name in evidence.silent if name not in leader.membership.dismissed]
+    if outside and len(members) < SAFE_MEMBERS:
+        yield _missing(advice.ONLY_COPY, evidence, outside, members=members, leader=leader.name)
+    if apart := [n for n in evidence.heard_us if n in answers and not _is_heard(evidence, n)]:
+        yield versions.ignored_members(leader, [answers[name] for name in apart])
+        yield advice.MEMBER_APART.found(servers=apart, leader=leader.name)
 
 
 def expiring_certificate(reports: Sequence[CertificateReport]) -> Finding:

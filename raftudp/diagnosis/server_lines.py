@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftudp.common.sentences import listed
+from raftudp.common.sentences import Names, listed
 from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.diagnosis import advice, versions
 from raftudp.diagnosis.evidence import UNHEARD_US, Evidence, log_position
@@ -57,7 +57,7 @@ def _line(evidence: Evidence, report: ServerReport) -> str:
     if name in evidence.without_pod:
         return advice.HINT_NO_POD
     if report.answer is None and (hearing := evidence.unreached.get(name)):
-        return f"does not answer this client at {address}, but is heard by {listed(hearing, 'and')}"
+        return advice.HINT_UNREACHED.format(address=address, others=Names(hearing))
     if report.answer is None:
         return _SILENCES[evidence.runs(name)].format(address)
     if name in versions.left_behind(evidence):

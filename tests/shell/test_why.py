@@ -16,6 +16,7 @@ from raftudp.limits import CERTIFICATE_REPORT_PREFIX
 from raftudp.operations.local.process_failure import ProcessFailure
 from raftudp_shell.command_results import ExitStatus
 from raftudp_shell.commands.why import reason_to_wait
+from tests.diagnosis.situation import Situation
 from tests.shell.fakes import Captured, FakeCluster, FakeProcessManager, context_for, run
 
 UP = Places(prompt=Prompt.SHELL_OF_UP)
@@ -38,6 +39,11 @@ def test_check_fails_for_each_problem() -> None:
     report = CertificateReport("2020-01-01T00:00:00Z", True, False, "CN=a", "/a", "host:1")
     cluster.values[CERTIFICATE_REPORT_PREFIX + b"a"] = report.encode(), 1
     assert run(cluster, "why --check") is ExitStatus.FAILED
+
+
+def test_status_does_not_advise_to_start_a_server_that_others_hear(capsys: Captured) -> None:
+    run(Situation("leader data silent,heard_us=9"), "status")
+    assert "ss-2: does not answer this client at 127.0.0.1:6002, but" in capsys.readouterr().out
 
 
 def test_for_programs(capsys: Captured) -> None:

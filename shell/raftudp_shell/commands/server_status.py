@@ -12,6 +12,7 @@ from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.inspection.status_fields import milliseconds, status_fields
 from raftudp.client.results import ServerReport
 from raftudp.common.durations import duration_text
+from raftudp.common.sentences import Names
 from raftudp.diagnosis import advice, versions
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
@@ -98,6 +99,9 @@ def _with_known_state(report: ServerReport, evidence: Evidence, found: Finding) 
         return report._replace(answer=report.answer._replace(state=found.cause))
     if found.is_loss and report.name in evidence.gone:
         text = f"{report.name} {advice.HINT_GONE}"
+        return failure_report(report.server, report.name, text, report.cause)
+    if hearing := evidence.unreached.get(report.name or ""):
+        text = advice.HINT_UNREACHED.format(address=report.server, others=Names(hearing))
         return failure_report(report.server, report.name, text, report.cause)
     return report
 
