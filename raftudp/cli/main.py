@@ -43,27 +43,39 @@ COMMANDS: Final = {
     "up": "raftudp.cli.up:up",
 }
 
-SHOWN_OF_SHELL: Final = ("get", "put", "del", "ls", "watch", "export", "import", "status", "why")
-"""`--help` describes these commands of the shell. `dispatch` runs all of them."""
+TASKS: Final = {
+    "Get started": ("up", "shell", "help", "completion"),
+    "Use keys and locks": ("get", "put", "del", "ls", "watch", "export", "import", "lock"),
+    "Check a cluster": ("status", "why", "logs", "timeline"),
+    "Run replicas and gateways": ("setup", "keygen", "serve", "init", "http", "etcd", "access"),
+    "Back up and repair": ("backup", "offsite-backup", "restore", "recover", "inspect", "skip"),
+    "Test and measure": ("benchmark", "simulate"),
+    "Called by the manifests": ("expect-backups", "sync-secrets", "disruption-budget"),
+}
+"""The sections of `--help`. Names that are not in `COMMANDS` are commands of the shell."""
 
 
 class Commands(click.Group):
     """Imports only the subcommand that runs, so that a replica does not load the simulator."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002  # click's signature
-        """The names, as `--help` shows them."""
+        """The names of the subcommands."""
         return sorted(COMMANDS)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """List the most used commands of the shell, and then the subcommands."""
-        nodes = command_tree(with_start=False).children
-        texts = {name: nodes[name].commands()[0].help for name in SHOWN_OF_SHELL}
-        texts["help"] = "list all commands of the shell"
-        with formatter.section("Commands of the shell"):
-            formatter.write_dl(
-                [(name, f"{text[0].upper()}{text[1:]}.") for name, text in texts.items()]
-            )
-        super().format_commands(ctx, formatter)
+        """List the subcommands and the most used commands of the shell, by task."""
+        for task, names in TASKS.items():
+            width = formatter.width - max(map(len, names)) - 4  # the indent and the gap
+            with formatter.section(task):
+                formatter.write_dl([(name, self._summary(ctx, name, width)) for name in names])
+
+    def _summary(self, ctx: click.Context, name: str, width: int) -> str:
+        if command := self.get_command(ctx, name):
+            return command.get_short_help_str(width)
+        if name == "help":
+            return "List all commands of the shell."
+        text = command_tree(with_start=False).children[name].commands()[0].help
+        return f"{text[0].upper()}{text[1:]}."
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 import sys
 from pathlib import Path
@@ -68,6 +69,13 @@ def test_a_misspelt_command_gets_a_suggestion(typed: str, meant: str) -> None:
     done = CommandRunner().invoke(main, [typed])
     assert done.exit_code == 2
     assert done.stderr.endswith(f"'{typed}' is unknown. Did you mean {meant}?\n")
+
+
+def test_the_help_lists_each_subcommand_once_and_up_first() -> None:
+    text = CommandRunner().invoke(main, ["--help"], terminal_width=80).output
+    listed = re.findall(r"^  (\w[\w-]*)  ", text, re.MULTILINE)
+    assert listed[:2] == ["up", "shell"]
+    assert sorted(name for name in listed if not is_for_shell(name)) == sorted(COMMANDS)
 
 
 def test_subcommands_keep_their_meaning() -> None:
