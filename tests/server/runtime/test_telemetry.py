@@ -168,6 +168,42 @@ def test_a_request_has_its_outcome(telemetry: Telemetry) -> None:
     assert "It may or may not be executed." in unknown
 
 
+@pytest.mark.parametrize(
+    ("actions", "outcome", "level"),
+    [
+        ([], "not_leader", "debug"),
+        ([], "other_process", "debug"),
+        ([], "not_ready", "debug"),
+        ([], "version_unknown", "warning"),
+        ([Action.TRANSFER], "transferring", "debug"),
+        ([Action.TRANSFER], "overloaded", "warning"),
+        ([Action.TRANSFER, Action.STEP_DOWN], "pending_lost", "debug"),
+        ([Action.TRANSFER, Action.TRANSFER_ENDED, Action.STEP_DOWN], "pending_lost", "warning"),
+        ([Action.TRANSFER, Action.BECOME_LEADER, Action.STEP_DOWN], "pending_lost", "warning"),
+    ],
+)
+def test_refusals_of_planned_work_are_no_warning(
+    telemetry: Telemetry, actions: list[Action], outcome: str, level: str
+) -> None:
+    """Nor do they use up the limit for warnings."""
+    with capture_logs() as lines:
+        for action in actions:
+            telemetry.handle_trace(TraceEvent(action, 3, 9, OTHER), 0)
+        for _ in range(LINES_PER_SECOND if level == "warning" else 0):
+            telemetry.handle_request(WRITE._replace(outcome="transferring"), 0)
+        telemetry.handle_request(WRITE._replace(outcome=outcome), 0)
+    assert (lines[-1]["outcome"], lines[-1]["log_level"]) == (outcome, level)
+
+
+def test_a_removal_that_a_replica_finds_at_its_start_is_a_warning(telemetry: Telemetry) -> None:
+    """Whoever has started it expects a member."""
+    with capture_logs() as lines:
+        telemetry.handle_trace(TraceEvent(Action.OVER, 3, 9, None, "it is no longer a member"), 0)
+        telemetry.handle_state("returning", "member add", is_removed=True)
+    assert [line["log_level"] for line in lines] == ["warning", "warning"]
+    assert lines[1]["message"] == "ss-0 was removed from the cluster."
+
+
 def test_a_membership_is_logged(telemetry: Telemetry) -> None:
     """It has the members and their instances."""
     membership = Membership((Member("ss-1", "h:1", OTHER.instance_id), Member("ss-2", "h:2", None)))

@@ -11,7 +11,7 @@ from raftudp import Client
 from raftudp.formats.wire.client_messages import StatusAnswer
 from tests.suites.integration.cluster_status import answers, leader_of, wait_for, wait_for_voters
 from tests.suites.integration.commands import shell
-from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
+from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
 from tests.suites.integration.writers import Writers, check_nothing_lost
 
 pytestmark = pytest.mark.timeout(300)
@@ -84,6 +84,9 @@ def test_members_by_hand(tmp_path: Path) -> None:
             assert f"member add {name}" in removed.stdout
             wait_for_members(client, *staying)
             wait_for(client, f"{name} is out", lambda seen, name=name: is_out(seen, name))
+        wait_until(lambda: "removed" in cluster.lines(follower, "state")[-1])
+        for event in ("over", "state"):
+            assert cluster.lines(follower, event)[-1]["level"] == "info"
         cluster.kill(follower)
         cluster.start(follower)
         wait_for(client, f"{follower} is out", lambda seen: is_out(seen, follower))

@@ -110,6 +110,10 @@ DATA_EVENTS: Final = {
 COMMIT_INTERVAL_US: Final = 1_000_000
 NO_QUORUM: Final = "no-quorum"
 ERROR_STATES: Final = frozenset({"quorum-lost", "total-loss", "peers-too-old", "outdated"})
+ROUTINE_REFUSALS: Final = frozenset({"not_leader", "transferring", "other_process", "not_ready"})
+"""Planned work causes these, and the client asks again. Trouble behind them has its own event."""
+REMOVED: Final = "it is no longer a member"
+"""The detail of `Action.OVER` after a removal."""
 
 
 class LogOutput:
@@ -270,6 +274,10 @@ class Telemetry:
         self._last_copy_logged_us = -LAST_COPY_INTERVAL_US
         self.is_leaving = False
         """This replica leaves the cluster for good, so the end of its instance is no warning."""
+        self._was_removed_while_running = False
+        """Why the previous instance ended. A removal that is found at the start is a surprise."""
+        self._is_handing_over = False
+        """Whether its latest leadership ends, or has ended, with a planned handover."""
         self._logged_state = ("", "", False)
         self._logged_membership = self._logged_past = NO_MEMBERSHIP
         self.silent_members = SilentMembers(silent_us)
@@ -304,6 +312,10 @@ class Telemetry:
             self.leader_changes += 1
             self._followed = (event.term, event.other.name if event.other else "")
         term, leader = self._followed
+        if event.action in (Action.TRANSFER, Action.TRANSFER_ENDED, Action.BECOME_LEADER):
+            self._is_handing_over = event.action is Action.TRANSFER
+        elif event.action is Action.OVER:
+            self._was_removed_while_running = event.detail == REMOVED and term > 0
         facts: dict[str, object] = {
             "message": message_of(event, self.subject, leader if term == event.term else ""),
             "term": event.term,
@@ -318,7 +330,7 @@ class Telemetry:
 
     def _level_of(self, event: TraceEvent) -> int:
         latest, self._latest_action = self._latest_action, event.action
-        if event.action is Action.OVER and self.is_leaving:
+        if event.action is Action.OVER and (self.is_leaving or self._was_removed_while_running):
             return logging.INFO
         if event.action is latest is Action.PRE_CAMPAIGN:
             return logging.DEBUG  # it repeats twice a second while there is no quorum
@@ -351,11 +363,15 @@ class Telemetry:
         lasts = state == self._logged_state[0] == NO_QUORUM
         self._logged_state = (state, what_to_do, is_removed)
         facts = {"removed": True} if is_removed else {}
-        level = logging.WARNING if is_removed or lasts else logging.INFO
+        is_unexpected = is_removed and not self._was_removed_while_running
+        level = logging.WARNING if is_unexpected or lasts else logging.INFO
+        message = state_message(state, self.subject)
+        if is_removed and state not in ERROR_STATES:
+            message = f"{self.subject} was removed from the cluster."
         self.log_event(
             logging.ERROR if state in ERROR_STATES else level,
             "state",
-            message=state_message(state, self.subject),
+            message=message,
             state=state,
             **facts,
             what_to_do=what_to_do,
@@ -441,8 +457,12 @@ class Telemetry:
         if report.audited_key:
             self._audit(report)
             return
+        is_routine = report.outcome in ROUTINE_REFUSALS or (
+            report.outcome == "pending_lost" and self._is_handing_over
+        )
+        counted_as = "routine client_request" if is_routine else "client_request"
         # Under overload there are thousands in a second, so nothing is formatted before this.
-        if not self._limit.allows("client_request", now_us):
+        if not self._limit.allows(counted_as, now_us):
             return
         client = report.client_id or report.origin.process
         duration_ms = report.duration_us / 1_000
@@ -454,8 +474,9 @@ class Telemetry:
             "outcome": report.outcome,
             "duration_ms": duration_ms,
         }
-        suppressed = self._limit.take_suppressed("client_request")
-        self.log_event(logging.WARNING, "client_request", **facts, **suppressed)
+        suppressed = self._limit.take_suppressed(counted_as)
+        level = logging.DEBUG if is_routine else logging.WARNING
+        self.log_event(level, "client_request", **facts, **suppressed)
 
     def _audit(self, report: RequestReport) -> None:
         """Write an audit line. These lines have no limit. Only clients with the cluster key can
