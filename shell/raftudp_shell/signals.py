@@ -27,10 +27,16 @@ class Ended(BaseException):
 
 @contextmanager
 def ending_by_signals() -> Iterator[None]:
-    """In this block, SIGTERM and SIGHUP raise `Ended` in the main thread."""
+    """In this block, SIGTERM and SIGHUP raise `Ended` in the main thread, unless they are ignored,
+    as under `nohup`.
+    """
     _wake_main_thread_after_signals()
     end = StopSignals().handler(_end)
-    before = {number: signal.signal(number, end) for number in _SIGNALS}
+    before = {
+        number: signal.signal(number, end)
+        for number in _SIGNALS
+        if signal.getsignal(number) is not signal.SIG_IGN
+    }
     try:
         yield
     finally:

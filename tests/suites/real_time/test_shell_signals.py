@@ -50,3 +50,12 @@ def test_postponed_signals_take_effect_after_the_block() -> None:
     with ending_by_signals(), pytest.raises(Ended):
         work()
     assert steps == ["finished"]
+
+
+def test_sighup_stays_ignored_under_nohup() -> None:
+    before = signal.signal(signal.SIGHUP, signal.SIG_IGN)
+    try:
+        with ending_by_signals():
+            assert signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
+    finally:
+        signal.signal(signal.SIGHUP, before)
