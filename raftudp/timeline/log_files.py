@@ -69,13 +69,31 @@ class _Limited:
         return data
 
 
+class _WithoutHoles:
+    """A stream in which a line end replaces each run of zero bytes, except in UTF-16.
+
+    After logrotate's `copytruncate`, a process that does not append writes at its old position. The
+    file has zero bytes before that. A power failure can leave some too.
+    """
+
+    def __init__(self, stream: Chunks) -> None:
+        self._stream = stream
+        self._is_utf_16: bool | None = None
+
+    def read1(self, size: int = -1, /) -> bytes:
+        data = self._stream.read1(size)
+        if self._is_utf_16 is None:
+            self._is_utf_16 = data.startswith((b"\xff", b"\xfe")) or data[:2].count(0) == 1
+        return data if self._is_utf_16 or 0 not in data else re.sub(rb"\0+", b"\n", data)
+
+
 def log_lines(file: BinaryIO, *, is_limited: bool = True) -> Iterator[str]:
     """Yield each line that is not empty, when it arrives. Raises TextError, OSError and DAMAGE."""
     buffered = io.BufferedReader(file)  # type: ignore[type-var]  # a buffered stream is allowed
     try:
         is_compressed = buffered.peek(len(GZIP)).startswith(GZIP)
         stream = gzip.GzipFile(fileobj=buffered) if is_compressed else buffered
-        for line in read_lines(_Limited(stream) if is_limited else stream):
+        for line in read_lines(_WithoutHoles(_Limited(stream) if is_limited else stream)):
             text = line.text if isinstance(line, Undecodable) else line
             if text.strip():
                 yield text

@@ -63,7 +63,7 @@ def test_a_replica_without_log_lines_is_named(tmp_path: Path) -> None:
     [
         ("2026-01-02 [info] started\n", "--log-format json"),
         ("", "is empty"),
-        ("\0\0\0", "can't be read: it looks like UTF-16 without a byte-order mark"),
+        ("{\0}\0", "can't be read: it looks like UTF-16 without a byte-order mark"),
     ],
 )
 def test_a_file_without_log_lines(tmp_path: Path, text: str, told: str) -> None:

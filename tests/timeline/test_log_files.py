@@ -78,6 +78,13 @@ def test_each_usual_form(wrap: Callable[[str], str], encode: Callable[[str], byt
     assert found.events[0].at_us % 1_000_000 == 6
 
 
+@pytest.mark.parametrize("compress", [bytes, gzip.compress])
+def test_zero_bytes_are_skipped(compress: Callable[[bytes], bytes]) -> None:
+    """`copytruncate` leaves them. A reader that follows the file gets them after other lines."""
+    data = (bytes(100_000) + LINE.encode()) * 2
+    assert [*log_files.log_lines(io.BytesIO(compress(data)))] == [LINE, LINE]
+
+
 def test_a_compressed_log_without_its_end() -> None:
     """What is there is shown, and the rest is reported."""
     lines = [LINE.replace("ss-0", f"ss-{number}") for number in range(20_000)]
