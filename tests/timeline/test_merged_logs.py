@@ -144,6 +144,8 @@ def test_repetitions_are_counted_but_changes_and_audit_lines_are_not(is_text: bo
         "(3 more since 03:04:01, the slowest) Slow: 9 ms.",
     ]
     assert texts(*({"message": state} for state in "ABABABAB")) == [*"ABABABAB"]
+    mixed = texts(*({"message": one} for state in "ABCD" for one in ("In 1 ms.", state)))
+    assert mixed[3:] == [*"BCD", "(2 more since 03:04:01, the slowest) In 1 ms."]
     advised = texts(*({"state": NOT_INITIALISED, "what_to_do": one} for one in "aaab"))
     assert any(text.endswith("What to do: b") for text in advised)
     assert len(texts(*({"event": "audit", "keys": [key]} for key in "kkkkk"))) == 5

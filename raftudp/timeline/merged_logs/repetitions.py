@@ -50,10 +50,14 @@ class Repetitions:
             DURATION.sub("", "\n".join([line.sentence, *line.texts[1:]])),
         )
         # After other news of a server, the same sentence is news again: ready, not ready, ready.
+        # A line with a duration is a measurement. It is no news, and news does not end its run.
         is_news = key not in self._runs and not DURATION.search(line.sentence)
         is_full = len(self._runs) >= _RUNS_MAXIMUM
         for other, run in list(self._runs.items()):
-            if is_full or line.at - run.began >= PERIOD or (is_news and other[0] == line.server):
+            is_outdated = (
+                is_news and other[0] == line.server and not DURATION.search(run.slowest.sentence)
+            )
+            if is_full or is_outdated or line.at - run.began >= PERIOD:
                 yield from self._count(self._runs.pop(other))
         self._at, self._run, self._folded = line.at, None, []
         if line.sentence:
