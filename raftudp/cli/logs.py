@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import fcntl
 import io
 import math
 import os
+import re
 import sys
 import time
 from collections.abc import Sequence
@@ -36,17 +38,32 @@ NO_INPUT: Final = (
 )
 RIGHTS: Final = "You need the rights to list and watch `pods`, and to get `pods/log`."
 POLL_S: Final = 0.1
+_UNIX_TIME: Final = re.compile(r"@?(\d{10,}(?:\.\d+)?)")
+"""As a duration, such a number would be more than 31 years."""
 
 
 def _since(_context: click.Context, _option: click.Parameter, text: str | None) -> datetime:
     if text is None:
         return NO_TIME
-    with suppress(ValueError, OverflowError):
+    with suppress(ValueError, OverflowError, OSError):
+        if at := _time_meant(text, datetime.now(UTC)):
+            return at
+    raise click.BadParameter(
+        "give a duration such as 10m, a time in UTC such as 12:00 or 2026-01-31T12:00, or a Unix"
+        " time in seconds"
+    )
+
+
+def _time_meant(text: str, now: datetime) -> datetime | None:
+    if unix := _UNIX_TIME.fullmatch(text):
+        return datetime.fromtimestamp(float(unix[1]), UTC)
+    if clock := re.fullmatch(r"(\d\d?)(:.+)", text):
+        at = time_of({"timestamp": f"{now.date()}T{clock[1]:0>2}{clock[2]}"})
+        return now - (now - at) % timedelta(days=1) if at else None  # within the last 24 hours
+    with suppress(ValueError):
         if (seconds := parse_duration(text)) >= 0:
-            return datetime.now(UTC) - timedelta(seconds=seconds)
-    if at := time_of({"timestamp": text}):
-        return at
-    raise click.BadParameter("give a duration such as 10m, or a time such as 2026-01-31T12:00")
+            return now - timedelta(seconds=seconds)
+    return time_of({"timestamp": text})
 
 
 @click.command(
@@ -68,7 +85,8 @@ def _since(_context: click.Context, _option: click.Parameter, text: str | None) 
     "--since",
     metavar="TIME",
     callback=_since,
-    help="Leave out lines older than a duration (10m) or a time in UTC (2026-01-31T12:00).",
+    help="Leave out lines older than a duration (10m), a time in UTC (12:00, 2026-01-31T12:00) or"
+    " a Unix time.",
 )
 @click.option("--level", type=click.Choice(LEVELS), help="Leave out lines of a lower level.")
 @click.option(
@@ -124,7 +142,7 @@ def logs(
                 sources.start("the list of pods", pods.read)
                 is_live = follow
             else:
-                names = files or (_files_of_up() if os.isatty(0) else ["-"])
+                names = files or (["-"] if _has_input() else _files_of_up())
                 opened = {name: _open(name) for name in names}
                 is_live = follow or not all(map(is_regular, opened.values()))
                 read = partial(read_files, opened, sources, selection, follows=follow)
@@ -145,6 +163,11 @@ def logs(
 def _has_colours() -> bool:
     is_wanted = not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
     return is_wanted and sys.stdout.isatty()
+
+
+def _has_input() -> bool:
+    """A terminal is no input. `nohup` replaces it by a file that can't be read."""
+    return not os.isatty(0) and fcntl.fcntl(0, fcntl.F_GETFL) & os.O_ACCMODE != os.O_WRONLY
 
 
 def _files_of_up() -> Sequence[str]:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import gzip
+import json
 import os
 import pty
 import signal
 import sys
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from subprocess import PIPE, Popen
+from subprocess import PIPE, Popen, run
 
 import pytest
 
@@ -62,7 +64,78 @@ def test_time_and_level_select_lines(tmp_path: Path) -> None:
     words = ["logs", str(tmp_path / "log"), "--level=warning", "--since=2026-01-02T03:04:02"]
     rows = CommandRunner().invoke(main, words).stdout.splitlines()
     assert [row.split()[-1] for row in rows[1:]] == ["3.", "Traceback"]
-    assert "such as 10m" in CommandRunner().invoke(main, [*words, "--since=nan"]).stderr
+    for wrong in ("nan", "25:00", "1801010100000", "9" * 18):
+        assert "such as 10m" in CommandRunner().invoke(main, [*words, f"--since={wrong}"]).stderr
+
+
+@pytest.mark.parametrize("form", ["{0:%H:%M}", "{0.hour}:{0:%M:%S}.000", "{1}", "@{1}", "82800"])
+def test_forms_of_since(tmp_path: Path, form: str) -> None:
+    at = datetime.now(UTC) - timedelta(hours=23)
+    lines = (line(hours, timestamp=str(at + timedelta(hours=hours))) for hours in (-1, 1))
+    (tmp_path / "log").write_text("\n".join(lines))
+    words = ["logs", str(tmp_path / "log"), "--since", form.format(at, int(at.timestamp()))]
+    rows = CommandRunner().invoke(main, words).stdout.splitlines()
+    assert [row.split()[-1] for row in rows[1:]] == ["1."]
+
+
+def test_the_input_of_nohup_is_like_a_terminal(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    (tmp_path / "ss-0.log").write_text(line(1))
+    (tmp_path / "key").touch()
+    command = [sys.executable, "-m", "raftudp", "logs"]
+    with (
+        recorded("ss-0=127.0.0.1:1", tmp_path / "key", tmp_path / "marker"),
+        Path(os.devnull).open("wb") as unreadable,
+    ):
+        assert b"At 1." in run(command, stdin=unreadable, stdout=PIPE, check=True).stdout
+
+
+@pytest.fixture
+def kubectl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    (tmp_path / "kubectl").touch(0o700)
+    return tmp_path / "kubectl"
+
+
+def test_a_login_plugin_can_ask_and_say_why_it_fails(kubectl: Path) -> None:
+    kubectl.write_text(
+        '#!/bin/sh\nexec >&2; printf "Code: "; read code; echo "$code is wrong";'
+        " echo no login; exit 1"
+    )
+    command = [sys.executable, "-m", "raftudp", "logs", "--kubernetes"]
+    with Popen(command, stdin=PIPE, stderr=PIPE, bufsize=0) as process:
+        assert process.stderr and process.stderr.read(6) == b"Code: "
+        said = process.communicate(b"7\n")[1]
+    assert said.startswith(b"7 is wrong\n") and said.endswith(b"failed: no login\n")
+
+
+def test_under_nohup_kubectl_leaves_the_session_of_the_terminal(kubectl: Path) -> None:
+    kubectl.write_text(f"#!{sys.executable}\nimport os; exit(str(os.getsid(0) == os.getpid()))")
+    before = signal.signal(signal.SIGHUP, signal.SIG_IGN)
+    try:
+        assert "failed: True" in CommandRunner().invoke(main, ["logs", "--kubernetes"]).stderr
+    finally:
+        signal.signal(signal.SIGHUP, before)
+
+
+def test_pending_pods_are_named_with_a_service_account(kubectl: Path) -> None:
+    """With --request-timeout, kubectl would not use the account."""
+    no_node = {"type": "PodScheduled", "status": "False", "message": "Insufficient cpu."}
+    items = [
+        {
+            "metadata": {"name": name, "uid": name},
+            "spec": {"containers": [{"name": "servidor", "args": ["serve"]}]},
+            "status": {"phase": "Pending", "conditions": conditions},
+        }
+        for name, conditions in (("ss-0", [no_node]), ("ss-1", []))
+    ]
+    pods = json.dumps({"items": items})
+    kubectl.write_text(f"#!/bin/sh\ncase $* in *--request-timeout*) exit 1; esac; echo '{pods}'")
+    shown = CommandRunner().invoke(main, ["logs", "--kubernetes", "--level=warning"]).stdout
+    assert "ss-0  Kubernetes: The pod is Pending: Insufficient cpu." in shown
+    assert "ss-1  Kubernetes: The pod is Pending, and has no log yet." in shown
 
 
 def test_kubernetes_needs_kubectl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -3,14 +3,23 @@
 from __future__ import annotations
 
 import io
+import os
+import re
 import shutil
+import signal
 import subprocess
 from collections.abc import Iterator
+from contextlib import suppress
 from tempfile import TemporaryFile
-from threading import Lock
+from threading import Event, Lock, Thread
+from typing import Final
 
 from raftudp.errors import RaftudpError
 from raftudp.server.runtime.log.text_lines import printable
+
+POLL_S: Final = 0.25
+_OWN_LOG_LINE: Final = re.compile(r"[IWE]\d{4} \d\d:")
+"""In such lines, kubectl repeats its error for each attempt."""
 
 
 class KubectlError(RaftudpError):
@@ -34,6 +43,7 @@ class Kubectl:
         self._lock = Lock()
         self._processes: set[subprocess.Popen[bytes]] = set()
         self._is_closed = False
+        self._told: set[str] = set()
 
     def lines(self, *words: str) -> Iterator[str]:
         """Yield each line of the output when it is complete. Raises KubectlError and OSError."""
@@ -41,14 +51,17 @@ class Kubectl:
             with self._lock:
                 if self._is_closed:
                     raise KubectlError("interrupted")
+                # It inherits standard input, from which a login plugin may read.
                 process = subprocess.Popen(  # noqa: S603  # no shell
                     [*self._command, *words],
-                    stdin=subprocess.DEVNULL,
                     stdout=subprocess.PIPE,
                     stderr=errors,
+                    # kubectl ends at the terminal's SIGHUP even under `nohup`.
+                    start_new_session=signal.getsignal(signal.SIGHUP) is signal.SIG_IGN,
                 )
                 self._processes.add(process)
             assert process.stdout
+            relay = _ErrorRelay(errors.fileno())
             try:
                 with io.TextIOWrapper(process.stdout, "utf-8", "replace", "\n") as output:
                     for line in output:
@@ -59,13 +72,24 @@ class Kubectl:
             finally:
                 process.kill()
                 process.wait()
+                rest = relay.finish()
                 with self._lock:
                     self._processes.discard(process)
+            # The last line of a failure is for the caller: it is normal when a pod is deleted.
+            self._tell_once(rest[:-1] if process.returncode else rest)
             if process.returncode:
                 errors.seek(0)
                 said = errors.read().decode(errors="replace").strip().rpartition("\n")[2]
                 why = printable(said) or f"exit code {process.returncode}"
                 raise KubectlError(f"`kubectl {words[0]}` failed: {why}")
+
+    def _tell_once(self, lines: list[str]) -> None:
+        """A command that fails is repeated every few seconds."""
+        with self._lock:
+            for line in lines:
+                if line not in self._told and not _OWN_LOG_LINE.match(line):
+                    self._told.add(line)
+                    _show(f"{line}\n".encode())
 
     def close(self) -> None:
         with self._lock:
@@ -73,3 +97,40 @@ class Kubectl:
             for process in self._processes:
                 process.kill()
                 process.wait()
+
+
+class _ErrorRelay:
+    """Shows the standard error of a kubectl that goes on running: it may be a prompt for a login.
+
+    It is a file, because a pipe would stay open in a browser that the login has started.
+    """
+
+    def __init__(self, descriptor: int) -> None:
+        self._descriptor = descriptor
+        self._shown = 0
+        self._ended = Event()
+        self._thread = Thread(target=self._run, daemon=True)
+        self._thread.start()
+
+    def finish(self) -> list[str]:
+        """Returns the lines that were not shown."""
+        self._ended.set()
+        self._thread.join()
+        return self._rest().decode(errors="replace").strip().splitlines()
+
+    def _run(self) -> None:
+        waiting = b""
+        while not self._ended.wait(POLL_S):
+            _show(waiting)
+            self._shown += len(waiting)
+            waiting = self._rest()
+
+    def _rest(self) -> bytes:
+        return os.pread(self._descriptor, os.fstat(self._descriptor).st_size, self._shown)
+
+
+def _show(data: bytes) -> None:
+    # Python aborts at its end if a thread still writes to `sys.stderr`.
+    with suppress(OSError):
+        while data:
+            data = data[os.write(2, data) :]

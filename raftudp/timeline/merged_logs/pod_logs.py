@@ -92,7 +92,8 @@ class PodLogs:
                 continue  # the next watch reports it
 
     def _list(self) -> list[Pod]:
-        items = json.loads("".join(self._kubectl.lines(*_LIST, "--request-timeout=30s")))["items"]
+        # No --request-timeout: with it, kubectl in a pod does not use the service account.
+        items = json.loads("".join(self._kubectl.lines(*_LIST)))["items"]
         return [pod for pod in map(pod_of, items) if pod]
 
     def _update_all(self, pods: list[Pod]) -> None:
@@ -120,6 +121,11 @@ class PodLogs:
             self._note(pod.name, pod.deleted_at, "The pod is deleted.")
         if old is None and pod not in self._first:
             self._note(pod.name, None, "A new pod is created.")
+        if pod.why_no_node and not (old and old.why_no_node == pod.why_no_node):
+            self._note(pod.name, None, f"The pod is Pending: {pod.why_no_node}", "warning")
+        elif pod.is_pending and old is None and pod in self._first:  # each new pod begins so
+            text = "The pod is Pending, and has no log yet. `kubectl describe pod` says why."
+            self._note(pod.name, None, text, "warning")
         if pod.waits_for not in _NORMAL_WAITS and not (old and old.waits_for == pod.waits_for):
             self._note(pod.name, None, f"The container waits: {pod.waits_for}.", "warning")
         if pod.ready_at and old and pod.ready_at != old.ready_at:

@@ -37,6 +37,9 @@ class Pod(NamedTuple):
     """The ID of the container whose log `kubectl logs --previous` prints."""
     waits_for: str
     """Why no container runs, such as `CrashLoopBackOff`."""
+    is_pending: bool
+    why_no_node: str
+    """What the scheduler says if it can't place the pod."""
     deleted_at: datetime | None
     ready_at: datetime | None
 
@@ -69,6 +72,11 @@ def pod_of(item: Mapping[str, Any]) -> Pod | None:
         for one in status.get("conditions", ())
         if (one["type"], one["status"]) == ("Ready", "True")
     ]
+    unscheduled = (
+        one.get("message") or one.get("reason", "")
+        for one in status.get("conditions", ())
+        if (one["type"], one["status"]) == ("PodScheduled", "False")
+    )
     return Pod(
         metadata["name"],
         metadata["uid"],
@@ -77,6 +85,8 @@ def pod_of(item: Mapping[str, Any]) -> Pod | None:
         containers,
         last.get("containerID", ""),
         state.get("waiting", {}).get("reason", ""),
+        status.get("phase") == "Pending",
+        next(unscheduled, ""),
         deleted_at,
         ready[0] if ready and not deleted_at else None,
     )
