@@ -5,6 +5,7 @@ reported at once.
 from __future__ import annotations
 
 import math
+import os
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -48,6 +49,7 @@ from raftudp.system.network.addresses import (
     parse_listening_place,
     parse_named_servers,
 )
+from raftudp.system.network.binding import WILDCARDS, bound_host
 
 T = TypeVar("T")
 
@@ -230,10 +232,11 @@ def read_keys(path: Path) -> KeyRing:
         ) from error
     except OSError as error:
         why = error.strerror or error
-        raise KeyFileError(
-            f"key file {path} can't be read ({why})",
-            f"{COPY_ADVICE}, or for a new cluster make one with `raftudp keygen {path}`",
-        ) from error
+        if isinstance(error, PermissionError):
+            advice = f"let the user of this process (ID {os.geteuid()}) read it and its directory"
+        else:
+            advice = f"{COPY_ADVICE}, or for a new cluster make one with `raftudp keygen {path}`"
+        raise KeyFileError(f"key file {path} can't be read ({why})", advice) from error
     try:
         keys = KeyRing.parse(text)
         keys.application_keys()  # refuses an application key
@@ -263,6 +266,8 @@ class _Checker:
             or ()
         )
         servers = self._with_this_one(servers_shared)
+        if listen is not None:
+            self._warn_if_unreachable(listen, servers)
         election_timeout_ms = self._election_timeout()
         data_bytes = self._size("data_bytes_maximum", default_data_bytes_maximum(memory_maximum()))
         key_file = self._key_file()
@@ -339,6 +344,33 @@ class _Checker:
             )
         # The longer name can be resolved in more places, so the others get that one.
         return tuple((peer, str(address) if peer == name else at) for peer, at in servers)
+
+    def _warn_if_unreachable(self, listen: HostPort, servers: tuple[tuple[str, str], ...]) -> None:
+        """Compare where this replica listens with where other machines look for it. A difference
+        is no error, because a proxy or NAT may be in between.
+        """
+        places = {peer: parse_host_port(address) for peer, address in servers}
+        name = self._text("name") or ""
+        own = places.get(name)
+        if own is None or is_loopback(own.host):
+            return
+        hosts = {place.host for place in places.values()}
+        advice = f"Use [::]:{own.port}, unless a proxy or NAT forwards {own} to it."
+        if own.host in WILDCARDS and len(hosts) > 1:
+            self._warnings.append(
+                f"{self._named('servers')}: other machines can't reach {name} at {own}. Give the"
+                " address of its machine."
+            )
+        elif hosts != {listen.host} and is_loopback(host := bound_host(listen.host)):
+            self._warnings.append(
+                f"{self._named('listen')}: {name} listens on the loopback address {host}, which"
+                f" other machines can't reach. {advice}"
+            )
+        elif listen.port != own.port:
+            self._warnings.append(
+                f"{self._named('listen')}: {name} listens on port {listen.port}, but its address"
+                f" has port {own.port}. {advice}"
+            )
 
     def _name(self, servers: tuple[tuple[str, str], ...]) -> str:
         name = self._text("name")

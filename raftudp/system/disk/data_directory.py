@@ -33,9 +33,13 @@ class DataDirectory:
             make_directory(path)
             self._lock = os.open(path / _LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         except OSError as error:
-            raise ConfigurationError(
-                f"it can't be used ({error.strerror}); give a directory that can be written to"
-            ) from error
+            advice = "give a directory that can be written to"
+            if isinstance(error, PermissionError):  # another directory would lack the data
+                advice = (
+                    f"make the user of this process (ID {os.geteuid()}) the owner of this directory"
+                    " and its files"
+                )
+            raise ConfigurationError(f"it can't be used ({error.strerror}); {advice}") from error
         try:
             take_lock(self._lock, "replica")
         except ConfigurationError:

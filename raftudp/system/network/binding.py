@@ -93,6 +93,15 @@ def bind(host: str, port: int, kind: socket.SocketKind) -> socket.socket:
     raise problem
 
 
+def bound_host(host: str) -> str:
+    """The address that `bind` tries first for a host, or the host if it can't be resolved."""
+    try:
+        _, address = _places(host, 0, socket.SOCK_DGRAM)[0]
+    except OSError:
+        return host
+    return address[0]
+
+
 def _bound(
     family: socket.AddressFamily, address: PlainAddress, kind: socket.SocketKind
 ) -> socket.socket:

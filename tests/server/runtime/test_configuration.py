@@ -4,7 +4,11 @@ values.
 
 from __future__ import annotations
 
+import errno
+import os
+import socket
 from pathlib import Path
+from unittest.mock import Mock, patch
 
 import pytest
 
@@ -289,3 +293,32 @@ def test_a_key_file_has_a_maximum_size(key_file: str) -> None:
         assert "can't be read (it has more than 64.0 KiB)" in line
         with pytest.raises(ConfigurationError, match=r"more than 64.0 KiB"):
             key_ring(None, place)
+
+
+@pytest.mark.parametrize(
+    ("listen", "servers", "expected"),
+    [
+        ("127.0.0.1:1", "a=here:1,b=there:1", "--listen: a listens on the loopback address 127."),
+        ("here:1", "a=here:1,b=there:1", "--listen: a listens on the loopback address 127."),
+        (":2", "a=here:1,b=there:1", "--listen: a listens on port 2, but its address has port 1"),
+        (":1", "a=0.0.0.0:1,b=there:1", "--servers: other machines can't reach a at 0.0.0.0:1"),
+        (":1", "a=here:1,b=there:2", ""),
+        ("here:1", "a=here:1,b=here:2", ""),
+    ],
+)
+def test_an_address_that_other_machines_can_not_reach_gets_a_warning(
+    listen: str, servers: str, expected: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Debian's /etc/hosts gives the name of the machine a loopback address."""
+    found = [(socket.AF_INET, socket.SOCK_DGRAM, 0, "", ("127.0.1.1", 0))]
+    monkeypatch.setattr(socket, "getaddrinfo", Mock(return_value=found))
+    options = {"name": "a", "listen": listen, "servers": servers, "insecure": "1"}
+    warnings = configuration_from(options).warnings
+    assert [line[: len(expected)] for line in warnings] == ([expected] if expected else [])
+
+
+def test_a_key_file_of_another_user_needs_rights_and_no_new_key(key_file: str) -> None:
+    denied = PermissionError(errno.EACCES, "Permission denied")
+    with patch("raftudp.server.runtime.configuration.read_limited", side_effect=denied):
+        (line,) = problems({**LOCAL, "key_file": key_file})
+    assert line.endswith(f"(ID {os.geteuid()}) read it and its directory")
