@@ -15,6 +15,7 @@ After the first failure, nothing more is written.
 
 from __future__ import annotations
 
+import errno
 import threading
 from collections.abc import Callable
 from queue import Empty, SimpleQueue
@@ -77,6 +78,10 @@ class Worker:
 
 DATA_IS_SAFE: Final = (
     "Repair the disk and start again: everything that was acknowledged is still there"
+)
+DISK_IS_FULL: Final = (
+    "Free space or enlarge the disk, but do not delete the replica's log or snapshots. Then start"
+    " again: everything that was acknowledged is still there"
 )
 DIRECTORY_IS_GONE: Final = (
     "Restore the directory as it was and start again. If that is not possible, start with an empty"
@@ -343,9 +348,10 @@ class DiskWriter:
         return self._writer.durations.histogram()
 
     def _error_of(self, failure: OSError) -> StorageError:
+        advice = DISK_IS_FULL if failure.errno in (errno.ENOSPC, errno.EDQUOT) else DATA_IS_SAFE
         return StorageError(
             f"{self._where}: {failure.strerror or failure}; nothing more is acknowledged."
-            f" {DIRECTORY_IS_GONE if isinstance(failure, FileNotFoundError) else DATA_IS_SAFE}"
+            f" {DIRECTORY_IS_GONE if isinstance(failure, FileNotFoundError) else advice}"
         )
 
     def close(self) -> None:

@@ -345,7 +345,7 @@ def test_nothing_is_written_after_an_error_of_a_fast_disk(quick: Bench) -> None:
     syncs = quick.syncs
     quick.writer.write(entry(3))
     assert not write_directly(quick)
-    assert "No space left" in str(quick.wait_for_failure())
+    assert "Free space or enlarge the disk" in str(quick.wait_for_failure())
     quick.writer.close()
     assert quick.syncs == syncs
 
