@@ -33,7 +33,6 @@ from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.linearizability import SearchResult, check
 from raftudp.simulation.checks.rising_revisions import check_rising
 from raftudp.simulation.checks.steady_leader import SteadyLeader
-from raftudp.simulation.checks.true_diagnosis import DIAGNOSIS_INTERVAL_US, check_diagnosis
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.clients.clients import (
     CallerEnvironment,
@@ -96,6 +95,7 @@ from raftudp.simulation.users.operators import (
     SimulatedMarker,
 )
 from raftudp.simulation.users.stale_readers import StaleReader
+from raftudp.simulation.users.true_diagnosis import DIAGNOSIS_INTERVAL_US, check_diagnosis
 from raftudp.system.disk.recovery import StoredInstance
 from raftudp.system.marker.content import MarkerState
 from raftudp.timeline.page import Timeline
