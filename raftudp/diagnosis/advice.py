@@ -122,8 +122,15 @@ ONLY_COPY = Case(
 )
 MEMBER_APART = Case(
     "member-apart",
-    "The leader {leader} does not hear {servers}, although this client does: check the network"
-    " between them, and the key file.",
+    "The leader {leader} gets no answer from {servers}, although this client does.",
+    "Check their addresses and keys, and that firewalls admit UDP between them in both directions.",
+)
+OTHER_CLUSTER = Case(
+    "other-cluster",
+    "{servers} at {addresses} {servers:has|have} the data of another cluster than {others}.",
+    "Check --servers and --data-directory. To let such a server join {cluster}, stop it, move its"
+    " data directory away, and start it again.",
+    is_urgent=True,
 )
 _CHECK_PATH = "that the address is right, and that firewalls admit UDP from this machine and back"
 MEMBER_UNREACHED = Case(
@@ -285,7 +292,7 @@ SLOW_ELECTION = Case("", "There is no leader yet, and the election takes long.")
 MEMBERS_APART = Case(
     "members-apart",
     "There is no leader, although {servers} answer this client: no majority can reach each other.",
-    "Check the network between them, their key files, and --servers.",
+    "Check their key files, --servers, and that firewalls admit UDP between them.",
 )
 VOTES_REFUSED = Case(
     "votes-refused", "There is no leader, because votes are refused.", "{servers} {refusal}."
@@ -386,6 +393,14 @@ _AS_BEFORE = "Start {servers} again in the same way as before"
 START_IN_MEMORY = Case("", _AS_BEFORE + ".")
 START_WITH_DISK = Case("", _AS_BEFORE + ", with the same --data-directory.")
 START_AS_BEFORE = Case("", _AS_BEFORE + ", with the same --data-directory if there was one.")
+IF_RUNNING = Case(
+    "",
+    "If {servers} {servers:runs, read its log|run, read their logs}, and check --listen, the key"
+    " file, and that firewalls admit UDP to {addresses}.",
+)
+IF_ELSEWHERE = Case(
+    "", "If {servers:it runs|they run} already, check the address, --listen and the firewall."
+)
 SEE_PODS = Case("", "", "", "To see the pods", lambda it: _kubectl(it, "get", "pods", "-o", "wide"))
 PING = Case(
     "",
@@ -589,7 +604,8 @@ INIT_NO_LOSS = Case(
 INIT_SILENT = Case(
     "",
     "No cluster was created: no answer from {names} within {timeout_s:g} s{unresolved}.",
-    "Start all servers, and check their addresses and the key. " + RUN_AGAIN,
+    "Start all servers. If they run, read their logs, and check their addresses, the key, and that"
+    " firewalls admit UDP. " + RUN_AGAIN,
 )
 INIT_STOPPED = Case(
     "",
@@ -600,7 +616,7 @@ INIT_STOPPED = Case(
 INIT_TIMEOUT = Case(
     "",
     "The creation of {cluster} did not finish within {timeout_s:g} s ({progress}).",
-    "Start all servers. " + RUN_AGAIN,
+    "Check that all servers run, and that firewalls admit UDP between them. " + RUN_AGAIN,
 )
 INIT_OTHER_CLUSTER = Case(
     "",
@@ -954,6 +970,9 @@ ERROR_LEADER_SILENT = Case(
     "{leader.name} leads according to {servers}, but did not answer this client at"
     " {leader.address}{also}.",
     "If this lasts, check " + _CHECK_PATH + ". `raftudp why` shows more",
+)
+ERROR_ALL_EMPTY = ERRORS[Condition.EMPTY]._replace(
+    step="No cluster was created yet, or its data is lost or on other servers."
 )
 ERROR_ONE_SILENT = Case(
     "no-answer", "{asked} did not answer{no_key}. Start it, or check its address and the key"

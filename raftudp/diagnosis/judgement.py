@@ -175,7 +175,7 @@ def _with_versions(evidence: Evidence) -> Finding:
 
 
 def _split_brain(evidence: Evidence) -> Finding | None:
-    """Find servers that were declared gone but run, and have not heard of their replacement."""
+    """Find servers of another cluster, or of an epoch that a recovery has replaced."""
     sides: dict[Cluster, dict[str, StatusAnswer]] = {}
     for address, _, answer, _ in evidence.reports:  # both sides may use the same names
         if answer is not None and answer.cluster is not None:
@@ -196,7 +196,16 @@ def _split_brain(evidence: Evidence) -> Finding | None:
             effect="clients can write there" if is_written else "stale reads can return it",
         )
     if len(serving) < 2:
-        return None
+        ours = serving[0]
+        others = [one for one in sides if one.cluster_id != ours.cluster_id]
+        if not others:
+            return None
+        return advice.OTHER_CLUSTER.found(
+            servers=[name for one in others for name in names[one]],
+            addresses=Names(address for one in others for address in sides[one]),
+            others=names[ours],
+            cluster_id=ours.cluster_id,
+        )
     texts = [f"{names[c]} (cluster {c.cluster_id.hex()}, at {Names(sides[c])})" for c in serving]
     return advice.TWO_CLUSTERS.found(sides="; ".join(texts))
 
@@ -214,7 +223,9 @@ def _cluster(evidence: Evidence) -> Finding:
         return _members_without_pods(evidence)
     here = evidence.processes
     if found.cause in {"members-down", "members-apart", "member-down", "member-apart"}:
-        found = found.then(None if here and here.stopped else _reason_for_silence(evidence))
+        if not (here and here.stopped) and (reason := _reason_for_silence(evidence)):
+            # What a server has seen comes before the general advice.
+            found = found._replace(step="").then(reason._replace(step=found.step))
     if here is None:
         return found
     if names := here.misconfigured:
@@ -671,6 +682,12 @@ def _missing(case: Case, evidence: Evidence, silent: Sequence[str], **facts: obj
     names = Names(silent)
     are_stopped = all(evidence.runs(name) is False for name in names)
     how = f"{names:is|are} not running" if are_stopped else f"{names:does|do} not answer"
+    if (
+        are_stopped
+        and evidence.processes is None
+        and {*names} <= dict(evidence.site.servers).keys()
+    ):
+        how += f" at {Names(evidence.addresses[name] for name in names)}"  # only that is known
     found = case.found(
         evidence.site,
         names,
@@ -698,16 +715,19 @@ def _start(evidence: Evidence, silent: Sequence[str]) -> Finding | None:
     names = stopped + [name for name in silent if evidence.runs(name) is None]
     if not names:
         return None
-    if not stopped and (not evidence.answers or _is_heard(evidence, names[0])):
-        return advice.PING.found(site, names)
+    check = _at_addresses(advice.IF_ELSEWHERE if stopped else advice.IF_RUNNING, evidence, names)
+    if not stopped:
+        check = check.then(advice.PING.found(site, names))
+        if not evidence.answers or _is_heard(evidence, names[0]):
+            return check
     is_replaceable = _is_new(evidence) or (evidence.leader and Voters(evidence).have_majority())
     if any(answer.durability == "disk" for answer in evidence.answers.values()):
         case = advice.START_WITH_DISK
     elif is_replaceable and len(site.servers) == len(evidence.addresses):
-        return advice.START_EMPTY.found(site, names)
+        return check.then(advice.START_EMPTY.found(site, names))
     else:
         case = advice.START_IN_MEMORY if evidence.newest else advice.START_AS_BEFORE
-    return case.found(site, names).then(None if stopped else advice.PING.found(site, names))
+    return case.found(site, names).then(check)
 
 
 def _reason_for_silence(evidence: Evidence) -> Finding | None:
@@ -1012,6 +1032,8 @@ def _request(failed: FailedRequest) -> Finding:
     elif condition is Condition.SILENT:
         case = advice.ERROR_ONE_SILENT if failed.is_directed else case
         case = case if failed.has_key else case._replace(cause="wrong-key")
+    elif condition is Condition.EMPTY and failed.answered == asked and failed.cluster is None:
+        case = advice.ERROR_ALL_EMPTY
     elif condition is Condition.QUORUM_LOST and not holding and failed.answered == asked:
         case = advice.ERROR_DATA_ELSEWHERE
         servers.append((UNKNOWN_NAME, UNKNOWN_ADDRESS))

@@ -123,6 +123,9 @@ class Situation(FakeCluster):
                 if name == self.leader != other
             ),
         )
+        if "foreign" in words:
+            cluster = CLUSTER._replace(cluster_id=b"x" * 16)
+            return answer._replace(cluster=cluster, leader=wire.LeaderHint("", ""))
         if "empty" not in words:
             return answer
         answer = answer._replace(role="blank", state=words["empty"] or "returning", cluster=None)

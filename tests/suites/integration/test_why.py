@@ -127,7 +127,7 @@ def _network_and_key(cluster: LocalCluster, client: Client) -> None:
     cluster.resume(other)
     expect(client, "overloaded", f"{other} is overloaded or was suspended")
     cluster.partition(other)
-    expect(client, "member-apart", f"does not hear {other}")
+    expect(client, "member-apart", f"gets no answer from {other}")
     cluster.partition(*cluster.names)
     expect(client, "members-apart")
     asyncio.run(_expect_async(cluster, "members-apart"))
