@@ -399,7 +399,9 @@ IF_RUNNING = Case(
     " file, and that firewalls admit UDP to {addresses}.",
 )
 IF_ELSEWHERE = Case(
-    "", "If {servers:it runs|they run} already, check the address, --listen and the firewall."
+    "",
+    "If {servers:it has failed, its log says|they have failed, their logs say} why.",
+    "If {servers:it runs|they run}, check the address, --listen and the firewall.",
 )
 SEE_PODS = Case("", "", "", "To see the pods", lambda it: _kubectl(it, "get", "pods", "-o", "wide"))
 PING = Case(

@@ -36,6 +36,8 @@ def check_diagnosis(running: Sequence[Process]) -> None:
     answers = {one.name: one.replica.self_report.describe(0, one.now_us()) for one in awake}
     for reached in (awake, [one for one in awake if one is not leader], followers[:1]):
         reports = [ServerReport(address_of(p.name), p.name, answers[p.name], None) for p in reached]
+        if leader not in reached:
+            reports.append(ServerReport(address_of(leader.name), leader.name, None, "no answer"))
         diagnoses = {
             address_of(one.name): DiagnosisAnswer(
                 0, (Heard(leader.name, _silence_us(one)),), "", ()
