@@ -32,5 +32,5 @@ def boot_us() -> int:
 
 
 def time_of_day_us() -> int:
-    """Microseconds since 1970. It may go back. Only fencing tokens use it."""
+    """Microseconds since 1970. It may go back. So no timer uses it."""
     return time.time_ns() // 1_000

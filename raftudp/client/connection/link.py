@@ -15,13 +15,13 @@ from typing import Final
 
 from raftudp.client.connection.key_file import ClientKeys
 from raftudp.client.connection.server_addresses import ServerAddresses, parse_servers
-from raftudp.client.connection.uwsgi import uwsgi_will_fork
 from raftudp.client.requests import ClientOperation, Get
 from raftudp.client.session.client_session import Completion
 from raftudp.client.session.fast_path import FastPathSession
 from raftudp.client.session.refusals import TEXTS
 from raftudp.client.session.request_transport import Outgoing
 from raftudp.client.session.roster import AnswerSource
+from raftudp.client.uwsgi import uwsgi_will_fork
 from raftudp.common.allocator import reuse_large_blocks
 from raftudp.common.clock import monotonic_us
 from raftudp.core.congestion.path import NEVER

@@ -25,10 +25,10 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, TypeVar
 from weakref import WeakSet
 
 from raftudp.client import calls
-from raftudp.client.connection.uwsgi import PassingThreads, uwsgi_will_fork
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.requests import ClientOperation, Release, changes_nothing, check_limits
 from raftudp.client.results import Value
+from raftudp.client.uwsgi import PassingThreads, uwsgi_will_fork
 from raftudp.common.clock import monotonic_us
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
 from raftudp.formats.wire.forks import fork_count, keep_inherited

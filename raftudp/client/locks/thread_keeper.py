@@ -11,10 +11,10 @@ from math import inf
 from queue import Empty, SimpleQueue
 from typing import Final, Protocol
 
-from raftudp.client.connection.uwsgi import uwsgi_will_fork
 from raftudp.client.locks.keeper import Keeper, Submit
 from raftudp.client.locks.keeper_job import KeeperJob
 from raftudp.client.locks.own_locks import OwnLocks
+from raftudp.client.uwsgi import uwsgi_will_fork
 from raftudp.common.clock import monotonic_s
 from raftudp.errors import ClientError, OutcomeUnknown
 

@@ -13,13 +13,13 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, Generic, Self, TypeAlias, TypeVar, cast, overload
 
 from raftudp.client import calls
-from raftudp.client.connection.uwsgi import call_in_workers, uwsgi_will_fork
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.keys.watches import Position
 from raftudp.client.not_copied import NotCopied
 from raftudp.client.passing_errors import is_passing
 from raftudp.client.requests import ListKeys, ReadChanges
 from raftudp.client.results import Changes, Listing
+from raftudp.client.uwsgi import call_in_workers, uwsgi_will_fork
 from raftudp.client.watches.mirror_form import NO_VALUE, K, MirrorForm, NoValue, PlainForm, V
 from raftudp.client.watches.watch_iterator import Watch, WatchState
 from raftudp.common.clock import monotonic_s, monotonic_us
