@@ -473,6 +473,7 @@ async def explain(client: ClientBase, *, timeout: float | None) -> Explanation:
     from raftudp.client.inspection import explanation
 
     deadline = monotonic_s() + explanation.ELECTION_S
+    wait_s = min(calls.call_timeout(timeout, client._timeout_s), STATUS_TIMEOUT_S)
     while True:
         has_waited = monotonic_s() >= deadline
         reports = await _reports(client, timeout)
@@ -482,7 +483,12 @@ async def explain(client: ClientBase, *, timeout: float | None) -> Explanation:
             await _answers(client, ask_history, HistoryAnswer, answering),
         )
         asked = Evidence(
-            reports, client._places, *told, used_cluster=client.cluster_id, has_waited=has_waited
+            reports,
+            client._places,
+            *told,
+            used_cluster=client.cluster_id,
+            has_waited=has_waited,
+            status_wait_us=int(wait_s * 1_000_000),
         )
         if asked.is_open:
             with suppress(ClientError):

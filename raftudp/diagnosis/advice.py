@@ -307,6 +307,11 @@ NO_MAJORITY = Case(
     " data, and {needed} are needed: {silence}.",
     is_urgent=True,
 )
+NO_MAJORITY_REACHED = NO_MAJORITY._replace(
+    problem="This client reaches no majority: {count} of {members} members"
+    " {voters:answers with its|answer with their} data, and {needed} are needed. {silence}, but"
+    " may still serve other clients."
+)
 
 # -- servers do not answer ------------------------------------------------------------------------
 
@@ -663,7 +668,7 @@ RECOVERED_BEFORE = Case(
     command=commands.recover,
 )
 MAY_HAVE_QUORUM = MAY_HAVE_DATA._replace(
-    problem="Nothing was changed. The cluster has no majority now."
+    problem="Nothing was changed. No majority answers with its data."
 )
 EARLIER_EPOCH = MAY_HAVE_DATA._replace(
     problem="Nothing was changed. The servers that answer only have data from before the latest"
@@ -1011,7 +1016,7 @@ ERROR_MEMBERS_APART = Case(
 )
 ERROR_NO_MAJORITY = Case(
     "members-down",
-    "the cluster has no leader, so it can't read or write: only {count} of {members} servers"
+    "this client finds no leader, so it can't read or write: only {count} of {members} servers"
     " answered{how} ({servers}), and {needed} are needed.",
     "What to do: {action}",
 )

@@ -24,7 +24,7 @@ if TYPE_CHECKING:  # these would delay the first error of a client
 UNHEARD_US: Final = 2_000_000
 """A server that another one has not heard for this long is cut off, stopped or overloaded."""
 JUST_HEARD_US: Final = 300_000
-"""Shorter than the wait for a status. So a server heard within this time ran during that wait."""
+"""The shortest default wait for a status. A server heard within this time ran during that wait."""
 RECENT_REFUSAL_US: Final = 30_000_000
 
 
@@ -97,6 +97,8 @@ class Evidence:
     refused_files: Sequence[RefusedFile] = ()
     """Of the same servers. Replicas tell theirs as figures."""
     backups: Sequence[BackupReport] = ()
+    status_wait_us: int = JUST_HEARD_US
+    """How long the silent servers were waited for."""
 
     @cached_property
     def answers(self) -> dict[str, StatusAnswer]:
@@ -201,9 +203,10 @@ class Evidence:
     def unreached(self) -> dict[str, list[str]]:
         """The silent servers that run, each with the servers that have just heard it."""
         found: dict[str, list[str]] = {}
+        within_us = min(JUST_HEARD_US, self.status_wait_us)
         for address, told in self.diagnoses.items():
             for name, ago_us in told.heard:
-                if name in self.silent and ago_us < JUST_HEARD_US and self.processes is None:
+                if name in self.silent and ago_us < within_us and self.processes is None:
                     found.setdefault(name, []).append(self.names[address])
         return found
 

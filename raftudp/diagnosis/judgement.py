@@ -45,7 +45,7 @@ SLOW_DISK_US: Final = 250_000
 LONG_WAIT_US: Final = 500_000
 """A replica whose requests wait so long for their turn is overloaded."""
 LONG_PAUSE_US: Final = 1_000_000
-"""Longer than the longest election timeout."""
+"""A single pause of this length delays requests, whether or not it causes an election."""
 SLOW_US: Final = 200_000
 """A follower that takes this long to answer the leader delays writes."""
 LAG_ENTRIES: Final = 1_000
@@ -347,8 +347,11 @@ def _or_recover(found: Finding, evidence: Evidence) -> Finding:
 def _no_majority(evidence: Evidence, voters: Voters) -> Finding:
     if not voters.silent:  # the replicas will soon report a lost quorum
         return advice.TOO_FEW_VOTERS.found()
+    # The silent members may be a majority that works, behind a firewall or in another site.
+    hidden = [n for n in voters.silent if evidence.runs(n) is not False and n not in evidence.pods]
+    may_work = evidence.processes is None and len(hidden) >= voters.needed
     found = _missing(
-        advice.NO_MAJORITY,
+        advice.NO_MAJORITY_REACHED if may_work else advice.NO_MAJORITY,
         evidence,
         voters.silent,
         voters=Names(voters.answering),
@@ -547,7 +550,8 @@ def _frequent_elections(evidence: Evidence, leader: str) -> Finding | None:
             servers=sorted(pauses), seconds=longest_us / 1e6, wanted_ms=_timeouts(2 * longest_us)
         )
     else:
-        reason = _long_round_trip(evidence) or advice.ELECTIONS_UNEXPLAINED.found(leader=leader)
+        slow = _delay(evidence) or _long_round_trip(evidence)
+        reason = slow or advice.ELECTIONS_UNEXPLAINED.found(leader=leader)
     minutes = recent_figures.RECENT_US // 60_000_000
     return advice.FREQUENT_ELECTIONS.found(count=count, minutes=minutes).then(reason)
 

@@ -108,3 +108,15 @@ def test_two_sides_are_found_although_they_use_the_same_name(difference: dict[st
     found = judge(Evidence([one, one._replace(server="127.0.0.1:7000", answer=answer)]))
     assert (found.cause, found.is_urgent) == ("split-brain", True)
     assert one.server in found.text
+
+
+@pytest.mark.parametrize(
+    ("wait_us", "cause"), [(50_000, "election"), (200_000, "leader-unreachable")]
+)
+def test_a_leader_that_was_last_heard_before_the_question_may_have_failed(
+    wait_us: int, cause: str
+) -> None:
+    servers = Situation("silent,followed,heard_us=100000 data data")
+    reports = servers.status()
+    told = servers.ask_diagnosis([report.server for report in reports if report.answer])
+    assert judge(Evidence(reports, diagnoses=told, status_wait_us=wait_us)).cause == cause

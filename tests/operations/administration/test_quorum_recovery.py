@@ -476,7 +476,7 @@ def test_a_second_recovery_does_not_report_success_while_the_majority_is_silent(
     lost["ss-0"].membership = Membership(tuple(server.member for server in lost.servers.values()))
     lost["ss-1"].is_up = lost["ss-2"].is_up = False
     lost.can_open = False
-    with pytest.raises(RecoveryError, match="The cluster has no majority now") as error:
+    with pytest.raises(RecoveryError, match="No majority answers with its data") as error:
         lost.recover(gone=gone)
     assert "do not answer, and may still have data. Start them in" in str(error.value) or gone
     command = str(error.value).splitlines()[-1]
