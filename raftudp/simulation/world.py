@@ -532,6 +532,8 @@ class World:
         deadline_us = self.schedule.now_us + HEALED_US
         while not self._is_settled():
             if self.schedule.now_us > deadline_us:
+                # A wrong answer can be the cause, and says more.
+                check_history(self._models(), [one for each in self._clients for one in each.done])
                 raise Stuck(self._describe_unsettled())
             self.administrators.restore_cluster()
             self.restores.repair()
@@ -610,6 +612,9 @@ class World:
 
     # ---- checks at the end
 
+    def _models(self) -> dict[Cluster, Model]:
+        return {epoch.cluster: Model(epoch.committed) for epoch in self.checks.epoch_records}
+
     def _judge(self) -> RunResult:
         newest = self.checks.newest
         assert newest is not None, "the run settled"
@@ -617,7 +622,7 @@ class World:
             self.checks.compare_digest(process.identity, process.state_machine)
         done = [one for client in self._clients for one in client.done]
         self.administrators.member_calls.judge()
-        models = {epoch.cluster: Model(epoch.committed) for epoch in self.checks.epoch_records}
+        models = self._models()
         self.restores.check(models)
         check_service(self.service.records, models, newest.cluster)
         check_history(models, done)
