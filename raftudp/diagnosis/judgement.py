@@ -424,7 +424,8 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
 def _absent_members(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding | None]:
     """The findings about servers that this client or the leader does not hear."""
     answers, members = evidence.answers, Names(evidence.members)
-    unreached = [name for name in members if name in evidence.unreached]
+    # A member that receives nothing still asks for votes. It works only if it answers the leader.
+    unreached = [n for n in members if n in evidence.unreached and _is_heard(evidence, n)]
     if missing := [name for name in evidence.silent if name in members and name not in unreached]:
         voters = Voters(evidence)
         heard = {name for name in (*voters.answering, *unreached) if _is_heard(evidence, name)}
@@ -718,7 +719,8 @@ def _start(evidence: Evidence, silent: Sequence[str]) -> Finding | None:
         return advice.SEE_PODS.found(site)
     names = stopped + [name for name in silent if evidence.runs(name) is None]
     if not names:
-        return None
+        heard = [name for name in silent if name in evidence.unreached]
+        return _at_addresses(advice.IF_RUNNING, evidence, heard) if heard else None
     check = _at_addresses(advice.IF_ELSEWHERE if stopped else advice.IF_RUNNING, evidence, names)
     if not stopped:
         check = check.then(advice.PING.found(site, names))

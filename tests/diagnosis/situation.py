@@ -117,7 +117,7 @@ class Situation(FakeCluster):
                     4,
                     int(its.get("lag", 0)),
                     int(its.get("rtt_us", 9)),
-                    int(its.get("heard_us", 9)),
+                    int(its.get("answered_us", its.get("heard_us", 9))),
                 )
                 for other, its in self.servers.items()
                 if name == self.leader != other

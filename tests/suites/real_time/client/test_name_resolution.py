@@ -111,6 +111,6 @@ def test_a_server_that_reports_no_address_is_no_help(
     resolve_names_by(monkeypatch, unknown)
     known = name_the_leader(servers)
     servers.state.ip_addresses.clear()
-    told = r"ss-0 answered. Can't resolve ss-2.service.example \(DNS does not know it"
+    told = r"ss-2 leads according to ss-0.* Can't resolve ss-2.service.example \(DNS does not know"
     with Client(known, key=KEY) as client, pytest.raises(NoAnswer, match=told):
         client.get("a", timeout=0.5)
