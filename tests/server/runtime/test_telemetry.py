@@ -196,7 +196,7 @@ def test_refusals_of_planned_work_are_no_warning(
 
 
 def test_a_removal_that_a_replica_finds_at_its_start_is_a_warning(telemetry: Telemetry) -> None:
-    """Whoever has started it expects a member."""
+    """The administrator who starts it expects a member."""
     with capture_logs() as lines:
         telemetry.handle_trace(TraceEvent(Action.OVER, 3, 9, None, "it is no longer a member"), 0)
         telemetry.handle_state("returning", "member add", is_removed=True)
