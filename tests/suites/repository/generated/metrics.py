@@ -43,11 +43,14 @@ def complete_snapshot() -> StatusSnapshot:
 def row(metric: Metric) -> tuple[str, ...]:
     name = f"{metric.name}_total" if metric.type == "counter" else metric.name
     labels = [f"by `{label}`" for label in metric.samples[0].labels if label != "le"]
-    return f"`{name}`", ", ".join([metric.type, *labels]), metric.documentation
+    # The page tells the types apart by these endings.
+    assert name.endswith("_total") == (metric.type == "counter"), name
+    assert name.endswith("_duration_seconds") == (metric.type == "histogram"), name
+    return " ".join([f"`{name}`", *labels]), metric.documentation
 
 
 def parts() -> dict[str, str]:
     health = HealthState()
     health.snapshot = complete_snapshot()
     rows = sorted(map(row, StatusCollector(health).collect()))
-    return {"metrics": table(("metric", "type", "meaning"), rows)}
+    return {"metrics": table(("metric", "meaning"), rows)}
