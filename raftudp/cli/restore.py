@@ -217,6 +217,9 @@ def restore_command(
         output.note(notice)
     text = _dry_text(done) if dry_run else _last_line(done, str(backup))
     click.echo(_as_json(done, file) if as_json else text, err=is_stdout)
+    # These come last, because the last advice is the one that gets followed.
+    for step in () if dry_run else done.next_steps:
+        output.note(step)
 
 
 def _as_json(done: Restored, file: Path) -> str:

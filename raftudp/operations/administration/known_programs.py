@@ -27,6 +27,8 @@ class KnownProgram(NamedTuple):
     steps_after_loss: str
     """`{name}` is the last part of the folder."""
     steps_after_restore: str = ""
+    choice_of_leader: str = ""
+    """The steps that end the wait of a guarded folder, with the same `{name}`."""
     guard: tuple[tuple[bytes, bytes], ...] = ()
     """Names and values that keep it from choosing a leader. A folder that was lost gets them."""
     identity: bytes = b""
@@ -58,9 +60,15 @@ PROGRAMS: Final = (
         rb"|members/[^/]+",
         has_namespace=True,
         harm="promote a standby that lacks rows",
-        steps_after_loss="To choose its last primary, run `patronictl failover {name} --candidate"
-        " MEMBER`. If you have removed that cluster, run `patronictl remove {name}`. See"
+        steps_after_loss="If you have removed that cluster, run `patronictl remove {name}`. See"
         " raftudp/docs/guides/etcd/patroni.md#restore-after-a-total-loss.",
+        # A former primary can have the highest LSN, on a timeline that lacks later commits.
+        choice_of_leader="Patroni's cluster {name} waits until you choose its primary. See"
+        " raftudp/docs/guides/etcd/patroni.md#restore-after-a-total-loss.\n"
+        "Start all its surviving members, and wait until this list no longer changes:\n"
+        "patronictl list {name}\n"
+        "Promote the member with the highest timeline (TL), and among those the highest LSN:\n"
+        "patronictl failover {name} --candidate MEMBER",
         # The last leader's WAL position. In every mode, a member that lags behind it is promoted
         # only by a manual failover. The new leader overwrites it. A `sync` that names nobody would
         # only work in synchronous mode, and `pause` would need an old `config`. The lag must

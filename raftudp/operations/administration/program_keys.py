@@ -35,6 +35,8 @@ class ProgramPlan(NamedTuple):
     """Lines for the preview."""
     left_out: Mapping[str, Sequence[bytes]]
     """The keys of the file that `backup` lacks or has changed, by the name of their program."""
+    next_steps: Sequence[str]
+    """What the administrator must do after the restore."""
 
     @property
     def keeps_single_keys(self) -> bool:
@@ -97,8 +99,9 @@ class ProgramKeys:
             *self._lines_on_programs(found, running, waiting),
             *self._lines_on_moves(found, prefixes),
         ]
+        steps = [*_next_steps(found, waiting)]
         return ProgramPlan(
-            self._edited(edits), prefixes, names, notes, self._left_out(edits, found)
+            self._edited(edits), prefixes, names, notes, self._left_out(edits, found), steps
         )
 
     def _left_out(self, edits: Edits, found: Folders) -> dict[str, list[bytes]]:
@@ -181,12 +184,29 @@ class ProgramKeys:
         ]
 
 
-def _line_on_loss(folder: bytes, program: KnownProgram, *, is_guarded: bool) -> str:
+def _next_steps(found: Folders, waiting: Collection[bytes]) -> Iterator[str]:
+    for program in PROGRAMS:
+        if program.steps_after_restore and program in found.values():
+            yield program.steps_after_restore
+    for program in PROGRAMS:
+        names = [_cluster_name(folder) for folder in sorted(waiting) if found[folder] is program]
+        if names:
+            yield program.choice_of_leader.format(name=names[0])
+        if names[1:]:
+            yield f"Do the same for {', '.join(names[1:])}."
+
+
+def _cluster_name(folder: bytes) -> str:
+    """The arguments by which the program's commands name this folder."""
     # Citus adds the number of a group to the name of the cluster.
     *_, above, last = ["", *folder.decode(errors="replace").split("/")[:-1]]
-    name = shlex.quote(last)
     if last.isdigit() and folder.count(b"/") > 3:
-        name = f"{shlex.quote(above)} --group {last}"
+        return f"{shlex.quote(above)} --group {last}"
+    return shlex.quote(last)
+
+
+def _line_on_loss(folder: bytes, program: KnownProgram, *, is_guarded: bool) -> str:
+    name = _cluster_name(folder)
     if is_guarded:
         state = f"That cluster of {program.name} will wait until you choose its leader. "
     elif program.guard:

@@ -128,6 +128,8 @@ class Restored(NamedTuple):
     left_out: Sequence[Omission] = ()
     preview: Sequence[str] = ()
     """Only after a dry run. The other fields then say what a restore would do."""
+    next_steps: Sequence[str] = ()
+    """What other programs need afterwards."""
 
 
 class AfterLoss(NamedTuple):
@@ -465,9 +467,16 @@ class _Run:
         return self._result(is_changed=is_changed)._replace(preview=preview)
 
     def _result(self, *, is_changed: bool) -> Restored:
-        changes = self._steps.plan.changes
-        keys = changes.restored_keys if is_changed else 0
-        return Restored(self._created, self._backup.facts, is_changed, keys, changes.left_out)
+        plan = self._steps.plan
+        keys = plan.changes.restored_keys if is_changed else 0
+        return Restored(
+            self._created,
+            self._backup.facts,
+            is_changed,
+            keys,
+            plan.changes.left_out,
+            next_steps=plan.programs.next_steps,
+        )
 
     def _show_work(self, work: str, share: float | None) -> None:
         self._lock.note_progress()

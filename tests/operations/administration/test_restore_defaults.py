@@ -141,8 +141,9 @@ def test_patroni_keeps_its_keys_in_any_namespace(place: Path, folder: bytes) -> 
     after, shown = restored(place, new + IN_USE)
     assert after == dict(new) and "--include patroni" in shown and "failover" not in shown
     after, shown = restored(place, [])
+    assert after == guard(folder) and "will wait" in shown
     command = "failover citus --group 0" if b"citus" in folder else "failover db"
-    assert after == guard(folder) and f"{command} --candidate" in shown
+    assert f"{command} --candidate" in run_restore(place, cluster_with([]), Asked()).next_steps[-1]
     assert "leave out 1 key of Patroni" in shown
     assert command in restored(place, [*map(Put, after, after.values())])[1]
     assert restored(place, new, include=("patroni",))[0] == dict(old)
@@ -190,9 +191,21 @@ def test_only_the_missing_cluster_of_patroni_is_named(place: Path) -> None:
     save(place, [*patroni(b"old"), *patroni(b"old", b"/service/trial/")])
     after, shown = restored(place, patroni(b"new"))
     assert after == dict(patroni(b"new")) | guard(b"/service/trial/")
-    assert "patronictl remove trial" in shown and "failover db" not in shown
+    assert "patronictl remove trial" in shown and "remove db" not in shown
     after, shown = restored(place, patroni(b"new"), keep=(b"/service/",))
     assert after == dict(patroni(b"new")) and "/service/trial/. Because of --keep" in shown
+
+
+def test_the_choice_of_a_primary_is_advised_while_patroni_waits(place: Path) -> None:
+    """Also by a second restore, which changes nothing."""
+    save(place, [put for name in b"abc" for put in patroni(b"old", b"/service/%c/" % name)])
+    target = cluster_with(patroni(b"new", b"/service/a/"))
+    for _ in range(2):
+        choice, others = run_restore(place, target, Asked()).next_steps
+        assert choice.endswith("\npatronictl failover b --candidate MEMBER")
+        assert others == "Do the same for c."
+    save(place, patroni(b"old"))
+    assert not run_restore(place, cluster_with(patroni(b"new")), Asked()).next_steps
 
 
 def test_more_clusters_of_patroni_than_prefixes(place: Path) -> None:

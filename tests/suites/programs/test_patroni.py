@@ -9,6 +9,7 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
+from typing import NamedTuple
 
 import pytest
 
@@ -16,13 +17,13 @@ from raftudp.diagnosis.commands import UNKNOWN_BACKUP
 from tests.suites.integration.cluster_status import answers
 from tests.suites.integration.http_gateway.callers import Http
 from tests.suites.integration.released_version import NEW
-from tests.suites.manual import block, blocks
+from tests.suites.manual import CodeBlock, block, blocks
 from tests.suites.programs.soak.installation import Installation
 from tests.suites.programs.soak.patroni import KEYS, Patroni, arguments
 from tests.suites.programs.soak.report import eventually
 
 GUIDE = "guides/etcd/patroni.md"
-RESTORE, LOG_LINE, FAILOVER = blocks(GUIDE, section="Restore after a total loss")
+RESTORE, LIST, FAILOVER = blocks(GUIDE, section="Restore after a total loss")
 (RESTORE_IN_USE,) = blocks(GUIDE, section="Restore a cluster in use")
 WAITS = "i am not the healthiest node|waiting for leader to bootstrap"
 LEADS = "promoted self|acquired session lock|trying to bootstrap a new|the leader with the lock"
@@ -50,15 +51,46 @@ def advice_of_why(installation: Installation) -> list[str]:
     return words[words.index("restore") :]
 
 
-def last_primary(patroni: Patroni) -> str:
-    """According to Patroni's logs, whose lines begin with the time."""
-    text = LOG_LINE.text.strip()
-    return max(
-        (line, name)
-        for name, database in patroni.databases.items()
-        for line in (database.directory / "patroni.log").read_text().splitlines()
-        if text in line
-    )[1]
+def patronictl(patroni: Patroni, step: CodeBlock, option: str, primary: str = "") -> str:
+    words = step.text.replace("$scope", "test").replace("$primary", primary).split()[1:]
+    file = patroni.databases["pg-0"].directory / "patroni.yml"
+    command = [sys.executable, "-c", "from patroni.ctl import ctl; ctl()", "-c", file, *words]
+    return subprocess.check_output([*command, option], text=True)
+
+
+class Position(NamedTuple):
+    """The guide promotes the member with the highest one."""
+
+    timeline: int
+    lsn: tuple[int, ...]
+
+
+def positions(patroni: Patroni, *names: str) -> dict[str, Position]:
+    """Repeat the guide's list until these members run, and it no longer changes."""
+    lists: list[dict[str, Position]] = [{}]
+
+    def is_stable() -> bool:
+        rows = json.loads(patronictl(patroni, LIST, "--format=json"))
+        lists.append(
+            {
+                row["Member"]: Position(
+                    row["TL"], tuple(int(part, 16) for part in row["Replay LSN"].split("/"))
+                )
+                for row in rows
+                if row["State"] == "running" and row.get("TL")
+            }
+        )
+        return lists[-1] == lists[-2] and lists[-1].keys() >= {*names}
+
+    eventually("the list no longer changes", is_stable)
+    return lists[-1]
+
+
+def promote_highest(patroni: Patroni, members: dict[str, Position]) -> str:
+    name = max(members, key=members.__getitem__)
+    patronictl(patroni, FAILOVER, "--force", name)
+    eventually("the chosen member leads", lambda: patroni.databases[name].is_primary)
+    return name
 
 
 @pytest.fixture(scope="module")
@@ -162,7 +194,6 @@ def test_patroni_waits_after_a_total_loss(
     former, primary, standby = outdate_backup(patroni)
     configure(patroni, synchronous_mode=mode)
     settings = settings_of(patroni)
-    assert last_primary(patroni) == primary
     patroni.kill(primary, standby)  # without a store, a shutdown waits for timeouts
     if first == "empty":
         shutil.rmtree(patroni.databases[former].directory / "data")
@@ -191,11 +222,7 @@ def test_patroni_waits_after_a_total_loss(
     require_waiting(patroni, order[1])
     require_waiting(patroni, primary)
 
-    words = FAILOVER.text.replace("$scope", "test").replace("$primary", primary).split()[1:]
-    file = patroni.databases[primary].directory / "patroni.yml"
-    command = [sys.executable, "-c", "from patroni.ctl import ctl; ctl()", "-c", file, *words]
-    subprocess.run([*command, "--force"], check=True)
-    eventually("the last primary leads", lambda: patroni.databases[primary].is_primary)
+    primary = promote_highest(patroni, positions(patroni, primary, standby))
     check(patroni, settings)
 
     configure(patroni, synchronous_mode=True)
@@ -203,4 +230,40 @@ def test_patroni_waits_after_a_total_loss(
     patroni.stop(primary)  # the others choose a leader by themselves
     patroni.check()
     patroni.start(primary)
+    assert not installation.report.violations
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.release
+def test_the_timeline_decides_if_the_primary_is_lost_too(patroni: Patroni) -> None:
+    """Of the two that survive, the former primary has the higher LSN, and lacks committed rows."""
+    installation, (former, _) = patroni.installation, patroni.roles()
+    cluster_id = installation.client.cluster_id.hex()
+    installation.command(*arguments(block(GUIDE, "raftudp backup")))
+    standbys = sorted(patroni.databases.keys() - {former})
+    # Without its Patroni, the primary does not withdraw the name of its synchronous standby.
+    patroni.pause(former)
+    patroni.kill(*standbys)
+    for _ in range(3):
+        query = "select pg_logical_emit_message(false, '', ''), pg_switch_wal()"
+        assert patroni.databases[former].query(query)
+    patroni.kill(former)
+    patroni.start(*standbys)
+    primary, standby = patroni.roles()
+    patroni.check()
+
+    patroni.kill(primary)
+    shutil.rmtree(patroni.databases[primary].directory / "data", ignore_errors=True)
+    lose_all_data(installation, has_marker=True)
+    restore = [word.replace("$cluster_id", cluster_id) for word in arguments(RESTORE)]
+    installation.command(*restore, "--yes", cluster_id)
+    printed = (installation.directory / "commands.log").read_text()
+    assert printed.rstrip().endswith("\npatronictl failover test --candidate MEMBER")
+    installation.connect()
+    patroni.start(former)
+    members = positions(patroni, former, standby)
+    assert members[former].lsn > members[standby].lsn
+    assert promote_highest(patroni, members) == standby
+    patroni.start(primary)
+    patroni.check()
     assert not installation.report.violations

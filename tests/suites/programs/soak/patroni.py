@@ -100,6 +100,10 @@ class Patroni(Program):
         for name in names:
             self._stacks[name].close()
 
+    def pause(self, name: str) -> None:
+        """Only Patroni stops, until `kill`. Its PostgreSQL continues."""
+        self._processes[name].send_signal(signal.SIGSTOP)
+
     def kill(self, *names: str) -> None:
         """End Patroni and PostgreSQL at once, as if their machine had failed."""
         for name in names:
