@@ -1,6 +1,6 @@
 ## The cluster
 
-# Up to 7. Three replicas tolerate one failure, five two, seven three.
+# The number of replicas, up to 7.
 replicaCount: 3
 
 # The target `servidor` of the Dockerfile. All pods use it.
@@ -12,35 +12,34 @@ image:
   digest: ""
   # Default: that of Kubernetes.
   pullPolicy: ""
-# Secrets for a private registry, for example `[{name: my-registry}]`.
+# For example `[{name: my-registry}]`.
 imagePullSecrets: []
 
-# Values that a parent chart gives to all its dependencies.
 global:
   # Replaces the registry in image.repository.
   imageRegistry: ""
-  # Added to imagePullSecrets. For example `[my-registry]`.
+  # Added to imagePullSecrets.
   imagePullSecrets: []
 
-# The beginning of all names. Default: RELEASE-raftudp, or RELEASE if that contains "raftudp".
-# If a parent chart has this chart twice, set it for one of the aliases or for both.
+# The prefix of all names. Default: RELEASE-raftudp, or RELEASE if that contains "raftudp". Two
+# aliases in a parent chart need different ones.
 fullnameOverride: ""
 
-# For all objects. The labels are also for all pods, so a change of them restarts the replicas.
+# For all objects. Changing the labels restarts the replicas.
 commonLabels: {}
 commonAnnotations: {}
 
-# A volume for each replica. Without volumes, the data is lost if a majority of the pods is killed
-# at the same time. Only the size can be changed later: `helm upgrade` then shows the steps.
+# Gives each replica a volume. Without volumes, data is lost if most pods are killed at once. Only
+# the size can change later.
 persistence:
   enabled: false
-  # Default: the cluster's default class.
+  # Default: the cluster's default.
   storageClass: ""
-  # Of each volume.
+  # For each volume.
   size: 5Gi
 
-# Of each replica. The data may take 40 % of the memory limit that is left after 160 MiB.
-# There is no CPU limit, because a throttled replica misses heartbeats.
+# For each replica. The memory limit determines the data limit. There is no CPU limit, because a
+# throttled replica misses heartbeats.
 resources:
   requests:
     cpu: 100m
@@ -48,52 +47,47 @@ resources:
   limits:
     memory: 1Gi
 
-# Memory for the history of changes, such as 200MiB. Default: a quarter of what the data may take,
-# and at least 80 MiB. A larger one needs a higher memory limit.
+# Memory for the history of changes. Default: a quarter of the data limit, and at least 80MiB. More
+# needs a higher memory limit.
 historySize: ""
 
-# A Secret with the cluster key in its field `key`. Default: a Job creates NAME-key.
+# A Secret with the cluster key in `key`. Default: NAME-key.
 existingSecret: ""
 
-# Logs of replicas and gateways: `json` for log collectors, or `text` for people.
+# `json` or `text`. RAFTUDP_LOG_FORMAT in extraEnv overrides it.
 logFormat: json
 
-# Settings of the replicas, for example `[{name: RAFTUDP_LOG_LEVEL, value: debug}]`.
+# The replicas' settings, such as `[{name: RAFTUDP_LOG_LEVEL, value: debug}]`.
 extraEnv: []
 
-# Your own state machine.
 machine:
-  # MODULE:CLASS, for example bank:Bank.
+  # Your state machine, as MODULE:CLASS.
   class: ""
-  # A ConfigMap with its Python files. Leave it empty if they are in the image.
+  # A ConfigMap with its files, unless the image has them.
   configMap: ""
 
 ## Pods
 
-# For the replicas' pods.
+# For the replicas, which by default prefer different nodes and zones.
 podLabels: {}
 podAnnotations: {}
-# By default the replicas prefer different nodes and zones.
 affinity: {}
 topologySpreadConstraints: []
-# For the replicas, as in `volumes` and `volumeMounts` of a pod.
 extraVolumes: []
 extraVolumeMounts: []
 
-# The replicas' service account. The chart gives it the rights that they need.
 serviceAccount:
-  # Set false if it exists already.
+  # Creates the replicas' account. An existing one also gets the needed rights.
   create: true
-  # Its name. Default: NAME-replica.
+  # For that account. The default name is NAME-replica.
   name: ""
-  # For the account.
   annotations: {}
 
 # For all pods.
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
-# For all pods. It meets the Pod Security Standard `restricted`.
+# For all pods.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 10001
@@ -104,48 +98,43 @@ podSecurityContext:
 
 ## The HTTP gateway
 
-# The HTTP gateway: the Deployment and the Service NAME-http.
+# Creates the Deployment and Service NAME-http.
 gateway:
   enabled: true
-  # The number of pods. Use two or more if applications depend on it.
+  # Use two or more if applications depend on it.
   replicaCount: 1
-  # A Secret with the administrator's token in its field `token`. Default: NAME-admin-token.
+  # A Secret with the administrator's token in `token`, for both gateways. Default:
+  # NAME-admin-token.
   existingSecret: ""
-  # A Secret of the type kubernetes.io/tls. With it, the gateway serves HTTPS.
-  # The pods use a renewed certificate without a restart.
+  # A kubernetes.io/tls Secret, which turns TLS on.
   tlsSecret: ""
-  # A Secret with declared users in its field `users.toml`, and with the files of their passwords.
-  # The pods follow its changes.
+  # A Secret with `users.toml` and its password files.
   usersSecret: ""
   # With two or more pods: evict one at a time.
   disruptionBudget: true
-  # By default the pods prefer different nodes and zones.
+  # For its pods, which by default prefer different nodes and zones.
   affinity: {}
   topologySpreadConstraints: []
-  # For its pods.
   extraEnv: []
   extraVolumes: []
   extraVolumeMounts: []
   podLabels: {}
   podAnnotations: {}
-  # An account that exists. The gateway needs no rights, and gets no token.
   serviceAccountName: ""
   # Its Service.
   service:
     type: ClusterIP
     port: 8080
     annotations: {}
-  # An Ingress for callers outside the cluster.
+  # Creates an Ingress.
   ingress:
     enabled: false
-    # Its host name, which is required, and its class.
+    # The host is required. Without a TLS Secret, tokens travel unencrypted.
     host: ""
     className: ""
-    # A Secret of the type kubernetes.io/tls for this host. Without it, tokens travel unencrypted.
     tlsSecret: ""
-    # For the Ingress.
     annotations: {}
-  # Of each pod. The memory limit `auto` is that of the replicas, and at least 512Mi.
+  # `auto` is the replicas' limit, and at least 512Mi.
   resources:
     requests:
       cpu: 20m
@@ -155,35 +144,34 @@ gateway:
 
 ## etcd's API
 
-# etcd's API, for programs such as Patroni: the Deployment and the Service NAME-etcd. It has the
-# tokens of the gateway, also the administrator's in gateway.existingSecret.
+# Creates the Deployment and Service NAME-etcd.
 etcd:
   enabled: false
   # The number of pods.
   replicaCount: 2
-  # The name of a token or user. Callers without user and password get its rights. Default: they are refused.
+  # The token or user whose rights anonymous callers get. By default they are refused.
   anonymousToken: ""
-  # A Secret of the type kubernetes.io/tls. With it, the gateway uses TLS.
-  # The pods use a renewed certificate or authority without a restart.
+  # A kubernetes.io/tls Secret, which turns TLS on.
   tlsSecret: ""
-  # Accept client certificates that were signed by ca.crt in that Secret. The common name names a token.
+  # Accepts, besides passwords, certificates signed by ca.crt in that Secret. The common name is the
+  # user.
   clientCertificates: false
-  # As etcd's --client-cert-auth: admit every certificate that was signed by ca.crt, and nobody else.
-  # Set usersSecret too. Without it, certificates with unknown names have all rights.
+  # Requires a certificate signed by ca.crt. Without usersSecret, certificates with unknown names
+  # have all rights.
   clientCertAuth: false
-  # As etcd's --client-crl-file: a Secret with a revocation list in the field ca.crl.
+  # A Secret with a revocation list in `ca.crl`.
   clientCrlSecret: ""
-  # As for the gateway. Both can have the same Secret.
+  # As for `gateway`.
   usersSecret: ""
-  # With two or more pods: evict one at a time.
+  # As for `gateway`.
   disruptionBudget: true
-  # By default the pods prefer different nodes and zones.
+  # As for `gateway`.
   affinity: {}
   topologySpreadConstraints: []
-  # Memory for large answers, such as 200MiB. Further ones wait, and a larger one is refused. Default:
-  # half of the memory limit that is left after 160 MiB. With the limit `auto`, a full store fits.
+  # Memory for large answers, such as 200MiB. A larger answer is refused. Default: half of the
+  # memory limit that is left after 160 MiB.
   answerMemory: ""
-  # The most operations in a branch of a transaction, like etcd's --max-txn-ops. 0 means 128.
+  # Like etcd's --max-txn-ops. 0 means 128.
   maxTxnOps: 0
   # For its pods.
   extraEnv: []
@@ -197,7 +185,7 @@ etcd:
     type: ClusterIP
     port: 2379
     annotations: {}
-  # Of each pod. The memory limit `auto` is that of the replicas, and at least 512Mi.
+  # As for `gateway`.
   resources:
     requests:
       cpu: 20m
@@ -207,22 +195,19 @@ etcd:
 
 ## The shell and the Secrets
 
-# The Secret NAME-application-key, for applications that use the Python client.
 applicationKey:
-  # Other namespaces that get this Secret too. They must exist.
+  # Existing namespaces that also get the Secret NAME-application-key.
   namespaces: []
 
-# A pod for the administrator's shell. All commands also work in the replicas' pods.
-# It also keeps the application key and the token current. Without it, the Deployment NAME-secrets does.
+# Creates a pod for the administrator's shell. Commands also work in the replicas' pods.
 shell:
   enabled: true
-  # Room for files in /tmp, such as a snapshot of etcd. It is on the node's disk, and is not reserved.
-  # Default: 10Gi, and 64Mi in plain manifests.
+  # The limit of /tmp, on the node's disk. Default: 10Gi, or 64Mi in plain manifests.
   temporarySize: ""
   # For its pod.
   podLabels: {}
   podAnnotations: {}
-  # Of its pod. The memory limit `auto` is that of the replicas, and at least 512Mi.
+  # As for `gateway`.
   resources:
     requests:
       cpu: 10m
@@ -230,16 +215,13 @@ shell:
     limits:
       memory: auto
 
-# The Jobs that create the key and the cluster, and the container that keeps the Secrets current.
 setup:
-  # The pods of all Jobs refuse the sidecars of Istio and Linkerd. For another mesh, add its label
-  # or annotation here and in `backup`.
+  # For the pods that create the Secrets and the cluster.
   podLabels: {}
   podAnnotations: {}
-  # The right to create Secrets, which Kubernetes can't limit to some names. Without it, create
-  # the Secrets yourself. They may be empty.
+  # Grants the right to create any Secret. If false, create the Secrets yourself.
   createSecrets: true
-  # Of each container.
+  # For each container.
   resources:
     requests:
       cpu: 10m
@@ -252,19 +234,19 @@ setup:
 # Regular backups to the volume NAME-backups, which `helm uninstall` keeps. Needs Kubernetes 1.21.
 backup:
   enabled: false
-  # When, in the format of cron. If that is not every day, raise prometheusRule.backupAgeHours.
+  # If it is not daily, raise prometheusRule.backupAgeHours.
   schedule: 15 2 * * *
   # How many backups are kept.
   keep: 14
-  # Also upload each backup, encrypted: see raftudp/docs/guides/operate/offsite-backups.md.
   restic:
-    # A Secret with restic's variables, such as RESTIC_PASSWORD. It turns uploads on.
+    # A Secret with restic's variables, such as RESTIC_PASSWORD. It turns encrypted uploads on: see
+    # raftudp/docs/guides/operate/back-up.md.
     existingSecret: ""
     # Such as `s3:https://s3.example.com/backups/raftudp`. Default: RESTIC_REPOSITORY in the Secret.
     repository: ""
-    # A Secret with the store's private CA in its field `ca.crt`.
+    # A Secret with the repository's private CA in `ca.crt`.
     caSecret: ""
-    # After a restore: the ID of the lost cluster, whose repository this one takes over.
+    # The ID of a lost cluster whose repository this one takes over.
     replaces: ""
     # With the fields of `image`. Default: docker.io/restic/restic:0.18.1.
     image: {}
@@ -272,11 +254,11 @@ backup:
   podLabels: {}
   podAnnotations: {}
   serviceAccountName: ""
-  # Of the volume. Default: the cluster's default class.
+  # Default: the cluster's default.
   storageClass: ""
-  # Of the volume.
+  # The volume's size.
   size: 5Gi
-  # Of the Job's pod.
+  # For the Job's pod.
   resources:
     requests:
       cpu: 10m
@@ -286,26 +268,25 @@ backup:
 
 ## Monitoring
 
-# Metrics of the replicas, the gateway and etcd's API. Needs the Prometheus Operator.
+# Collects all metrics. Needs the Prometheus Operator.
 serviceMonitor:
   enabled: false
-  # How often Prometheus reads the metrics.
+  # The scrape interval.
   interval: 15s
-  # Many installations only take a ServiceMonitor with a label such as `release: prometheus`.
+  # Your Prometheus may require one, such as `release: prometheus`.
   labels: {}
 
-# The alerts of monitoring/alerts.yaml for this cluster. Needs serviceMonitor.
+# Installs the alerts. Needs serviceMonitor.
 prometheusRule:
   enabled: false
   # As for serviceMonitor.
   labels: {}
   # Alerts to leave out, for example `[RaftudpSlowDisk]`.
   disabled: []
-  # After this long without a backup, RaftudpBackupTooOld fires. `why` reports it too, even without
-  # Prometheus. Only with backup.enabled.
+  # With backup.enabled, RaftudpBackupTooOld and `why` report this many hours without a backup.
   backupAgeHours: 26
 
-# monitoring/dashboard.json in a ConfigMap. One release is enough: the dashboard shows all clusters.
+# Puts the dashboard, which shows all clusters, into a ConfigMap.
 grafanaDashboard:
   enabled: false
   # The label by which Grafana's sidecar finds it.
@@ -330,6 +311,5 @@ force: false
 # Use the names of deployCluster.sh: ss, ss-service, c1, raftudp-... and the label app=rep.
 scriptNames: false
 
-# Write manifests for `kubectl apply`, as deploy/render.py does. They name no namespace, fit all
-# versions of Kubernetes, and their Jobs have fixed names.
+# Writes manifests for `kubectl apply`, without a namespace.
 plainManifests: false
