@@ -128,7 +128,8 @@ class Client(LowLevelMethods):
         """Write a key.
 
         With `ttl`, the key lives for at least this many seconds. Then it is deleted, unless it was
-        written or renewed. Without `ttl`, `lease` or `keep_lease`, the key never expires.
+        written or renewed. Pass at most one of `ttl`, `lease` and `keep_lease`. Without any, or
+        with `lease=0`, the key never expires.
 
         With `lease` (a lease or its ID), the key ends with that lease. Raises LeaseNotFound if it
         has ended. With `keep_lease`, the key keeps its lease, or its time from `put` begins again.
@@ -313,7 +314,8 @@ class Client(LowLevelMethods):
         extend that time, and `lifetime` tells what is left. A key keeps its lease. If it has a
         time to live from `put`, only a call without `ttl` starts that time again.
 
-        Raises InvalidValue if the value is not an integer, and the errors of `update`.
+        Raises InvalidValue if the value is not an integer. See
+        raftudp/docs/reference/keys.md#counters.
         """
         return run_blocking(methods.increment, self, key, by, ttl=ttl, timeout=timeout)
 
@@ -385,8 +387,9 @@ class Client(LowLevelMethods):
 
         With `exact`, only the key `prefix` itself.
 
-        With `after`, only later changes. It is the `position` of an earlier watch, or a revision
-        of this cluster. `timeout` is how long to wait if no replica answers. See `Watch`.
+        With `after`, only later changes. It is the `position` of an earlier watch, or a revision of
+        this cluster. A revision that does not exist yet raises FutureRevision. `timeout` is how
+        long to wait if no replica answers.
         """
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
         return Watch(self, self._thread, new_watch(prefix, after, exact=exact), timeout_s)
@@ -415,7 +418,7 @@ class Client(LowLevelMethods):
     def view(self, prefix: str | bytes, kind: object) -> TypedView[Any]:
         """The keys that begin with `prefix`, with values of the type `kind`.
 
-        `kind` is for example `str`, `dict` or a dataclass. Nothing is sent. See `TypedView`.
+        The prefix is used as it is, so end it with `/`. Nothing is sent.
         """
         return TypedView(self, prefix, kind)
 
@@ -470,6 +473,9 @@ class Client(LowLevelMethods):
     ) -> AbstractContextManager[None]:
         """Keep a key alive during a `with` block, and delete it at the end. If this client fails,
         the key expires. `timeout` is for the first write.
+
+        A key that vanishes during the block is written again. A key that another client has written
+        is not deleted at the end.
         """
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
         return self._raftudp_block(lambda: (PresenceJob(key, value, ttl, timeout_s), None))
@@ -485,9 +491,9 @@ class Client(LowLevelMethods):
         """Wait for the lock `name` without a time limit, and return `function(held)`.
 
         The function must return when `held.lost` is set. If the lock was lost, this waits and calls
-        it again. If the client was closed, this returns None. In the main thread it handles
-        SIGTERM: it stops the function and releases the lock. Then it calls the program's earlier
-        handler and returns None, or raises SystemExit if there was no handler.
+        it again. If the client was closed, this returns None. After SIGTERM it raises SystemExit,
+        or returns None if the program has its own handler: see
+        raftudp/docs/reference/locks.md#run_as_leader.
         """
         return leader_loop.run_as_leader(self.lock(name, ttl=ttl, owner=owner), function)
 
@@ -509,10 +515,10 @@ class Client(LowLevelMethods):
         Waits up to `timeout` seconds until it is free (by default the client's timeout), and then
         raises `LockHeld`. With `timeout=0` or `wait=False` it does not wait. The lock is renewed in
         the background. If this client fails, the lock ends `ttl` plus 20% after its last renewal.
-        `owner` tells others who holds it, see `holder`. See `Held`.
+        `holder` shows `owner` to other clients.
 
-        `hold`: for how many seconds the lock stays taken at least, counted from the beginning of
-        the block, also if the block ends before or this client fails.
+        The lock stays taken for at least `hold` seconds, even if the block ends earlier or this
+        client fails.
         """
         timeout_s, waits = calls.lock_timeout(timeout, self._timeout_s, wait=wait)
         return Lock(
@@ -579,7 +585,10 @@ class Client(LowLevelMethods):
         `ttl` is in whole seconds. If this client fails, the lease expires after that time, and its
         keys are deleted. `close` revokes it too. `timeout` is for granting it. See `Lease`.
 
-        `lease_id` chooses the ID; 0 means a random one. Raises LeaseExists if it is taken.
+        `lease_id` chooses the ID; 0 means a random one. Raises LeaseExists if it is taken. That
+        does not replace a lock: any client can revoke the lease, and grant its ID again.
+
+        `lease`, `keep_lease_alive` and `present` also work as decorators.
         """
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
         return self._raftudp_block(

@@ -76,7 +76,7 @@ class JobQueue(Generic[T]):
         until_empty: bool = False,
     ) -> None:
         """Call `function(job)` for each job, and wait if there is none. With a `concurrency` above
-        1, so many jobs run at a time, each in a thread.
+        1, that many jobs run at a time, each in a thread. The limit is 10,000.
 
         A job is finished when the function returns. If it raises an error, the error is logged, and
         the job is tried again or put aside.
@@ -96,10 +96,10 @@ class JobQueue(Generic[T]):
             raise
 
     def stop(self) -> None:
-        """Let the calls of `work` of this object return when their running jobs have ended.
+        """Let this object's `work` return when its running jobs have ended.
 
-        Later calls of `work` of this object log a warning, and return at once. It does not
-        wait, and any thread, a job or a signal handler can call it.
+        Later calls of `work` log a warning, and return at once. `stop` does not wait, and any
+        thread, a job or a signal handler can call it.
         """
         self._stop.stop()
 

@@ -62,7 +62,8 @@ class TypedForm(MirrorForm[str, T]):
 
 class TypedMirror(ThreadMirror[str, T]):
     """As `Mirror`, with the short keys and the type of a view. If a value does not fit the type,
-    that is logged, and the key keeps its last good value.
+    that is logged, and the key keeps its last good value. All readers share the objects, so don't
+    change them.
     """
 
     _form: TypedForm[T]

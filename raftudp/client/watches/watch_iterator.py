@@ -52,7 +52,8 @@ class WatchState(NotCopied, ABC):
 
     @property
     def position(self) -> str | None:
-        """The place after the latest change that was returned. None until all contents were.
+        """The place after the latest change that was returned. None until the initial contents have
+        been returned.
 
         `client.watch(prefix, after=position)` continues there, also in another process.
         """
@@ -61,8 +62,8 @@ class WatchState(NotCopied, ABC):
 
     @property
     def revision(self) -> int | None:
-        """All changes up to this revision were returned. None until all contents were; then it is
-        the revision at which they were read.
+        """All changes up to this revision were returned. It is None during the initial contents,
+        and then begins at their revision.
         """
         return self._progress.revision
 

@@ -18,12 +18,17 @@ class StateMachine(Protocol):
 
     Every replica creates an object of the class without arguments, and applies the same commands in
     the same order. So `apply` must depend only on the command and the earlier commands: no clock,
-    randomness, files or network, and no order of a set.
+    randomness, files or network, and no order of a set. All methods run in one thread. Your class
+    need not inherit from this protocol.
+
+    The optional method `use_version(version)` gets the active version before the first command,
+    before `load`, and when it changes. The simulator needs the static method
+    `random_command(random)`, and can use `random_query(random)`.
     """
 
     @property
     def version(self) -> int:
-        """The version of the class, from 1. Raise it with each change of what a command does."""
+        """The version of the class, from 1. Raise it when `apply`, `save` or `load` change."""
 
     def apply(self, command: bytes) -> bytes:
         """Execute a command and return its result."""

@@ -37,7 +37,10 @@ class DiagnosisAnswer(NamedTuple):
     unresolved: str
     """The `host:port` of a server whose name can't be resolved; empty if there is none."""
     figures: tuple[Figure, ...]
-    """`unknown_key_ago_us`: since the latest datagram with a key that the server does not have.
+    """Named measurements, from which `explain` finds its cause.
+
+    For developers: these are the names.
+    `unknown_key_ago_us`: since the latest datagram with a key that the server does not have.
     `pause_us`, `pause_cpu_us`: the longest event-loop iteration of the last 10 to 20 s, and its CPU
     time. `disk_write_us`: the time of the latest write to disk. `keys`, `data_bytes`,
     `data_memory_bytes`, `data_bytes_maximum`: as in the metrics of the same names.

@@ -579,7 +579,7 @@ class Follower(NamedTuple):
 class StatusAnswer(NamedTuple):
     """The replica's status.
 
-    The envelope also has the sender, instance, cluster and epoch.
+    For developers: the envelope also has the sender, instance, cluster and epoch.
     """
 
     request: int

@@ -10,25 +10,40 @@ import ast
 import inspect
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import cache
-from itertools import zip_longest
+from itertools import groupby, zip_longest
 from pathlib import Path
 from textwrap import fill
 
 import raftudp
+from raftudp.limits import INTEGER_MAXIMUM
 from tests.suites.repository.generated import ROOT
 
 PAGE = ROOT / "raftudp/docs/reference/python-api.md"
 HEAD = """# The Python API
 
-Everything that `raftudp` exports. Other names in the package are internal, and can change.
-To find the method for a task, see [the table of calls](python-client.md#calls).
+This is everything that `raftudp` exports. Other names in the package are internal, and can change.
+[Limits](limits.md#keys-and-values) has the sizes of keys, values and transactions.
 This page is made from the docstrings, by `python -m tests.suites.repository.generated`.
 
 `raftudp.__version__` is the version as text.
 `T` is the type of a view, a queue or your function's result. `D` is that of a default value.
+A class for asyncio has the members of its blocking class, and returns the `Async` form of each type
+that has one. Only its differences are listed.
+
+Parameters have these types, unless a signature shows another:
 """
+USUAL_TYPES = {
+    "str | bytes": "key value prefix command query",
+    "str": "name server",
+    "float | None": "timeout ttl",
+    "int | None": "revision limit",
+    "bool": "stale wait keep_lease",
+    "LeaseOrId | None": "lease",
+}
+DESCRIBED_BY = {"TypedMirror": raftudp.Mirror, "Change": raftudp.Item}
+"""Classes whose docstring refers to another class. Members that both have are described once."""
 SECTIONS = {
     "Clients": "Client",
     "Results": "Item Items Written Deleted Swapped Transacted PrefixDeleted Renewed Listing"
@@ -70,12 +85,15 @@ def link(reference: re.Match[str]) -> str:
 
 
 def markdown(docstring: str) -> str:
-    """A docstring with its indented examples as code blocks, and links to the manual."""
+    """A docstring with its indented examples as code blocks, and links to the manual.
+
+    Paragraphs that begin with "For developers:" are left out.
+    """
     paragraphs = []
     for paragraph in re.split(r"\n\n(?! )|\n\n(?= {4}\S)", inspect.cleandoc(docstring)):
         if paragraph.startswith("    "):
             paragraphs.append(paragraph)
-        else:
+        elif not paragraph.startswith("For developers:"):
             paragraphs.append(re.sub(r"raftudp/docs/[\w#./-]*\w", link, paragraph))
     return "\n\n".join(paragraphs)
 
@@ -97,7 +115,8 @@ def with_values(text: str, kind: type) -> str:
 
     def value(match: re.Match[str]) -> str:
         found = known.get(match[1])
-        return f" = {found if isinstance(found, float) else match[1]}"
+        is_readable = isinstance(found, int | float) and found < INTEGER_MAXIMUM
+        return f" = {found if is_readable else match[1]}"
 
     return re.sub(r"=([\w.]+|''|b''|\(\))", value, text)
 
@@ -160,26 +179,34 @@ def members(kind: type) -> dict[str, tuple[str, str]]:
     return {name: one for name, one in found.items() if is_public(kind, name)}
 
 
+def without_usual_types(declaration: str) -> str:
+    for annotation, names in USUAL_TYPES.items():
+        parameter = rf"(?<=[( ])({'|'.join(names.split())}): {re.escape(annotation)}"
+        declaration = re.sub(rf"{parameter} = ", r"\1=", declaration)
+        declaration = re.sub(rf"{parameter}(?=[,)])", r"\1", declaration)
+    return declaration
+
+
+def as_code(texts: Iterable[str]) -> str:
+    return ", ".join(f"`{text}`" for text in texts)
+
+
 def listed(found: dict[str, tuple[str, str]]) -> Iterator[str]:
-    for declaration, docstring in found.values():
+    """An item for each member. Neighbours with the same docstring, or with none, share one."""
+    for docstring, group in groupby(found.values(), key=lambda member: member[1]):
+        declarations = as_code(without_usual_types(declaration) for declaration, _ in group)
         text = "\n".join(f"  {line}".rstrip() for line in markdown(docstring).splitlines())
-        yield f"- `{declaration}`" + (f"\n\n{text}" if text else "")
+        yield f"- {declarations}" + (f"\n\n{text}" if text else "")
 
 
 def differences(kind: type, blocking: type) -> Iterator[str]:
-    """The members of a class for asyncio. Those with the same signature are only named."""
+    """The methods of a class for asyncio that need `await`, and members with another signature."""
     known = {declaration for declaration, _ in members(blocking).values()}
     found = members(kind)
-    if constructor := found.pop(kind.__name__, None):
-        assert constructor[0].removeprefix("Async") in known
-        yield f"It takes the arguments of `{blocking.__name__}`."
-    for prefix, manner in (("", "without"), ("await ", "with")):
-        same = {prefix + declaration.replace("\n  `", f"\n  `{prefix}") for declaration in known}
-        if names := [name for name, (declaration, _) in found.items() if declaration in same]:
-            start = f"As in [`{blocking.__name__}`](#{blocking.__name__.lower()}), {manner} `await`"
-            yield fill(f"{start}: {', '.join(f'`{name}`' for name in names)}.", 100)
-        found = {name: one for name, one in found.items() if name not in names}
-    yield from listed(found)
+    same = [name for name in found if re.sub("Async|await ", "", found[name][0]) in known]
+    if awaited := [name for name in same if found[name][0].startswith("await ")]:
+        yield fill(f"Await {as_code(awaited)}.", 100)
+    yield from listed({name: one for name, one in found.items() if name not in same})
 
 
 def described(kind: type) -> Iterator[str]:
@@ -191,6 +218,9 @@ def described(kind: type) -> Iterator[str]:
         yield from differences(kind, getattr(raftudp, kind.__name__.removeprefix("Async")))
         return
     found = members(kind)
+    if other := DESCRIBED_BY.get(kind.__name__):
+        known = {docstring for _, docstring in members(other).values()}
+        found |= {name: (text, "") for name, (text, about) in found.items() if about in known}
     reads = {name: found.pop(name) for name in ONLY_BLOCKING if name in found}
     yield from listed(found)
     if reads:
@@ -202,7 +232,8 @@ def page() -> str:
     """The whole text."""
     left = {*raftudp.__all__} - {"__version__", "DELETE", *NOT_DESCRIBED}
     contents = (f"- [{title}](#{title.lower().replace(' ', '-')})" for title in SECTIONS)
-    parts = [markdown(HEAD), "\n".join(contents)]
+    types = (f"- {as_code(names.split())}: `{kind}`" for kind, names in USUAL_TYPES.items())
+    parts = [markdown(HEAD), "\n".join(types), "The sections are:", "\n".join(contents)]
     for title, text in SECTIONS.items():
         names = text.split()
         names += [f"Async{name}" for name in names if f"Async{name}" in left]
@@ -213,7 +244,7 @@ def page() -> str:
         for name in names:
             parts += described(getattr(raftudp, name))
     assert not left, f"add {left} to SECTIONS"
-    others = ", ".join(f"`{name}`" for name in NOT_DESCRIBED)
+    others = as_code(NOT_DESCRIBED)
     parts += [
         "## Other names",
         f"These are exported too, but applications don't need them: {others}.",
