@@ -12,7 +12,7 @@ import pytest
 
 from raftudp import Client, LocalCluster
 from raftudp.common.connection import recorded
-from tests.suites.integration.replicas import ROOT, TIMEOUT_S, clean_environment, until_timeout
+from tests.suites.integration.replicas import ROOT, TIMEOUT_S, clean_environment
 from tests.suites.integration.test_recipes import RECIPES
 from tests.suites.manual import DOCS, block, blocks
 
@@ -135,54 +135,10 @@ def receipt(program: str, client: Client) -> None:
     assert value(client, "balance") == "60"
 
 
-def time_to_live(program: str, client: Client) -> None:
-    """The program renews its key, and ends when the key was deleted."""
-    process = subprocess.Popen(
-        [sys.executable, "-c", program.replace("sleep(10)", "sleep(0.1)")], env=clean_environment()
-    )
-    try:
-        for _ in until_timeout():
-            if (left_s := client.lifetime("workers/7")) is not None:
-                break
-        assert 0 < left_s <= 36
-        client.delete("workers/7")
-        assert process.wait(TIMEOUT_S) == 0
-    finally:
-        process.kill()
-        process.wait()
-
-
-def earlier_revision(program: str, client: Client) -> None:
-    """The old value, and then the numbers of the new one."""
-    client.delete("colour")
-    old, numbers = ended(program)
-    assert "value=b'red'" in old and numbers.endswith(" 2 0")
-    client.delete("colour")
-
-
 def expected_revision(program: str, _: Client) -> None:
     """A revision matches only until the key changes, and can still be read."""
     first, second, old = ended(program)
     assert (first, second) == ("True", "False") and "value=b'10'" in old
-
-
-def lease(program: str, client: Client) -> None:
-    """The keys have the lease, and end with the block."""
-    assert ended(program) == ["(b'workers/7/address', b'workers/7/state')"]
-    assert client.list("workers/") == []
-
-
-def kept_lease(program: str, client: Client) -> None:
-    """The lease outlives the block and the client."""
-    assert ended(program) == []
-    item = client.get("workers/8")
-    assert item is not None
-    client.revoke_lease(item.lease)
-
-
-def names(program: str, _: Client) -> None:
-    """No value is printed."""
-    assert ended(program) == ["[b'images/logo']"]
 
 
 def lock(program: str, client: Client) -> None:
@@ -192,22 +148,6 @@ def lock(program: str, client: Client) -> None:
     assert len(client.list("reports/")) == 100
     assert len(reports) == 1
     assert client.holder("nightly") is None
-
-
-def stopped_holder(program: str, client: Client) -> None:
-    """SIGTERM releases the lock."""
-    with subprocess.Popen([sys.executable, "-c", program], env=clean_environment()) as process:
-        try:
-            assert any(client.get("reports/latest") for _ in until_timeout())
-        finally:
-            process.terminate()
-    assert process.returncode == 0 and client.holder("nightly") is None
-    client.delete("reports/latest")
-
-
-def comparison(program: str, _: Client) -> None:
-    """All replicas hold the same data."""
-    assert ended(program) == ["True ()"]
 
 
 def objects(program: str, client: Client) -> None:
@@ -226,19 +166,12 @@ CHECKS: dict[str, Callable[[str, Client], None]] = {
     'client.compare_and_set("colour", "red", "blue")': first_steps,
     'client.compare_and_set("a", "1", "2")': calls,
     'expect={"alice": "100", "bob": "0"}': transaction,
-    'client.put("workers/7", "10.0.0.7", ttl=30)': time_to_live,
-    "revision=before.revision": earlier_revision,
     "revision=first": expected_revision,
-    "keep_lease=True, must_exist=True)": lease,
-    "client.keep_lease_alive(": kept_lease,
     'client.lock("nightly", ttl=10, timeout=60)': lock,
-    "threading.Thread(target=work": stopped_holder,
     'client.put("connected"': connection,
     "client.read_page(": pages,
     "asyncio.gather(": with_asyncio,
     "def deposit(": receipt,
-    "client.compare()": comparison,
-    "client.list_names(": names,
     'client.view("users/", User)': objects,
     "cluster.kill(cluster.leader())": own_cluster,
 }
@@ -268,7 +201,6 @@ def test_the_tutorial_prints_what_it_shows(cluster: LocalCluster) -> None:
     hello, visit, follow = (program.text for program in blocks(TUTORIAL, "python"))
     shown = "".join(session.text for session in blocks("tutorials/python.md", ""))
     printed = ended(hello)
-    # One process can lose each race until the other has ended.
     visit = visit.replace("Client()", f"Client(timeout={4 * TIMEOUT_S})")
     with ThreadPoolExecutor() as pool:
         assert [*pool.map(ended, [visit, visit])] == [[], []]

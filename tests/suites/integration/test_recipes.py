@@ -36,7 +36,7 @@ RECIPES = {
 COMMANDS = {
     "raftudp": block("guides/use/cron-jobs.md", "--forever").text,
     "uvicorn": block("guides/python/asyncio.md", "uvicorn").text,
-    "gunicorn": block("guides/python/run-once.md", "gunicorn").text,
+    "gunicorn": block("guides/python/locks.md", "gunicorn").text,
 }
 TTL_S = 5
 """For keys that must not expire. They are renewed after a third, so a stall of 3 s does no harm."""
@@ -126,7 +126,7 @@ def test_the_pages_need_no_internal_terms() -> None:
     """And this file knows each of their recipes."""
     for recipe in RECIPES.values():
         assert not re.findall("(?i)marker|epoch|session", recipe.page.read_text()), recipe.page
-    assert len(RECIPES) == 18
+    assert len(RECIPES) == 16
 
 
 def test_the_nightly_job_is_repeated_until_it_is_done(
@@ -150,11 +150,10 @@ def test_the_nightly_job_is_repeated_until_it_is_done(
     [
         (COMMANDS["raftudp"], "beat", "Sending due task"),
         ("python worker.py", "worker", "working"),
-        ("python async_worker.py", "worker", "working"),
         ("python scheduler.py", "scheduler", "tick"),
         (COMMANDS["uvicorn"] + " --port 0", "clean-up", "cleaning up"),
     ],
-    ids=["celery", "worker", "asyncio", "apscheduler", "fastapi"],
+    ids=["celery", "worker", "apscheduler", "fastapi"],
 )
 def test_one_of_two_processes_works(
     start: Start, client: Client, command: str, lock: str, sign: str
@@ -188,7 +187,7 @@ def test_fastapi_has_live_settings_and_a_queue(start: Start, client: Client) -> 
 def test_a_bad_setting_is_ignored(start: Start) -> None:
     shop = start("python shop.py")
     shop.expect("limit is 100")
-    for command in block("guides/python/live-settings.md", "raftudp put").text.splitlines():
+    for command in block("guides/python/watches.md", "raftudp put").text.splitlines():
         assert start(command).wait() == 0
     shop.expect("(?s)does not fit.*limit is 5")
 
@@ -259,12 +258,6 @@ def test_the_last_good_settings_are_used_without_a_cluster(
     client.put("settings/limit", "6")
     first.expect("now .*: 6")
     second.expect("now .*: 6")
-
-
-def test_the_counter_gives_each_number_once(start: Start) -> None:
-    """Three processes count at the same time."""
-    programs = [start("python counter.py") for _ in range(3)]
-    assert sorted(program.expect(r"visit (\d)") for program in programs) == ["1", "2", "3"]
 
 
 def test_the_rate_limit_refuses_the_request_after_the_last(start: Start, client: Client) -> None:
