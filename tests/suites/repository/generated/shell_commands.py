@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
 
 from raftudp_shell.arguments import ShellCommand
 from raftudp_shell.command_table import command_tree
@@ -30,15 +29,14 @@ def markdown(text: str) -> str:
     return re.sub(r"\B'([^']+)'\B|--[\w-]+", lambda found: f"`{found[1] or found[0]}`", text)
 
 
-def rows(command: ShellCommand) -> Iterator[tuple[str, str, str]]:
-    """One for the command, under its shortest name, and one for each option."""
+def row(command: ShellCommand) -> tuple[str, str]:
+    """The synopsis under the shortest name, and the purpose. Only `help` explains the options."""
     names = (" ".join(command.words), *command.other_names)
     name, *others = sorted(names, key=len)
-    usage = " ".join((name, *(argument.usage for argument in command.arguments)))
+    options = [f"[{one.usage}]" for one in command.options if not one.is_in_usage]
+    usage = " ".join((command._replace(words=(name,)).usage, *options))
     also = "; also " + ", ".join(f"`{other}`" for other in others) if others else ""
-    yield f"`{usage}`", "", markdown(command.help) + also
-    for option in command.options:
-        yield "", f"`{option.usage}`", markdown(option.help)
+    return f"`{usage}`", markdown(command.help) + also
 
 
 def parts() -> dict[str, str]:
@@ -48,8 +46,8 @@ def parts() -> dict[str, str]:
     assert not missing, f"add {missing} to SECTIONS"
     return {
         name: table(
-            ("command", "option", "meaning"),
-            (row for word in words for one in tree.children[word].commands() for row in rows(one)),
+            ("command", "purpose"),
+            (row(one) for word in words for one in tree.children[word].commands()),
         )
         for name, words in SECTIONS.items()
     }

@@ -1,4 +1,4 @@
-"""The subcommands of `raftudp`, from their help texts.
+"""The subcommands of `raftudp`: the purpose and the synopsis of each. `--help` has the rest.
 
 The formatting of click is not used, because it differs between its versions.
 """
@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import inspect
 import re
-from collections import defaultdict
 from collections.abc import Iterator
 
 import click
@@ -29,16 +28,11 @@ SECTIONS = {
     "Test and measure": ("benchmark", "simulate", "timeline"),
     "Helpers on Kubernetes": ("sync-secrets", "disruption-budget"),
 }
-HEADER = ("option", "meaning", "variable")
-Row = tuple[str, str, str]
+SYNOPSIS_COLUMNS = 100
 
 
 def command_named(name: str) -> click.Command:
     return lease_run if name == "lease run" else main.get_command(click.Context(main), name)
-
-
-def link(name: str) -> str:
-    return f"[`{name}`](#raftudp-{name.replace(' ', '-')})"
 
 
 def markdown(text: str) -> str:
@@ -57,68 +51,60 @@ def value_name(parameter: click.Parameter) -> str:
     return "N" if parameter.type.name.endswith("range") else parameter.type.name.upper()
 
 
-def row(option: click.Option) -> Row:
-    usage = ", ".join(option.opts) + ("" if option.is_flag else f" {value_name(option)}")
-    text = re.sub(r"\[default: (.*)\]", r"Default: \1.", option.help)
-    text = text.replace("[required]", "Required.") + (" Required." if option.required else "")
-    if getattr(option.type, "max", None):
-        low = "Up" if option.type.min_open else f"From {option.type.min:.10g}"
-        text += f" {low} to {option.type.max:.10g}."
-    if option.show_default and option.default is not None:
-        text += f" Default: `{str(option.default).removesuffix('.0')}`."
-    return f"`{usage}`", markdown(text), f"`{option.envvar}`" if option.envvar else ""
+def usage(option: click.Option) -> str:
+    return "|".join(option.opts) + ("" if option.is_flag else f" {value_name(option)}")
 
 
-def rows(command: click.Command) -> dict[str, Row]:
-    options = [one for one in command.params if isinstance(one, click.Option) and not one.hidden]
-    return {option.opts[0]: row(option) for option in options}
+def synopsis_items(command: click.Command) -> Iterator[str]:
+    """The options, and then the arguments. Optional ones are in brackets."""
+    for one in command.params:
+        if isinstance(one, click.Option) and not one.hidden:
+            is_required = one.required or "[required]" in one.help
+            item = usage(one) if is_required else f"[{usage(one)}]"
+            yield f"{item}..." if one.multiple else item
+    for one in command.params:
+        if isinstance(one, click.Argument):
+            yield value_name(one) if one.required or one.metavar else f"[{value_name(one)}]"
 
 
-def described(name: str, command: click.Command, places: dict[Row, str]) -> Iterator[str]:
-    """The paragraphs on one command. `places` says where earlier options are, and gets its own."""
+def synopsis(name: str, command: click.Command) -> str:
+    """A code block whose lines break only between options."""
+    lines = [f"raftudp {name}"]
+    for item in synopsis_items(command):
+        if len(f"{lines[-1]} {item}") > SYNOPSIS_COLUMNS:
+            lines.append(f"    {item}")
+        else:
+            lines[-1] += f" {item}"
+    return "\n".join(("```text", *lines, "```"))
+
+
+def described(name: str, command: click.Command) -> Iterator[str]:
+    """The paragraphs on one command, and on its subcommands."""
     yield f"### raftudp {name}"
-    if arguments := [one for one in command.params if isinstance(one, click.Argument)]:
-        names = [
-            value_name(one) if one.required or one.metavar else f"[{value_name(one)}]"
-            for one in arguments
-        ]
-        yield f"`raftudp {name} [OPTIONS] {' '.join(names)}`"
-    yield markdown(command.help)
+    yield markdown(command.help).partition("\n\n")[0]
     if name == "serve":
         yield f"Its options are the [settings of a replica]({SETTINGS.name})."
-        return
-    own, shared = [], defaultdict(list)
-    for option, cells in rows(command).items():
-        if cells in places:
-            shared[places[cells]].append(f"`{option}`")
-        else:
-            own.append(cells)
-            places[cells] = f"As for {link(name)}"
-    if own:
-        columns = 3 if any(variable for *_, variable in own) else 2
-        yield table(HEADER[:columns], (cells[:columns] for cells in own))
-    if shared:
-        yield "\n".join(f"{place}: {', '.join(options)}." for place, options in shared.items())
-    for word, subcommand in getattr(command, "commands", {}).items():
-        yield from described(f"{name} {word}", subcommand, places)
+    elif isinstance(command, click.Group):
+        for word, subcommand in command.commands.items():
+            yield from described(f"{name} {word}", subcommand)
+    else:
+        yield synopsis(name, command)
 
 
 def parts() -> dict[str, str]:
     missing = set(COMMANDS).difference(*SECTIONS.values())
     assert not missing, f"add {missing} to SECTIONS"
     add_common_options = together(json_option, key_file_option, some_servers_option)
-    common = rows(add_common_options(click.Command("common"))).values()
-    places = dict.fromkeys(common, "[Common options](#common-options)")
-    overview, paragraphs = [], []
+    common = [
+        (f"`{usage(option)}`", markdown(option.help), f"`{option.envvar}`")
+        for option in add_common_options(click.Command("common")).params
+    ]
+    paragraphs = []
     for title, names in SECTIONS.items():
         paragraphs.append(f"## {title}")
         for name in names:
-            command = command_named(name)
-            first_sentence = re.split(r"[.:;](?:\s|$)", markdown(command.help))[0]
-            overview.append((link(name), first_sentence))
-            paragraphs += described(name, command, places)
+            paragraphs += described(name, command_named(name))
     return {
-        "overview": table(("command", "purpose"), overview),
-        "common options": table(HEADER, common),
+        "common options": table(("option", "meaning", "variable"), common),
         "commands": "\n\n".join(paragraphs),
     }
