@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
@@ -24,19 +25,29 @@ def without_roles(text: str) -> str:
     return re.sub(r"(leader|follower) [-\d ]+ ss-\d +(\S+).*", r"\2", text)
 
 
-def enter(window: Emulator, line: str, shown: str) -> None:
+def without_names(text: str) -> str:
+    """For a session that stops whichever replica leads."""
+    return re.sub(r"ss-\d", "NAME", without_roles(text))
+
+
+def enter(window: Emulator, line: str, shown: str, mask: Callable[[str], str]) -> None:
     """Type a line. It must print what the page shows, and fail only where the page does."""
     for _ in until_timeout(0.2):
         printed = re.sub(r"\x1b\[[\d;?]*\w", "", window.run(f"{line}\r"))
         if line.startswith("leader transfer") and "already" in printed:
             return
-        missing = missing_lines(without_roles(shown), without_roles(printed))
+        missing = missing_lines(mask(shown), mask(printed))
         if not (missing and line.startswith(READS)):
             break
     assert not missing and ("Error" in printed) == ("Error" in shown), printed
 
 
-def follow(directory: Path, start: CodeBlock, *sessions: CodeBlock) -> None:
+def follow(
+    directory: Path,
+    start: CodeBlock,
+    *sessions: CodeBlock,
+    mask: Callable[[str], str] = without_roles,
+) -> None:
     """Start `raftudp up` with free ports, and type the sessions."""
     options = start.commands.removeprefix("raftudp up").split()
     up = command("--gateway-port=0", *options)
@@ -46,7 +57,7 @@ def follow(directory: Path, start: CodeBlock, *sessions: CodeBlock) -> None:
             for step in session.text.split(PROMPT)[1:]:
                 line, _, shown = step.partition("\n")
                 if line != "exit":
-                    enter(window, line, shown)
+                    enter(window, line, shown, mask)
         window.end("exit\r")
 
 
@@ -59,13 +70,18 @@ def test_the_tutorial_of_the_shell(tmp_path: Path) -> None:
     assert "was elected" in (tmp_path / "timeline.html").read_text()
 
 
+def test_the_session_of_the_readme(tmp_path: Path) -> None:
+    """It leaves a replica stopped, so it needs a cluster of its own."""
+    start = block("tutorials/python.md", "raftudp up")
+    follow(tmp_path, start, block(ROOT / "README.md", PROMPT), mask=without_names)
+
+
 def test_the_sessions_without_a_data_directory(tmp_path: Path) -> None:
-    """One cluster serves three pages. test_manual.py runs the programs of the tutorial."""
+    """One cluster serves two pages. test_manual.py runs the programs of the tutorial."""
     follow(
         tmp_path,
         block("tutorials/python.md", "raftudp up"),
-        block(ROOT / "README.md", PROMPT),
-        block("guides/use/local-cluster.md", "raftudp> stop"),
         block("tutorials/python.md", "put shop/offer apples"),
+        block("guides/use/local-cluster.md", "raftudp> stop"),
         block("tutorials/python.md", "put shop/offer pears"),
     )
