@@ -1,5 +1,5 @@
 # Made from deploy/chart by deploy/render.py.
-# Regular backups, on a volume of their own: see raftudp/docs/guides/kubernetes/back-up.md.
+# Regular backups, on a volume of their own: see raftudp/docs/guides/operate/back-up.md#on-kubernetes.
 # Needs Kubernetes 1.21 or later. deploy/backups.sh lists, fetches and restores them.
 apiVersion: v1
 kind: PersistentVolumeClaim

@@ -28,7 +28,7 @@ groups:
           severity: critical
         annotations:
           summary: "A restore of {{ $labels.job }} was interrupted or makes no progress, so it refuses writes."
-          description: Run `raftudp why`. It shows the commands that finish the restore or give it up. Both work while a blocked command still exists. See raftudp/docs/guides/operate/restore.md#if-a-restore-is-interrupted.
+          description: Run `raftudp why`. It shows the commands that finish the restore or give it up. Both work while a blocked command still exists. See raftudp/docs/guides/operate/back-up.md#if-a-restore-is-interrupted.
 
       - alert: RaftudpRestoreStuck
         expr: |
@@ -41,7 +41,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.job }} has refused writes for 15 minutes, because a restore is running."
-          description: Run `raftudp why` to see its progress, and `raftudp locks` to see where the command runs. `raftudp restore --cancel` gives it up. See raftudp/docs/guides/operate/restore.md#if-a-restore-is-interrupted.
+          description: Run `raftudp why` to see its progress, and `raftudp locks` to see where the command runs. `raftudp restore --cancel` gives it up. See raftudp/docs/guides/operate/back-up.md#if-a-restore-is-interrupted.
 
       - alert: RaftudpNoFailureTolerated
         expr: max by (namespace, job) (raftudp_failures_tolerated{job=~".+"}) == 0

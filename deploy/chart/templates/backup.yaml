@@ -7,7 +7,7 @@
 {{- fail "backup.restic uploads the regular backups, which are off. Add --set backup.enabled=true, or make backup.restic.existingSecret empty." -}}
 {{- end -}}
 {{- if .Values.backup.enabled -}}
-# Regular backups, on a volume of their own: see raftudp/docs/guides/kubernetes/back-up.md.
+# Regular backups, on a volume of their own: see raftudp/docs/guides/operate/back-up.md#on-kubernetes.
 # Needs Kubernetes 1.21 or later. deploy/backups.sh lists, fetches and restores them.
 apiVersion: v1
 kind: PersistentVolumeClaim

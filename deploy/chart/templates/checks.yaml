@@ -48,7 +48,7 @@ that would replace the clusters of existing releases. .Release is all that such 
 {{- $orAlias := eq $dependency "." | ternary "" " If you add an alias, first upgrade without it." }}
 {{- fail (printf "The StatefulSet %s would be replaced by an empty one, %s. Keep fullnameOverride and scriptNames as they were, for example with --reset-then-reuse-values.%s" .metadata.name $names.statefulSet $orAlias) }}
 {{- else if eq (get .spec.template.spec "serviceAccountName") (print $names.prefix "-replica") }}
-{{- fail (printf "The StatefulSet %s already uses the names %s-.... Choose another release name, or see raftudp/docs/guides/kubernetes/move-to-helm.md." .metadata.name $names.prefix) }}
+{{- fail (printf "The StatefulSet %s already uses the names %s-.... Choose another release name, or see raftudp/docs/guides/kubernetes/helm.md#move-a-running-cluster-to-helm." .metadata.name $names.prefix) }}
 {{- end }}
 {{- end }}
 
@@ -71,7 +71,7 @@ that would replace the clusters of existing releases. .Release is all that such 
 {{- if and (eq .name "key") (ne $secret $names.key) }}
 {{- $key := dig "data" "key" "" (lookup "v1" "Secret" $namespace $secret) }}
 {{- if and $key (ne $key (dig "data" "key" "" (lookup "v1" "Secret" $namespace $names.key))) }}
-{{- fail (printf "The replicas use the key in the Secret %s, and the Secret %s does not have the same key. Copy the key first, or add --set existingSecret=%s. See also raftudp/docs/guides/kubernetes/keys.md#change-the-cluster-key." $secret $names.key $secret) }}
+{{- fail (printf "The replicas use the key in the Secret %s, and the Secret %s does not have the same key. Copy the key first, or add --set existingSecret=%s. See also raftudp/docs/guides/secure/cluster-key.md#on-kubernetes." $secret $names.key $secret) }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -120,6 +120,7 @@ def _require_own_repository(backup: OwnBackup, upload: UploadSettings) -> None:
     if not found[0].is_empty and not _was_restored(backup):
         raise BackupError(
             f"This cluster replaces {owner}, but its data is not restored yet. Follow"
-            " raftudp/docs/guides/operate/restore-site.md. To go on without a restore, use a new"
+            " raftudp/docs/guides/operate/recover.md#restore-a-lost-site. To go on without a"
+            " restore, use a new"
             " repository."
         )

@@ -2,7 +2,7 @@
 
 It begins after a line on standard input. Version 2 has other types, and follows these guides:
 raftudp/docs/guides/python/queue.md#change-the-type-in-a-deploy
-raftudp/docs/guides/python/live-settings.md#change-the-type-in-a-deploy
+raftudp/docs/guides/python/watches.md#change-the-type-in-a-deploy
 
     python -m tests.suites.integration.deployed_service DIRECTORY NAME VERSION blocking|asyncio
 """

@@ -22,13 +22,10 @@ from typing import Any
 import pytest
 
 from tests.gateways.shared.authority import Authority
-from tests.suites.integration.replicas import ROOT, free_ports, wait_until
+from tests.suites.integration.replicas import free_ports, wait_until
 from tests.suites.manual import CodeBlock, blocks
 
-GUIDES = (
-    ROOT / "raftudp/docs/guides/operate/offsite-backups.md",
-    ROOT / "raftudp/docs/guides/operate/restore-site.md",
-)
+GUIDES = ("guides/operate/back-up.md", "guides/operate/recover.md")
 STALL_BYTES = 100_000
 """Only the upload of a large value sends this much over one connection."""
 needs_restic = pytest.mark.skipif(

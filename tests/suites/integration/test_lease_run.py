@@ -30,7 +30,7 @@ pytestmark = pytest.mark.timeout(120)
 cluster = test_shell_revisions.cluster
 client = test_shell_revisions.client
 shell = test_shell_revisions.shell
-SCRIPT = block("guides/use/expiring-keys.md", "raftudp lease run").text
+SCRIPT = block("guides/use/shell.md", "raftudp lease run").text
 SHELLS = ("dash", "bash")
 WORKER = """#!/bin/sh
 trap 'echo terminated; exit 143' TERM

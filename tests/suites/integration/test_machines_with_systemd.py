@@ -159,7 +159,7 @@ def test_each_machine_knows_of_the_cluster_after_a_replacement_and_a_loss(
 
 def test_backups_go_on_after_going_back(machines: Machines, tmp_path: Path) -> None:
     """By the guide. A search path with the previous release takes the place of `pip install`."""
-    _install, setup, start = block("guides/operate/upgrade.md", "raftudp setup").text.splitlines()
+    _install, setup, start = block("guides/operate/upgrade.md", "systemctl start").text.splitlines()
     machines.ports = {"ss-0": machines.ports["ss-0"]}
     machines.set_up("ss-0", "--backups")
     machines.backups.mkdir()

@@ -82,7 +82,8 @@ def operator(tmp_path: Path) -> Iterator[Operator]:
 
 def test_a_replica_joins_leaves_and_joins_again(operator: Operator) -> None:
     """It is ready only while it is a member."""
-    join, remove, allow = blocks("guides/operate/members.md")
+    (join,) = blocks("guides/operate/members.md", section="Add a replica")
+    remove, allow = blocks("guides/operate/members.md", section="Remove a replica")
     operator.run(join.text)
     operator.run(remove.text)
     wait_until(lambda: "removed" in operator.run("curl -s --no-fail 127.0.0.1:8081/readyz"))
@@ -100,7 +101,8 @@ def test_the_key_changes(operator: Operator) -> None:
         )
 
     old, changes = (operator.directory / "key").read_text(), 0
-    for step in blocks(KEY):
+    steps = blocks(KEY, section="Give programs the application key")
+    for step in steps + blocks(KEY, section="On plain hosts"):
         operator.run(step.text)
         if step.text.endswith("> key\n"):
             changes += 1
@@ -119,7 +121,7 @@ def test_the_cluster_is_repaired_after_each_loss(operator: Operator) -> None:
 
     operator.lose_data(1, 2)
     operator.wait_for("quorum-lost")
-    operator.confirm(block(RECOVER, "--accept-data-loss"))
+    operator.confirm(block(RECOVER, "ss-0 rescued"))
     assert "green" in operator.run("raftudp get colour; mv rescued monday")
 
     operator.lose_data(*ALL)
@@ -129,6 +131,6 @@ def test_the_cluster_is_repaired_after_each_loss(operator: Operator) -> None:
 
     operator.lose_data(*ALL)
     operator.wait_for("total-loss")
-    operator.confirm(block(RECOVER, "init --after-total-loss"))
+    operator.confirm(block(RECOVER, 'init --after-total-loss "$lost_id"'))
     with operator.client() as client:
         assert client.get("colour") is None

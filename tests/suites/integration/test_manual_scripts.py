@@ -21,26 +21,37 @@ from raftudp import Client
 from tests.suites.integration.replicas import TIMEOUT_S, free_ports
 from tests.suites.integration.up_process import free_base_port, started_up
 from tests.suites.integration.user_shell import Ports, UserShell, missing_lines
-from tests.suites.manual import GUIDES, block, blocks
+from tests.suites.manual import GUIDES, CodeBlock, block, blocks
 
 pytestmark = pytest.mark.timeout(300)
 OTHER_PAGES = re.compile(
     "tutorials/|hosts/|kubernetes|etcd/(move|patroni)|secure/cluster-key"
-    "|operate/(create-cluster|members|recover|two-sites|offsite-backups|restore-site)"
+    "|operate/(create-cluster|members|recover)"
 )
-OTHER_PROGRAMS = re.compile(r"\b(kubectl|git|pip|consul|celery|gunicorn|uvicorn) ")
+OTHER_SECTIONS = {"On Kubernetes", "With systemd", "Off-site backups"}
+OTHER_PROGRAMS = re.compile(
+    r"\b(kubectl|helm|git|pip|consul|celery|gunicorn|uvicorn) |--kubernetes"
+)
+
+
+def needs_only_a_cluster(step: CodeBlock) -> bool:
+    return OTHER_SECTIONS.isdisjoint(step.headings) and not OTHER_PROGRAMS.search(step.commands)
+
+
 SCRIPTS = {
     page: steps
     for page in GUIDES
     if not OTHER_PAGES.search(page)
-    and (steps := [b for b in blocks(page) if b.commands and not OTHER_PROGRAMS.search(b.commands)])
-}
+    and (steps := [one for one in blocks(page) if one.commands and needs_only_a_cluster(one)])
+} | {"guides/hosts/gateways.md": [block("guides/hosts/gateways.md", "raftudp http --listen")]}
 CHANGES = {
     # The user goes on in another terminal, presses Ctrl-C, or answers a question.
     r"^raftudp (http|etcd) --listen (\S+)": r"until_it_serves \2 \g<0>",
     r"^api .*/v1/watch.*": r"\g<0> --max-time 0.3 || test $? = 28",
     r"^raftudp (import \w\S*)(?!\S| --dry-run)": r"raftudp \1 --yes",
     r"^raftudp restore (?=.*monday)": r'\g<0>--yes "$cluster_id" ',
+    # Otherwise a restore would have nothing to change.
+    r"^raftudp backup monday": r"\g<0>; raftudp put app/host other",
     # A free port, and shorter runs.
     r"^raftudp up .*--etcd": r"RAFTUDP_ETCD_PORT=0 \g<0>",
     r"--seconds \d+": "--seconds 0.1",
@@ -52,10 +63,6 @@ CHANGES = {
     r"/CN=localhost": "/CN=test",
     r"(put \S+|--data-binary) 10\.0\.0\.7": r"\1 address",
 }
-BEFORE = {
-    "guides/operate/restore.md": "raftudp backup monday; raftudp put app/host other",
-}
-"""What a page assumes."""
 UNTIL_IT_SERVES = """
 until_it_serves() {
   case "$*" in *--tls-*) url=https:/ ;; *) url=http:/ ;; esac
@@ -69,7 +76,7 @@ FILES = {
     "report.sh": '#!/bin/sh\ntest "$RAFTUDP_LOCK_TOKEN" && echo making the report',
     "python": f'#!/bin/sh\nexec {sys.executable} "$@"',
     "bank.py": block("guides/python/state-machines.md", "class Bank").text,
-    "nightly.py": block("guides/python/run-once.md", "# nightly.py").text,
+    "nightly.py": block("guides/python/locks.md", "# nightly.py").text,
     ".config/fish/config.fish": "",
 }
 """The user's own files."""
@@ -132,7 +139,6 @@ def test_the_commands_of_a_page_run(page: str, shell: UserShell, up: Up) -> None
     """Each succeeds, and prints what its block shows."""
     if not any("up " in step.text and "--data-directory" in step.text for step in SCRIPTS[page]):
         (shell.directory / "data").symlink_to(up.data)
-    shell.run(BEFORE.get(page, ""))
     for step in SCRIPTS[page]:
         commands = step.commands
         for old, new in CHANGES.items():
@@ -144,7 +150,7 @@ def test_the_commands_of_a_page_run(page: str, shell: UserShell, up: Up) -> None
     "crontab",
     [
         pytest.param(block("guides/use/cron-jobs.md", "0 3 * * *").text, id="lock"),
-        pytest.param(block("guides/python/run-once.md", "0 3 * * *").text, id="python"),
+        pytest.param(block("guides/python/locks.md", "0 3 * * *").text, id="python"),
     ],
 )
 def test_the_job_of_a_crontab_runs(crontab: str, shell: UserShell) -> None:

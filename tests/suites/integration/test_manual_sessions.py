@@ -72,8 +72,12 @@ def test_the_tutorial_of_the_shell(tmp_path: Path) -> None:
 
 def test_the_session_of_the_readme(tmp_path: Path) -> None:
     """It leaves a replica stopped, so it needs a cluster of its own."""
-    start = block("tutorials/python.md", "raftudp up")
+    start = block("tutorials/shell.md", "raftudp up")  # its logs outlive the session
     follow(tmp_path, start, block(ROOT / "README.md", PROMPT), mask=without_names)
+    with closing(UserShell(tmp_path, Ports())) as shell:
+        printed = shell.run("raftudp logs data/ss-*.log")
+    shown = block(ROOT / "README.md", "won the election").text
+    assert not missing_lines(without_names(shown), without_names(printed))
 
 
 def test_the_sessions_without_a_data_directory(tmp_path: Path) -> None:

@@ -12,8 +12,8 @@ from tests.suites.integration.replicas import until_timeout
 from tests.suites.integration.test_recovery import run_command
 from tests.suites.manual import block
 
-RECOVER = block("guides/operate/two-sites.md", "raftudp recover").text.strip()
-CHECK = block("guides/operate/two-sites.md", "raftudp why").text.strip()
+RECOVER = block("guides/operate/recover.md", "--gone ss-1").text.strip()
+CHECK = block("guides/operate/recover.md", "raftudp why").text.strip()
 INSPECT = block("guides/operate/recover.md", "raftudp inspect").text.strip()
 
 

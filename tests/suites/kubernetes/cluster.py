@@ -271,7 +271,7 @@ class Cluster:
 
     def roll(self) -> None:
         """Run `kubectl rollout restart`, and wait until it is done."""
-        self.follow(block("guides/kubernetes/upgrade.md", "rollout restart"))
+        self.follow(block("guides/kubernetes/scale.md", "rollout restart"))
         self.wait_for_voters(*THREE)
 
     def leader_status(self) -> dict[str, Any]:

@@ -261,7 +261,7 @@ def test_applications_follow_a_change_of_the_key(
 
         cluster.wait_for(f"the new {path}", texts, lambda seen: seen == {text})
 
-    script = block("guides/kubernetes/keys.md", "use old new").text
+    script = block("guides/secure/cluster-key.md", "use old new").text
     *preparation, function, first, second, third = script.replace("; sleep 180", "").splitlines()
     orders.follow("\n".join(preparation))
     old, new = orders.key(), (orders.home / "new").read_text()
@@ -279,7 +279,7 @@ def test_a_deleted_token_is_replaced(orders: Release) -> None:
     words = ("get", "secret", f"{orders.name}-admin-token", "--ignore-not-found")
     token = partial(orders.kubectl, *words, "-o=jsonpath={.data.token}")
     old = token()
-    orders.follow(block("guides/kubernetes/keys.md", "delete secret"))
+    orders.follow(block("guides/kubernetes/secure.md", "delete secret"))
     orders.wait_for("a new token", token, lambda seen: seen not in ("", old))
 
 

@@ -119,7 +119,7 @@ def test_a_deployment_moves_to_helm(images: None, options: tuple[str, ...]) -> N
         with pytest.raises(AssertionError, match="move-to-helm"):
             moved.install("--take-ownership")
         cluster.values = ""  # all come from the running cluster
-        cluster.follow(block("guides/kubernetes/move-to-helm.md", "helm install"))
+        cluster.follow(block("guides/kubernetes/helm.md", "--take-ownership"))
         assert cluster.pods() == before
         with pytest.raises(AssertionError, match="Helm manages this cluster"):
             cluster.script("undeploy.sh")

@@ -44,7 +44,7 @@ def test_an_upgrade_keeps_data_key_and_instances(release: Release) -> None:
     before = release.instance_ids(), release.key()
     old_shell = release.kubectl("get", "pods", "-l", f"app={release.name}-shell", "-o", "name")
     release.chart = Release.chart
-    release.follow(block("guides/kubernetes/upgrade.md", "helm upgrade"), tag=TAG)
+    release.follow(block("guides/operate/upgrade.md", "helm upgrade"), tag=TAG)
     # Until it is gone, kubectl may run commands in it.
     release.wait_for_output("NotFound", "get", old_shell.strip())
     release.kubectl("rollout", "status", release.client, f"--timeout={TIMEOUT_S:.0f}s")
@@ -77,9 +77,9 @@ def test_a_backup_is_made_and_restored(release: Release) -> None:
     with pytest.raises(AssertionError, match="-- raftudp backup - > FILE"):
         release.kubectl("exec", release.client, "--", "raftudp", "backup", "monday")
     release.shell("submit write kept 1", "submit write removed 1")
-    assert "complete" in release.follow(block("guides/kubernetes/back-up.md", "> monday"))
+    assert "complete" in release.follow(block("guides/operate/back-up.md", "> monday"))
     release.shell("submit write kept 2", "submit delete removed")
-    release.follow(block("guides/kubernetes/back-up.md", "> before-restore"))
+    release.follow(block("guides/operate/back-up.md", "> before-restore"))
     before = {item.key: item.value for item in items(release.home / "before-restore")}
     assert before[b"kept"] == b"2"
     kept, removed = release.shell("submit read kept", "submit read removed")

@@ -99,7 +99,7 @@ def test_a_lost_quorum_is_reported_and_recovered(cluster: Cluster) -> None:
     with pytest.raises(AssertionError, match="only 0 of 3 replicas are Ready"):
         cluster.script("deployCluster.sh", "--no-build")
     words = command_told(cluster, "raftudp recover")
-    assert words == in_pod(cluster, block("guides/kubernetes/repair.md", "--accept-data-loss"))
+    assert words == in_pod(cluster, block("guides/operate/recover.md", "recover --from raftudp-0"))
     before = cluster.pods()
     cluster.kubectl("delete", "pod", "ss-0", "--wait=false")
     cluster.wait_for_output("last_copy_is_to_stop", "logs", "ss-0")
@@ -124,7 +124,7 @@ def test_a_pod_with_the_only_copy_says_why_it_stays(cluster: Cluster) -> None:
     cluster.wait_for_state("quorum-lost")
     cluster.kubectl("delete", "pod", "ss-0", "--wait=false")
     cluster.follow_until("raftudp recover", block("guides/kubernetes/repair.md", "shell -c status"))
-    cluster.follow(block("guides/kubernetes/repair.md", "> rescued"))
+    cluster.follow(block("guides/operate/recover.md", "> rescued"))
     told = cluster.follow_until("MayHoldOnlyCopy", block("guides/kubernetes/repair.md", "describe"))
     assert "raftudp recover --from ss-0" in told
     assert f"kubectl exec -n {cluster.namespace} ss-0 -- sh -c 'kill -9 -1'" in told
@@ -137,7 +137,7 @@ def test_a_pod_with_the_only_copy_says_why_it_stays(cluster: Cluster) -> None:
         killing.kill()
         killing.wait()
     cluster.wait_for_state("total-loss")
-    restore = block("guides/kubernetes/repair.md", "raftudp restore")
+    restore = block("guides/operate/recover.md", "restore - --after-total-loss")
     script = changed(restore, {"$id": lost, "monday": str(cluster.home / "rescued")})
     done = cluster.run_when_answered("sh", "-c", cluster.adapted(script))
     assert done.returncode == 0, done.stderr
@@ -162,7 +162,7 @@ def test_a_total_loss_is_reported_and_a_new_cluster_created(
     assert refused["error"]
     refusal(cluster, "Total loss", "init")
     words = command_told(cluster, "raftudp init")
-    init = block("guides/kubernetes/repair.md", "raftudp init")
+    init = block("guides/operate/recover.md", "-- raftudp init")
     assert words == in_pod(cluster, changed(init, {"$id": lost}))
     told = give(cluster, words, lost)
     seen = cluster.wait_for_voters(*THREE)
@@ -195,7 +195,7 @@ def test_the_first_members_are_lost(cluster: Cluster) -> None:
     # The marker has the later members, so this command asks them too.
     after_loss = ("init", "--after-total-loss", cluster_id, "--yes", cluster_id)
     refusal(cluster, "This is no total loss: ss-", *after_loss)
-    cluster.follow_until("\nss-3 ", block("guides/kubernetes/repair.md", "--servers"))
+    cluster.follow_until("\nss-3 ", block("guides/operate/recover.md", "raftudp-shell --servers"))
     words = command_told(cluster, "raftudp recover", *FIVE)
     survivor = words[words.index("--from") + 1]
     assert survivor in ("ss-3", "ss-4")

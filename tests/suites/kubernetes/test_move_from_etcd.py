@@ -79,21 +79,21 @@ def wait_for_answer(release: Release, text: str, call: str, **body: str) -> None
 
 def test_programs_find_their_keys_at_the_same_address(release: Release) -> None:
     """The saved Service selects etcd again."""
-    release.follow(block("guides/etcd/move-on-kubernetes.md", "helm install"))
+    release.follow(block("guides/etcd/move.md", "helm install"))
     wait_for_answer(release, '"revision"', "put", key=KEY, value=VALUE)
     (port,) = free_ports(1, socket.SOCK_STREAM)
-    snapshot = block("guides/etcd/move-on-kubernetes.md", "snapshot save")
+    snapshot = block("guides/etcd/move.md", "port-forward")
     # kubectl may have stopped forwarding by itself, if etcdctl has reset the connection.
     changes = {"23790": str(port), "30s": f"{TIMEOUT_S:.0f}s", "kill $!": "kill $! || true"}
     release.follow(changed(snapshot, changes))
-    release.follow(block("guides/etcd/move-on-kubernetes.md", "raftudp restore"))
+    release.follow(block("guides/etcd/move.md", "raftudp restore - <"))
     assert release.shell("get moved")[0]["value"] == "yes"
 
-    told = release.follow(block("guides/etcd/move-on-kubernetes.md", "etcd-files"))
+    told = release.follow(block("guides/etcd/move.md", "etcd-files"))
     in_pod, copied = (line.split()[:2] for line in told.splitlines()[-3:-1])
     assert "1 key" in told and in_pod == copied
 
-    release.follow(block("guides/etcd/move-on-kubernetes.md", "kubectl patch service"))
+    release.follow(block("guides/etcd/move.md", "kubectl patch service"))
     wait_for_answer(release, VALUE, "range", key=KEY)
-    release.follow(block("guides/etcd/move-back.md", "kubectl replace"))
+    release.follow(block("guides/etcd/move.md", "kubectl replace"))
     assert release.kubectl("get", "service", "etcd", "-o=jsonpath={.spec.selector.app}") == "etcd"

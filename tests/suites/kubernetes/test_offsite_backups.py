@@ -83,7 +83,7 @@ def site(restic_image: None) -> Iterator[Site]:
     with namespace(made=False) as found:
         site = Site(found.namespace)
         site.create_namespace()
-        site.follow(block("guides/kubernetes/keys.md", "helm install"))
+        site.follow(block("guides/kubernetes/secure.md", "helm install"))
         assert "secret/raftudp-key" not in site.kubectl("get", "secrets", "-o", "name").split()
         yield site
 
@@ -102,9 +102,9 @@ def store(site: Site, tmp_path: Path) -> Iterator[S3Store]:
 def test_the_guide_leads_from_the_repository_to_the_same_keys(site: Site, store: S3Store) -> None:
     """Failed uploads, and the job of the new cluster, neither add nor delete a backup."""
     store.run(*guide("Create the repository"))
-    private_ca = block("guides/operate/offsite-backups.md", "restic-ca")
+    private_ca = block("guides/operate/back-up.md", "restic-ca")
     site.follow(private_ca, RESTIC_CACERT=store.settings["RESTIC_CACERT"])
-    site.follow(block("guides/operate/offsite-backups.md", "helm upgrade"))
+    site.follow(block("guides/operate/back-up.md", "first-backup"))
     (first,) = store.objects("snapshots")
 
     wrong = store.settings["RESTIC_PASSWORD"] + "x"
@@ -132,13 +132,13 @@ def test_the_guide_leads_from_the_repository_to_the_same_keys(site: Site, store:
     lost = store.fetch()
     store.assert_encrypted(LARGE, b"app/password", b"correct-horse-battery")
     site.follow(private_ca, RESTIC_CACERT=store.settings["RESTIC_CACERT"])
-    steps = block("guides/operate/restore-site.md", "helm install").text
+    steps = block("guides/operate/recover.md", "helm install").text
     install, _, restore = steps.strip().rpartition("\n")
     site.follow(install)
     assert site.export() == []
     assert f"backup.restic.replaces={lost}" in site.job_log("empty", 1)
     site.follow(restore)
     assert site.export() == keys
-    site.follow(block("guides/operate/restore-site.md", "helm upgrade"), lost_id=lost)
+    site.follow(block("guides/operate/recover.md", "helm upgrade"), lost_id=lost)
     *old, new = store.clusters()
     assert old == [lost, lost] and new != lost

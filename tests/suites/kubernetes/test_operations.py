@@ -56,7 +56,7 @@ def test_a_nightly_backup_is_restored_after_a_total_loss(release: Release) -> No
     lost = release.wait_for_voters(*release.replicas(5))[release.client]["cluster_id"]
     release.shell("put saved yes")
     release.wait_for_ready_count(5)
-    assert " raftudp-20" in release.follow(block("guides/kubernetes/back-up.md", "backup-now"))
+    assert " raftudp-20" in release.follow(block("guides/operate/back-up.md", "backup-now"))
     scale(release, 3)
     wait_for_recorded(release, 3)
     release.kill(*release.replicas())
@@ -65,7 +65,7 @@ def test_a_nightly_backup_is_restored_after_a_total_loss(release: Release) -> No
     init = re.findall("kubectl exec .* raftudp init .*", told)[0].replace(" -ti", "")
     done = release.run_when_answered("sh", "-c", f"{init} --yes {lost}")
     assert done.returncode == 0, done.stderr
-    listing, rest = block("guides/kubernetes/back-up.md", "backups.sh").text.split("\n", 1)
+    listing, rest = block("guides/operate/back-up.md", "backups.sh").text.split("\n", 1)
     (line,) = release.follow(listing).splitlines()
     # The second key is the report of the job.
     assert "2 keys" in line and line.endswith(f"of the cluster {lost}")

@@ -20,7 +20,7 @@ def removable(images: None) -> Iterator[Cluster]:
     """A deployment of its own, applied as from Git."""
     with namespace(made=True) as cluster:
         (cluster.home / "values.yaml").write_text("{scriptNames: true, gateway: {enabled: false}}")
-        cluster.follow(block("guides/kubernetes/gitops.md", "helm template"))
+        cluster.follow(block("guides/kubernetes/helm.md", "helm template"))
         cluster.client = "deploy/c1"
         cluster.ready_pods()
         yield cluster

@@ -102,10 +102,10 @@ def test_the_log_has_json_lines_without_data(cluster: Cluster) -> None:
 
 
 def test_status_and_logs_show_all_replicas(cluster: Cluster) -> None:
-    cluster.follow_until(" leader ", block("guides/kubernetes/monitor.md", "raftudp status"))
-    told = cluster.follow(block("guides/kubernetes/monitor.md", "kubectl logs"))
-    cluster.follow(block("guides/use/timeline.md", "kubectl logs"))
-    read = cluster.follow(block("guides/kubernetes/monitor.md", "logs --kubernetes"))
+    cluster.follow_until(" leader ", block("guides/operate/monitor.md", "raftudp status"))
+    told = cluster.follow(block("guides/operate/monitor.md", "kubectl logs"))
+    cluster.follow(block("guides/use/inspect-cluster.md", "kubectl logs"))
+    read = cluster.follow(block("guides/operate/monitor.md", "logs --kubernetes"))
     for name in THREE:
         assert re.search(f" {name} +{name} is ready", told) and f"[pod/{name}/" in told
         assert f"  {name}  " in read

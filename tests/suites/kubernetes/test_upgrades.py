@@ -79,11 +79,11 @@ def test_a_rollout_that_skips_a_release_stops_and_goes_back(release: Release) ->
 def test_the_way_through_the_previous_release(release: Release, sources: Path) -> None:
     """Nobody has to raise the feature level."""
     release.chart = str(sources / PREVIOUS / "deploy/chart")
-    steps = block("guides/operate/upgrade.md", "helm upgrade")
+    steps = block("reference/older-releases.md", "helm upgrade")
     paste(release.adapted(changed(steps, {PREVIOUS: f"{TAG}-{PREVIOUS}"})), sources / PREVIOUS)
     check_runs(release, PREVIOUS)
     release.chart = Release.chart
-    release.follow(block("guides/kubernetes/upgrade.md", "helm upgrade"), tag=TAG)
+    release.follow(block("guides/operate/upgrade.md", "helm upgrade"), tag=TAG)
     check_runs(release, __version__)
     assert release.shell("level")[0]["level"] == FLOOR
     with forwarded(release, release.name) as gateway:

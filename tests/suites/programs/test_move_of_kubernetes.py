@@ -44,7 +44,7 @@ KINDS = (CONFIG_MAPS, CONFIG_MAPS, SECRETS, SECRETS, EVENTS)
 PAGE = max(1, OBJECTS * 3 // 50)
 """So the list of the Events has four pages."""
 SAVE, RESTORE, START, API_SERVER = (
-    step.text for step in blocks("guides/etcd/move-kubernetes-store.md")
+    step.text for step in blocks("guides/etcd/move.md", section="Replace the etcd of Kubernetes")
 )
 RESTORE_OLDER = block("guides/etcd/kubernetes-store.md", "raftudp restore").text
 CREATE_FILES, SERVE = re.split(r"\n(?=raftudp etcd )", START)

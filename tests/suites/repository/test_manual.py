@@ -43,15 +43,15 @@ def logged_events() -> set[str]:
 
 
 def test_the_index_links_to_each_page() -> None:
-    """So each is at most two clicks away from the README."""
+    """So each is at most two clicks away from the README. A new user does not need old releases."""
     linked = {target.partition("#")[0] for target in LINK.findall(PAGES["README.md"])}
-    assert not sorted(PAGES.keys() - linked - {"README.md"})
+    assert PAGES.keys() - linked == {"README.md", "reference/older-releases.md"}
 
 
 def test_only_the_pages_on_upgrades_name_releases_and_feature_levels() -> None:
     """Other pages describe the present product, and may link to these."""
     history = re.compile(
-        r"(?<![\d.])0\.\d\.0(?!\.?\d)|feature\s+levels?|\blevel\s+\d"
+        r"(?<![\d.])0\.\d+\.0(?!\.?\d)|feature\s+levels?|\blevel\s+\d"
         r"|\bold(?:er)?\s+(?:client|release|version)s?\b",
         re.IGNORECASE,
     )
@@ -59,6 +59,7 @@ def test_only_the_pages_on_upgrades_name_releases_and_feature_levels() -> None:
     found = {str(page.relative_to(ROOT)): history.findall(page.read_text()) for page in pages}
     assert found.pop("raftudp/docs/guides/operate/upgrade.md")
     assert found.pop("raftudp/docs/reference/compatibility.md")
+    assert found.pop("raftudp/docs/reference/older-releases.md")
     assert not {page: words for page, words in found.items() if words}
 
 

@@ -24,32 +24,22 @@ NOT_RUN = {
     "it installs packages": [
         ("tutorials/shell.md", "pip install"),
     ],
-    "it checks out or installs a release; the tests of upgrades unpack releases themselves": [
-        ("guides/operate/upgrade.md", "git worktree"),
-        ("guides/operate/upgrade.md", "systemctl restart"),
-    ],
     "kind must pull its node image": [
         ("tutorials/kubernetes.md", "kind-with-registry.sh"),
     ],
     "it makes this machine a node; test_kubeadm.py has a dry run of two phases": [
         ("guides/etcd/kubernetes-store.md", "kubeadm init --config"),
     ],
-    "the tests on Kubernetes have no Patroni; the same commands run in the move on hosts": [
-        ("guides/etcd/move-on-kubernetes.md", "patronictl pause"),
-        ("guides/etcd/move-on-kubernetes.md", "patronictl resume"),
-    ],
     "the tests have no Consul, Argo CD, cert-manager or Prometheus Operator": [
         ("guides/use/import-export.md", "consul kv export"),
-        ("guides/kubernetes/gitops.md", "kind: Application"),
+        ("guides/kubernetes/helm.md", "kind: Application"),
         ("guides/kubernetes/secure.md", "kind: Certificate"),
-        ("guides/kubernetes/monitor.md", "serviceMonitor.enabled"),
+        ("guides/operate/monitor.md", "serviceMonitor.enabled"),
     ],
     "it has no command, and is only a part of the user's own settings": [
-        ("guides/secure/users.md", "password_hash"),
         ("guides/hosts/compose.md", "my-app:"),
         ("guides/kubernetes/connect.md", "etcd3:"),
-        ("guides/kubernetes/gitops.md", "fullnameOverride"),
-        ("guides/kubernetes/monitor.md", "logFormat"),
+        ("guides/kubernetes/helm.md", "fullnameOverride"),
     ],
 }
 """For each reason, the pages with a text of the block."""

@@ -8,7 +8,7 @@ from pathlib import Path
 from raftudp.operations.systemd.machine_files import MachineSettings, machine_files
 from tests.suites.manual import block
 
-GUIDE = "guides/hosts/maintain.md"
+GUIDE = "guides/hosts/systemd.md"
 
 
 def test_no_file_is_left(tmp_path: Path) -> None:

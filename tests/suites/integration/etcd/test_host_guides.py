@@ -21,11 +21,9 @@ from tests.suites.manual import CodeBlock, block, blocks
 
 pytestmark = pytest.mark.timeout(400)
 INSTALL = "guides/hosts/systemd.md"
-MAINTAIN = "guides/hosts/maintain.md"
 GATEWAYS = "guides/hosts/gateways.md"
 MOVE = "guides/etcd/move.md"
-MOVE_BACK = "guides/etcd/move-back.md"
-CERTIFICATES = block("guides/secure/client-certificates.md", "new ca")
+CERTIFICATES = block("guides/secure/certificates.md", "new ca")
 
 
 @pytest.fixture
@@ -55,16 +53,16 @@ def maintain(hosts: Hosts) -> None:
     metrics = hosts.follow("curl -s 10.0.0.1:9600/metrics")
     assert float(metrics.split("\nraftudp_data_bytes_maximum ")[1].split()[0]) == 256 * 2**20
 
-    back_up, restore = blocks(MAINTAIN, section="Back up and restore")
+    back_up, restore = blocks("guides/operate/back-up.md", section="With systemd")
     hosts.follow(back_up)
     hosts.follow("raftudp put colour blue")
     hosts.follow(confirmed(restore))
 
-    hosts.follow(*blocks(MAINTAIN, section="Upgrade"))
+    hosts.follow(*blocks("guides/operate/upgrade.md", section="With systemd"))
     hosts.wait_until_ready()
 
     hosts.replace("ss-2", "10.0.0.4")
-    on_the_new_one, on_the_others = blocks(MAINTAIN, section="Replace a machine")
+    on_the_new_one, on_the_others = blocks("guides/operate/members.md", section="Replace a machine")
     hosts.follow(on_the_new_one, "ss-2")
     hosts.wait_until_ready()
     hosts.follow(on_the_others)
@@ -115,7 +113,7 @@ def test_a_move_is_tried_beside_etcd(tmp_path: Path) -> None:
         print("get started", file=up.stdin, flush=True)
         assert any("started is absent" in line for line in up.stdout)
         with closing(UserShell(tmp_path, ports)) as shell:
-            assert "from-etcd" in shell.run(block(MOVE, ":23790").text).splitlines()
+            assert "from-etcd" in shell.run(block(MOVE, ":23790 get").text).splitlines()
         up.communicate(timeout=TIMEOUT_S)
 
 
@@ -123,7 +121,7 @@ def wait_for_etcd(hosts: Hosts) -> None:
     """A new cluster is healthy before it knows its version, which Patroni needs."""
     port = hosts.addresses["10.0.0.1:2379"]
     until(lambda: etcdctl(port, "endpoint", "health", check=False).returncode == 0)
-    hosts.wait_for("3.5.", block(MOVE_BACK, ".etcdcluster").text)
+    hosts.wait_for("3.5.", block(MOVE, ".etcdcluster").text)
 
 
 def resume_patroni(hosts: Hosts, step: CodeBlock) -> None:
@@ -149,15 +147,15 @@ def move_to_raftudp(hosts: Hosts) -> None:
 
 
 def move_back(hosts: Hosts) -> None:
-    hosts.follow(block(MOVE_BACK, "patronictl pause"))
-    hosts.follow(block(MOVE_BACK, "> keys.json"))
+    hosts.follow(block(MOVE, "patronictl pause"))
+    hosts.follow(block(MOVE, "> keys.json"))
     for name in NAMES[1:]:
         for file in ("keys.json", "etcd.db"):
             shutil.copy(hosts.first / file, hosts.directory / name)
-    hosts.follow(block(MOVE_BACK, "etcdutl"), *NAMES)
+    hosts.follow(block(MOVE, "etcdutl"), *NAMES)
     wait_for_etcd(hosts)
-    hosts.follow(block(MOVE_BACK, "send put"))
-    resume_patroni(hosts, block(MOVE_BACK, "patronictl resume"))
+    hosts.follow(block(MOVE, "send put"))
+    resume_patroni(hosts, block(MOVE, "patronictl resume"))
 
 
 def test_patroni_moves_from_etcd_and_back(hosts: Hosts) -> None:
@@ -180,7 +178,7 @@ def test_patroni_moves_from_etcd_and_back(hosts: Hosts) -> None:
     assert hosts.follow("etcdctl get app/ --prefix").split() == ["app/changed", "2", "app/new", "3"]
     assert json.loads(hosts.follow("etcdctl put app/new 4 -w json"))["header"]["revision"] > last
 
-    inspect, restore = blocks(MOVE, section="If etcd no longer starts")
+    inspect, restore = blocks(MOVE, section="Read the file on a host")
     hosts.follow(inspect)
     hosts.follow(confirmed(restore))
     assert hosts.follow("raftudp get app/new --raw").strip() == "4"

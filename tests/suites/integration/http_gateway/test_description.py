@@ -40,7 +40,7 @@ def test_the_watched_setting(cluster: LocalCluster, client: Client) -> None:
     """The program misses no change while its gateway restarts."""
     client.put("settings/level", "info")
     first = LocalGateway(cluster, port=free_ports(1, socket.SOCK_STREAM)[0])
-    with node(block("guides/use/javascript.md", "/v1/watch").text, first) as program:
+    with node(block("guides/use/http.md", "function follow").text, first) as program:
         try:
             with first:
                 assert program.stdout.readline() == "level: info\n"
@@ -57,7 +57,7 @@ def test_the_watched_setting(cluster: LocalCluster, client: Client) -> None:
 def test_the_lock(gateway: LocalGateway, http: Http, client: Client) -> None:
     """The program waits for the lock, writes, and releases it."""
     with client.lock("reports/nightly", ttl=100):
-        program = node(block("guides/use/javascript.md", "/v1/locks").text, gateway)
+        program = node(block("guides/use/http.md", "reports/nightly").text, gateway)
         until(lambda: http.gauge("waiting_locks") == 1)
         assert not client.list("reports/")
     program.communicate()

@@ -42,7 +42,7 @@ class Site(NamedTuple):
 
 
 def configuration(directory: Path, port: int, gateways: list[int], read_timeout: str) -> str:
-    text = block("guides/operate/http-gateway.md", "upstream").text
+    text = block("guides/hosts/gateways.md", "upstream").text
     for old, new in {
         "10.0.0.1:8080": f"127.0.0.1:{gateways[0]}",
         "10.0.0.2:8080": f"127.0.0.1:{gateways[1]}",
