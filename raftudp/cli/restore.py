@@ -211,12 +211,17 @@ def restore_command(
                 loss=loss,
                 is_dry=dry_run,
             )
+    text = _dry_text(done) if dry_run else _result_line(done, str(backup))
+    result = _as_json(done, file) if as_json else text
+    _report(done, result, output, dry_run=dry_run, to_stderr=is_stdout)
+
+
+def _report(done: Restored, result: str, output: Output, *, dry_run: bool, to_stderr: bool) -> None:
     # A dry run, or one without a change, has the same explanations in its other lines.
     summaries = [one.summary for one in done.left_out if done.is_changed and not dry_run]
     for notice in (*done.created.notices, *summaries):
         output.note(notice)
-    text = _dry_text(done) if dry_run else _last_line(done, str(backup))
-    click.echo(_as_json(done, file) if as_json else text, err=is_stdout)
+    click.echo(result, err=to_stderr)
     # These come last, because the last advice is the one that gets followed.
     for step in () if dry_run else done.next_steps:
         output.note(step)
@@ -244,7 +249,7 @@ def _ask_nothing(_cluster_id: bytes, _lines: Sequence[str]) -> None:
     """A dry run needs no confirmation."""
 
 
-def _last_line(done: Restored, name: str) -> str:
+def _result_line(done: Restored, name: str) -> str:
     cluster_id, keys = done.created.cluster.cluster_id.hex(), done.keys
     missing = sum(one.keys for one in done.left_out)
     rest = f"; left out {counted(missing)}" if missing else ""

@@ -469,7 +469,7 @@ def test_servers_read_certificates_and_users_from_whole_secrets() -> None:
 
 def test_etcds_service_gets_only_ready_servers_in_the_move() -> None:
     """With the patch of the manual. etcd's members need a Service that publishes all pods."""
-    page = (ROOT / "raftudp/docs/guides/etcd/move.md#on-kubernetes").read_text()
+    page = (ROOT / "raftudp/docs/guides/etcd/move.md").read_text()
     patch = page.partition("kubectl patch service etcd --type json --patch '")[2].partition("'")[0]
     service: dict[str, Any] = {"selector": {"app": "etcd"}, "publishNotReadyAddresses": True}
     service |= {one["path"].removeprefix("/spec/"): one["value"] for one in json.loads(patch)}

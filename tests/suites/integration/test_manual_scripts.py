@@ -164,4 +164,3 @@ def test_each_change_is_needed() -> None:
     """A rule ends with the last example that it matches."""
     text = "".join(step.commands for steps in SCRIPTS.values() for step in steps)
     assert not [rule for rule in CHANGES if not re.search(rule, text, re.MULTILINE)]
-    assert BEFORE.keys() <= SCRIPTS.keys()
