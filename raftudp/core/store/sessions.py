@@ -39,7 +39,7 @@ class StoredSession:
         """Results by sequence. All are less than SESSION_OUTSTANDING_MAXIMUM above
         `first_incomplete`.
 
-        Each is one number: the revision, with the outcome in the lowest three bits. A million
+        Each is one number: the revision, with the outcome in the lowest four bits. A million
         results as objects would slow down every full garbage collection.
         """
         self.freeze = freeze
