@@ -310,7 +310,7 @@ class Client(LowLevelMethods):
     ) -> int:
         """Add `by` to a counter, and return its new value. An absent key counts as 0.
 
-        With `ttl`, a key that has no expiry ends after so many seconds. Later increments don't
+        With `ttl`, a key that has no expiry ends after that many seconds. Later increments don't
         extend that time, and `lifetime` tells what is left. A key keeps its lease. If it has a
         time to live from `put`, only a call without `ttl` starts that time again.
 
@@ -517,8 +517,8 @@ class Client(LowLevelMethods):
         the background. If this client fails, the lock ends `ttl` plus 20% after its last renewal.
         `holder` shows `owner` to other clients.
 
-        The lock stays taken for at least `hold` seconds, even if the block ends earlier or this
-        client fails.
+        The lock stays taken for at least `hold` seconds from the start of the block, even if the
+        block ends earlier or this client fails. So a client that starts late can't get it at once.
         """
         timeout_s, waits = calls.lock_timeout(timeout, self._timeout_s, wait=wait)
         return Lock(
@@ -588,7 +588,8 @@ class Client(LowLevelMethods):
         `lease_id` chooses the ID; 0 means a random one. Raises LeaseExists if it is taken. That
         does not replace a lock: any client can revoke the lease, and grant its ID again.
 
-        `lease`, `keep_lease_alive` and `present` also work as decorators.
+        `lease`, `keep_lease_alive` and `present` also work as decorators. Put them directly above
+        the `def`. They don't cover a generator that a plain function returns.
         """
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
         return self._raftudp_block(
@@ -723,11 +724,15 @@ class Client(LowLevelMethods):
         return run_blocking(methods.store, self, server, prefix, timeout=timeout)
 
     def stop(self, server: str, *, timeout: float | None = None) -> Administered:
-        """Stop the process of one server, which is given by name or as `HOST:PORT`."""
+        """Stop the process of one server, which is given by name or as `HOST:PORT`. The process may
+        end after this call has returned.
+        """
         return run_blocking(methods.stop, self, server, timeout=timeout)
 
     def transfer(self, name: str | None = None, *, timeout: float | None = None) -> Administered:
-        """Transfer leadership to `name`, or to a follower that the leader chooses."""
+        """Transfer leadership to `name`, or to a follower that the leader chooses. Returns when the
+        leader has accepted the request, perhaps before the transfer.
+        """
         return run_blocking(methods.transfer, self, name, timeout=timeout)
 
     def remove_member(self, name: str, *, timeout: float | None = MEMBER_TIMEOUT_S) -> Administered:

@@ -509,6 +509,7 @@ class Lock(LockObject[ThreadKeeper, Held]):
 
     def __exit__(self, _: object, error: BaseException | None, *__: object) -> None:
         # Ctrl-C can interrupt any step. The steps are then repeated, or the lock would stay taken.
+        # If it comes just before this call, the lock stays until the client or the program ends.
         found = None
         try:
             who, job = found = self._find(self._user())

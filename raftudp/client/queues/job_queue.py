@@ -37,7 +37,7 @@ class Job(JobState[Lease, T]):
         """Remove the job and change keys, in one transaction. So the changes are made only once,
         even if the job runs twice. The arguments are those of `Client.transact`. Raises `JobLost`.
 
-        If the result is false, call it again with other expectations. Otherwise the attempt fails.
+        After a false result, the attempt fails unless another call of `finish` succeeds.
         """
         return run_blocking(self._finish, calls.transact(expect, put, delete), timeout)
 

@@ -37,25 +37,26 @@ class DiagnosisAnswer(NamedTuple):
     unresolved: str
     """The `host:port` of a server whose name can't be resolved; empty if there is none."""
     figures: tuple[Figure, ...]
-    """Named measurements, from which `explain` finds its cause.
-
-    For developers: these are the names.
-    `unknown_key_ago_us`: since the latest datagram with a key that the server does not have.
-    `pause_us`, `pause_cpu_us`: the longest event-loop iteration of the last 10 to 20 s, and its CPU
-    time. `disk_write_us`: the time of the latest write to disk. `keys`, `data_bytes`,
-    `data_memory_bytes`, `data_bytes_maximum`: as in the metrics of the same names.
-    `data_full`: 1 if a write was refused for lack of room, and the data has not shrunk since.
-    `machine_differs_at`: the log index at which the user's own state machine differed from that of
-    the leader. `machine_stopped_at`: that of a command for which it has not enough memory; then
-    there is also `class:` with its name. Receivers ignore other names.
-    `request_wait_us`: the longest wait of a request for its turn in the last 10 to 20 s.
-    `dropped_ago_us`: since a request was dropped or refused for overload, for 10 s after that.
-    `datagram_bytes`: the size of datagrams on the narrowest path to another replica.
-    `lag_bytes`: the committed entries that the slowest follower lacks, if that is over 8 MiB.
-    For levels and losses, see `diagnosis.level_figure` and `diagnosis.path_figures`. For a
-    restore, see `diagnosis.restore_report`. For pauses, elections and the time of day, see
-    `formats.wire.recent_figures`.
-    """
+    """Named measurements, from which `explain` finds its cause."""
+    # These are the names. Receivers ignore other ones.
+    # `unknown_key_ago_us`: since the latest datagram with a key that the server does not have.
+    # `pause_us`, `pause_cpu_us`: the longest event-loop iteration of the last 10 to 20 s, and its
+    #   CPU time.
+    # `disk_write_us`: the time of the latest write to disk.
+    # `keys`, `data_bytes`, `data_memory_bytes`, `data_bytes_maximum`: as in the metrics of the same
+    #   names.
+    # `data_full`: 1 if a write was refused for lack of room, and the data has not shrunk since.
+    # `machine_differs_at`: the log index at which the user's own state machine differed from that
+    #   of the leader.
+    # `machine_stopped_at`: that of a command for which it has not enough memory; then there is also
+    #   `class:` with its name.
+    # `request_wait_us`: the longest wait of a request for its turn in the last 10 to 20 s.
+    # `dropped_ago_us`: since a request was dropped or refused for overload, for 10 s after that.
+    # `datagram_bytes`: the size of datagrams on the narrowest path to another replica.
+    # `lag_bytes`: the committed entries that the slowest follower lacks, if that is over 8 MiB.
+    # For levels and losses, see `diagnosis.level_figure` and `diagnosis.path_figures`. For a
+    #   restore, see `diagnosis.restore_report`. For pauses, elections and the time of day, see
+    #   `formats.wire.recent_figures`.
 
 
 class DigestRequest(NamedTuple):

@@ -577,11 +577,9 @@ class Follower(NamedTuple):
 
 
 class StatusAnswer(NamedTuple):
-    """The replica's status.
+    """The replica's status."""
 
-    For developers: the envelope also has the sender, instance, cluster and epoch.
-    """
-
+    # The envelope also has the sender, instance, cluster and epoch.
     request: int
     name: str
     instance_id: bytes

@@ -85,15 +85,12 @@ def link(reference: re.Match[str]) -> str:
 
 
 def markdown(docstring: str) -> str:
-    """A docstring with its indented examples as code blocks, and links to the manual.
-
-    Paragraphs that begin with "For developers:" are left out.
-    """
+    """A docstring with its indented examples as code blocks, and links to the manual."""
     paragraphs = []
     for paragraph in re.split(r"\n\n(?! )|\n\n(?= {4}\S)", inspect.cleandoc(docstring)):
         if paragraph.startswith("    "):
             paragraphs.append(paragraph)
-        elif not paragraph.startswith("For developers:"):
+        else:
             paragraphs.append(re.sub(r"raftudp/docs/[\w#./-]*\w", link, paragraph))
     return "\n\n".join(paragraphs)
 
