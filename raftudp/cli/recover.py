@@ -53,8 +53,9 @@ from raftudp_shell.output import Output
     "--gone",
     multiple=True,
     metavar="NAME",
-    help="Declare that the data of a server that does not answer is lost forever. Do not use it"
-    " for a server that is only stopped or unreachable: start it. Can be repeated.",
+    help="Declare that the data of a server that does not answer is lost forever. If it is"
+    " only stopped, start it instead. If it is unreachable, keep it off until it can reach the"
+    " recovered cluster, or both may accept writes. Can be repeated.",
 )
 def recover(
     *,

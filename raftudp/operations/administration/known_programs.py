@@ -65,9 +65,11 @@ PROGRAMS: Final = (
         # A former primary can have the highest LSN, on a timeline that lacks later commits.
         choice_of_leader="Patroni's cluster {name} waits until you choose its primary. See"
         " raftudp/docs/guides/etcd/patroni.md#restore-after-a-total-loss.\n"
-        "Start all its surviving members, and wait until this list no longer changes:\n"
+        "Start all its surviving members. Wait until this list stays the same for longer than"
+        " Patroni's loop_wait (10 s by default):\n"
         "patronictl list {name}\n"
-        "Promote the member with the highest timeline (TL), and among those the highest LSN:\n"
+        "Unless it has a leader, promote the member with the highest timeline (TL), and among"
+        " those the highest LSN:\n"
         "patronictl failover {name} --candidate MEMBER",
         # The last leader's WAL position. In every mode, a member that lags behind it is promoted
         # only by a manual failover. The new leader overwrites it. A `sync` that names nobody would

@@ -36,7 +36,7 @@ class ProgramPlan(NamedTuple):
     left_out: Mapping[str, Sequence[bytes]]
     """The keys of the file that `backup` lacks or has changed, by the name of their program."""
     next_steps: Sequence[str]
-    """What the administrator must do after the restore."""
+    """How to choose the leaders for which programs wait after the restore."""
 
     @property
     def keeps_single_keys(self) -> bool:
@@ -185,9 +185,6 @@ class ProgramKeys:
 
 
 def _next_steps(found: Folders, waiting: Collection[bytes]) -> Iterator[str]:
-    for program in PROGRAMS:
-        if program.steps_after_restore and program in found.values():
-            yield program.steps_after_restore
     for program in PROGRAMS:
         names = [_cluster_name(folder) for folder in sorted(waiting) if found[folder] is program]
         if names:

@@ -129,7 +129,7 @@ class Restored(NamedTuple):
     preview: Sequence[str] = ()
     """Only after a dry run. The other fields then say what a restore would do."""
     next_steps: Sequence[str] = ()
-    """What other programs need afterwards."""
+    """What the administrator must do for programs that now wait."""
 
 
 class AfterLoss(NamedTuple):

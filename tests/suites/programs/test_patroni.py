@@ -8,6 +8,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -65,21 +66,19 @@ class Position(NamedTuple):
     lsn: tuple[int, ...]
 
 
+def position_in(row: dict) -> Position:
+    lsns = [row[name] for name in ("Receive LSN", "Replay LSN") if "/" in row.get(name, "")]
+    return Position(row["TL"], max(tuple(int(part, 16) for part in one.split("/")) for one in lsns))
+
+
 def positions(patroni: Patroni, *names: str) -> dict[str, Position]:
-    """Repeat the guide's list until these members run, and it no longer changes."""
+    """Repeat the guide's list until it has these members, and no longer changes."""
     lists: list[dict[str, Position]] = [{}]
 
     def is_stable() -> bool:
+        time.sleep(1)  # Patroni's loop_wait
         rows = json.loads(patronictl(patroni, LIST, "--format=json"))
-        lists.append(
-            {
-                row["Member"]: Position(
-                    row["TL"], tuple(int(part, 16) for part in row["Replay LSN"].split("/"))
-                )
-                for row in rows
-                if row["State"] == "running" and row.get("TL")
-            }
-        )
+        lists.append({row["Member"]: position_in(row) for row in rows if row.get("TL")})
         return lists[-1] == lists[-2] and lists[-1].keys() >= {*names}
 
     eventually("the list no longer changes", is_stable)
@@ -217,6 +216,8 @@ def test_patroni_waits_after_a_total_loss(
             *restore, *["--keep", "/service/"] * (way == "keep"), "--yes", cluster_id
         )
         installation.connect()
+    printed = (installation.directory / "commands.log").read_text()
+    assert printed.rstrip().endswith("\npatronictl failover test --candidate MEMBER")
     require_waiting(patroni, order[0])
     patroni.start(order[1], primary)
     require_waiting(patroni, order[1])
@@ -257,8 +258,6 @@ def test_the_timeline_decides_if_the_primary_is_lost_too(patroni: Patroni) -> No
     lose_all_data(installation, has_marker=True)
     restore = [word.replace("$cluster_id", cluster_id) for word in arguments(RESTORE)]
     installation.command(*restore, "--yes", cluster_id)
-    printed = (installation.directory / "commands.log").read_text()
-    assert printed.rstrip().endswith("\npatronictl failover test --candidate MEMBER")
     installation.connect()
     patroni.start(former)
     members = positions(patroni, former, standby)
