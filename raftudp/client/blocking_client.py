@@ -70,7 +70,7 @@ class Client(LowLevelMethods):
         with Client(["127.0.0.1:6000", "127.0.0.1:6001"], key_file="key") as client:
             client.put("a", "1")
 
-    Keys and values are bytes, or text, which is encoded as UTF-8. Each write runs exactly once.
+    Keys and values are bytes, or text, which is encoded as UTF-8. No write runs twice.
 
     A call raises one of these errors, which are all `ClientError`s: `InvalidRequest` if an argument
     is not valid, and nothing was sent; `NotDone` if a write was certainly not executed;
