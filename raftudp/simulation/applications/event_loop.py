@@ -9,7 +9,7 @@ from contextlib import AbstractContextManager
 from contextvars import Context
 from heapq import heappop, heappush
 from math import ceil
-from typing import Any, Final, TypeVar, TypeVarTuple
+from typing import Any, Final, TypeVarTuple
 
 from raftudp.simulation.checks.violations import Stuck
 from raftudp.simulation.environment.event_queue import EventQueue
@@ -19,7 +19,6 @@ ITERATION_US: Final = 10
 """So a program that never waits can't stop the simulated time."""
 LAST_ITERATIONS_MAXIMUM: Final = 10_000
 
-T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
 
