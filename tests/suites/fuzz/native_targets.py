@@ -18,6 +18,7 @@ from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.formats.encoding import cbor, keyspace
 from raftudp.formats.encoding.records import decode_command
 from raftudp.formats.wire import batches, codec
+from raftudp.formats.wire.client_messages import UnknownRequest
 from raftudp.formats.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
 from raftudp.gateways.etcd.protocol.answer_formats import encode_key_values
 from raftudp.system.network.udp import Datagrams, UdpSocket
@@ -60,7 +61,10 @@ def encode() -> Run:
             message = decode(change(chance.choice(bodies[kind])))
         except codec.DecodeError:
             return
-        assert encode_natively(message) in (None, encode(message))
+        if isinstance(message, UnknownRequest):  # it is only received, so it has no encoding
+            assert encode_natively(message) is None
+        else:
+            assert encode_natively(message) in (None, encode(message))
 
     return run
 
