@@ -116,7 +116,7 @@ def test_a_deployment_moves_to_helm(images: None, options: tuple[str, ...]) -> N
         cluster.shell("put moved yes")
         before = cluster.ready_pods()
         moved = Release(cluster.namespace, "raftudp")
-        with pytest.raises(AssertionError, match="move-to-helm"):
+        with pytest.raises(AssertionError, match="move-a-running-cluster-to-helm"):
             moved.install("--take-ownership")
         cluster.values = ""  # all come from the running cluster
         cluster.follow(block("guides/kubernetes/helm.md", "--take-ownership"))
