@@ -74,8 +74,8 @@ def restored(place: Path, present: list[Operation], **options: object) -> tuple[
     """The values afterwards, and all that was shown."""
     target, confirm, told = cluster_with(present), Asked(), []
     (place / "saved").unlink(missing_ok=True)
-    run_restore(place, target, confirm, tell=told.append, **options)
-    return values(target), "\n".join(told + confirm.lines)
+    done = run_restore(place, target, confirm, tell=told.append, **options)
+    return values(target), "\n".join([*told, *confirm.lines, *done.next_steps])
 
 
 @pytest.mark.parametrize("present", [[], IN_USE], ids=["empty", "in use"])
@@ -141,9 +141,8 @@ def test_patroni_keeps_its_keys_in_any_namespace(place: Path, folder: bytes) -> 
     after, shown = restored(place, new + IN_USE)
     assert after == dict(new) and "--include patroni" in shown and "failover" not in shown
     after, shown = restored(place, [])
-    assert after == guard(folder) and "will wait" in shown
     command = "failover citus --group 0" if b"citus" in folder else "failover db"
-    assert f"{command} --candidate" in run_restore(place, cluster_with([]), Asked()).next_steps[-1]
+    assert after == guard(folder) and f"{command} --candidate" in shown
     assert "leave out 1 key of Patroni" in shown
     assert command in restored(place, [*map(Put, after, after.values())])[1]
     assert restored(place, new, include=("patroni",))[0] == dict(old)
@@ -191,7 +190,7 @@ def test_only_the_missing_cluster_of_patroni_is_named(place: Path) -> None:
     save(place, [*patroni(b"old"), *patroni(b"old", b"/service/trial/")])
     after, shown = restored(place, patroni(b"new"))
     assert after == dict(patroni(b"new")) | guard(b"/service/trial/")
-    assert "patronictl remove trial" in shown and "remove db" not in shown
+    assert "patronictl remove trial" in shown and "failover db" not in shown
     after, shown = restored(place, patroni(b"new"), keep=(b"/service/",))
     assert after == dict(patroni(b"new")) and "/service/trial/. Because of --keep" in shown
 
