@@ -12,7 +12,7 @@ from raftudp_shell.signals import Ended, ending_by_signals, postponed
 from tests.suites.integration.up_process import DEADLINE_S
 
 PROGRAM = """
-import _thread, signal, sys, time
+import _thread, select, signal, sys, time
 from raftudp_shell.signals import ending_by_signals
 
 def send():
@@ -22,7 +22,7 @@ def send():
 with ending_by_signals():
     try:
         _thread.start_new_thread(send, ())
-        input("> ")
+        select.select([0], [], [])  # as the prompt does; input() can replace the exception
     except BaseException as error:
         print("got", type(error).__name__)
 """
