@@ -7,12 +7,20 @@ from copy import deepcopy
 from unittest import mock
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from raftudp.core.store import sessions as sessions_module
 from raftudp.core.store import state_machine
-from raftudp.core.store.commands import Command, Delete, Outcome, Put, Result
+from raftudp.core.store.commands import (
+    Command,
+    Delete,
+    OpenSession,
+    Outcome,
+    Put,
+    PutWithTtl,
+    Result,
+)
 from raftudp.core.store.keys import ordered_records
 from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
 from raftudp.core.store.slices import PartsSlice, SessionsSlice, Slice
@@ -29,7 +37,15 @@ from tests.core.store.applying import (
     read_all,
     write,
 )
-from tests.core.store.test_state_machine import CLIENTS, Log, Step, few_sessions, steps
+from tests.core.store.test_state_machine import (
+    CLIENTS,
+    CommandStep,
+    LevelStep,
+    Log,
+    Step,
+    few_sessions,
+    steps,
+)
 
 __all__ = ["few_sessions"]  # this fixture applies here too
 
@@ -51,6 +67,15 @@ def small_limits() -> Iterator[None]:
         yield
 
 
+WITH_TTL = [
+    LevelStep(2),
+    CommandStep(Command(CLIENTS[0], 0, 0, 0, OpenSession()), (), False),
+    CommandStep(Command(CLIENTS[0], 0, 1, 0, PutWithTtl(b"a", b"", 1_000, None, None)), (), False),
+]
+"""Few random logs end with such a key."""
+
+
+@example(WITH_TTL, [], [])
 @given(steps, st.lists(st.tuples(steps, st.integers(1, 3)), max_size=6), steps)
 def test_loading_gives_the_state_at_the_freeze(
     before: list[Step],

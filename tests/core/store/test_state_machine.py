@@ -189,7 +189,8 @@ class Log:
         assert [*self.machine.store.items()] == sorted(self.model.items.values())
         for key in (b"", b"a", b"ab", b"b", b"absent"):
             assert self.machine.get(key) == self.model.items.get(key)
-            assert self.machine.ttls.get(key) == self.model.renewals.get(key)
+            ttl = self.machine.ttls.get(key)
+            assert (ttl and (ttl.renewed_at, ttl.ttl_ms)) == self.model.renewals.get(key)
         assert self.machine.ttls.latest_token == self.model.latest_token
 
 
