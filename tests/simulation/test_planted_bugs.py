@@ -30,6 +30,7 @@ SPOILT = PlantedBug("spoilt", ("one vote",), (Patch(Victim, "answer", "spoilt"),
 
 
 @pytest.mark.release
+@pytest.mark.timeout(600)  # a seed runs twice, and one run with a bug can take over a minute
 @pytest.mark.parametrize(
     "name",
     [
