@@ -37,6 +37,7 @@ from raftudp.core.store.keys import ordered_records
 from raftudp.core.store.keys.commands import PlainPut
 from raftudp.core.store.keys.history import HistoryLimits
 from raftudp.core.store.keys.items import Item
+from raftudp.core.store.keys.times_to_live import TimeToLive
 from raftudp.core.store.state_machine import APPLIER, AppliedWrite, ReplicatedState
 from raftudp.errors import DecodeError
 from raftudp.formats.encoding.records import decode_command, encode_command
@@ -189,8 +190,8 @@ class Log:
         assert [*self.machine.store.items()] == sorted(self.model.items.values())
         for key in (b"", b"a", b"ab", b"b", b"absent"):
             assert self.machine.get(key) == self.model.items.get(key)
-            ttl = self.machine.ttls.get(key)
-            assert (ttl and (ttl.renewed_at, ttl.ttl_ms)) == self.model.renewals.get(key)
+            renewal = self.model.renewals.get(key)
+            assert self.machine.ttls.get(key) == (renewal and TimeToLive(*renewal))
         assert self.machine.ttls.latest_token == self.model.latest_token
 
 
