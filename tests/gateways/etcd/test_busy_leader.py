@@ -9,6 +9,7 @@ from unittest import mock
 
 import pytest
 
+from raftudp.client.keys import Keyspace
 from raftudp.client.requests import ReadRange
 from raftudp.core.store.commands import Operation, Put
 from raftudp.core.store.keys import commands as k
@@ -24,7 +25,7 @@ from tests.gateways.etcd.test_connections import Http2, framed
 from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
 from tests.gateways.http.world import Served, World
 
-OWN, ENDING, FOREIGN, ABSENT = 1, 2, 3, 4
+OWN, ENDING, FOREIGN, ABSENT, LONG = 1, 2, 3, 4, 5
 
 
 @pytest.fixture
@@ -43,6 +44,20 @@ def unapplied(world: World, operation: Operation) -> Iterator[None]:
         world.store.write(operation)
         yield
     world.store.write(Put(b"next", b""))
+
+
+def apply_after_next_answer(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A single replica logs a renewal before it answers. In a cluster, the answer can be first."""
+    renew = Keyspace.renew
+
+    async def renew_first(space: Keyspace, leases: list[int]) -> object:
+        monkeypatch.setattr(Keyspace, "renew", renew)
+        with unapplied(world, Put(b"long", b"")):
+            renewed = await renew(space, leases)
+        assert LONG in leases and LONG not in renewed
+        return renewed
+
+    monkeypatch.setattr(Keyspace, "renew", renew_first)
 
 
 class Renewing:
@@ -84,12 +99,44 @@ def test_a_long_lease_is_renewed_without_a_pause(
 ) -> None:
     """After a tick, it is undecided until the leader has logged the renewal."""
     monkeypatch.setattr(lease_service, "UNDECIDED_PAUSE_S", 3_600)
-    world.store.write(k.GrantLease(5, 600_000))
+    world.store.write(k.GrantLease(LONG, 600_000))
     world.store.run(6_000_000)
     stream = Renewing(world, world.gateway(api=etcd_api(EtcdSettings())), token=token)
-    stream.send(5)
-    assert stream.receive() == (5, 600)
-    assert world.store.leader().state.store.leases.get(5).began_us
+    apply_after_next_answer(world, monkeypatch)
+    stream.send(LONG)
+    assert stream.receive() == (LONG, 600)
+    assert world.store.leader().state.store.leases.get(LONG).began_us
+
+
+def test_no_answer_overtakes_that_of_a_long_lease(
+    world: World, token: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """etcd answers in order, so a caller may match the answers to its requests by position."""
+    monkeypatch.setattr(lease_service, "ORDER_WAIT_S", 3_600)
+    world.store.write(k.GrantLease(LONG, 600_000))
+    stream = Renewing(world, world.gateway(api=etcd_api(EtcdSettings())), token=token)
+    expected = [(OWN, 60), (LONG, 600), (ABSENT, 0), (LONG, 600), (OWN, 60)]
+    for _ in range(2):
+        world.store.run(6_000_000)
+        apply_after_next_answer(world, monkeypatch)
+        stream.send(OWN, LONG, ABSENT, LONG)
+        stream.send(OWN)
+        assert [stream.receive() for _ in expected] == expected
+
+
+def test_a_stream_waits_only_once_for_a_busy_leader(
+    world: World, token: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Otherwise the waits for long leases would add up, and a short lease could end."""
+    world.store.write(k.GrantLease(LONG, 600_000))
+    world.store.run(6_000_000)
+    stream = Renewing(world, world.gateway(api=etcd_api(EtcdSettings())), token=token)
+    with unapplied(world, Put(b"long", b"")):
+        for _ in range(2):
+            stream.send(LONG, OWN)
+            assert stream.receive() == (OWN, 60)
+            monkeypatch.setattr(lease_service, "ORDER_WAIT_S", 3_600)
+    assert [stream.receive(), stream.receive()] == [(LONG, 600)] * 2
 
 
 def test_a_renewal_over_http_does_not_wait(world: World, token: str) -> None:

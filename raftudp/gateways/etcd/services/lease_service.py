@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from typing import Final
 
-from raftudp.client.keys import LeaseNotFound
+from raftudp.client.keys import LeaseInfo, LeaseNotFound
 from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
 from raftudp.gateways.etcd.context.open_streams import OpenStream
 from raftudp.gateways.etcd.protocol import failures
@@ -19,6 +20,10 @@ from raftudp.gateways.shared.turns import Share, pieces
 TTL_S_MINIMUM: Final = 2
 """etcd with its default settings raises shorter times to this."""
 TTL_S_MAXIMUM: Final = 9_000_000_000
+ORDER_WAIT_S: Final = 0.25
+"""Answers wait at most so long for that of an earlier request. The leader adds as much to each
+lease (`LEASE_MARGIN_US`), so the wait takes nothing from the time that an answer states.
+"""
 UNDECIDED_PAUSE_S: Final = 0.05
 """The longest pause before the leader is asked again."""
 UNDECIDED_MAXIMUM: Final = 16_384
@@ -55,7 +60,7 @@ async def keep_alive(caller: EtcdCaller, stream: MessageStream) -> None:
 
 
 class _KeepAlive:
-    """One stream. Answers come in order, except for leases that the leader can't decide yet."""
+    """One stream. Answers come in order, unless a lease stays undecided for `ORDER_WAIT_S`."""
 
     def __init__(self, caller: EtcdCaller, stream: MessageStream) -> None:
         self._caller = caller
@@ -64,6 +69,7 @@ class _KeepAlive:
         self._running = OpenStream(caller.token, requires_leader=caller.origin.requires_leader)
         self._sending = asyncio.Lock()
         self._undecided: list[int] = []
+        self._pause_s = 0.0
         self._all_decided = asyncio.Event()
 
     async def run(self) -> None:
@@ -72,37 +78,57 @@ class _KeepAlive:
 
     async def _answer_all(self) -> None:
         while requests := await self._stream.receive():
-            undecided = await self._answer([request.ID for request in requests])
+            leases = [request.ID for request in requests]
+            renewed = await self._renew(leases)
+            if not self._undecided:  # otherwise the leader is busy, and the waits would add up
+                await self._wait_for_rest(leases, renewed)
+            await self._send(leases, renewed)
+            undecided = _without(leases, renewed)
             if undecided and not self._undecided:
                 self._all_decided.clear()
-                self._running.start(self._ask_again())
+                self._running.start(self._answer_late())
             self._undecided += undecided
             while len(self._undecided) >= UNDECIDED_MAXIMUM:
                 await asyncio.sleep(UNDECIDED_PAUSE_S)
         if self._undecided:
             await self._all_decided.wait()
 
-    async def _ask_again(self) -> None:
-        # A long lease is undecided for one round, while the leader logs its renewal. So there is a
-        # pause only after an attempt that has decided nothing.
-        pause_s = 0.0
+    async def _wait_for_rest(self, leases: list[int], renewed: dict[int, LeaseInfo]) -> None:
+        """Add the leases to `renewed` that the leader decides within `ORDER_WAIT_S`."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(ORDER_WAIT_S):
+                while leases := _without(leases, renewed):
+                    renewed |= await self._ask_again(leases)
+
+    async def _answer_late(self) -> None:
         while self._undecided:
-            await asyncio.sleep(pause_s)
             asked = self._undecided.copy()
-            self._undecided[: len(asked)] = left = await self._answer(asked)
-            pause_s = min(2 * pause_s or 0.001, UNDECIDED_PAUSE_S) if left == asked else 0.0
+            renewed = await self._ask_again(asked)
+            await self._send(asked, renewed)
+            self._undecided[: len(asked)] = _without(asked, renewed)
         self._all_decided.set()
 
-    async def _answer(self, leases: list[int]) -> list[int]:
-        """Renew leases, and send the answers. Returns those that are undecided."""
-        caller, kind = self._caller, pb.LeaseKeepAliveResponse
+    async def _ask_again(self, leases: list[int]) -> dict[int, LeaseInfo]:
+        # A long lease is undecided for one round, while the leader logs its renewal. So there is a
+        # pause only after an attempt that has decided nothing.
+        await asyncio.sleep(self._pause_s)
+        renewed = await self._renew(leases)
+        self._pause_s = 0.0 if renewed else min(2 * self._pause_s or 0.001, UNDECIDED_PAUSE_S)
+        return renewed
+
+    async def _renew(self, leases: list[int]) -> dict[int, LeaseInfo]:
+        """Check the rights, and ask the leader once. Undecided leases are left out."""
+        caller = self._caller
         await self._share.take(len(leases))
         await caller.confirm()
         if within := caller.lease_prefixes():
             await caller.shared.lease_rights.check(dict.fromkeys(leases), within)
-        renewed = await caller.shared.renewals.renew(leases)
+        return await caller.shared.renewals.renew(leases)
+
+    async def _send(self, leases: list[int], renewed: dict[int, LeaseInfo]) -> None:
         if not renewed:
-            return leases
+            return
+        caller, kind = self._caller, pb.LeaseKeepAliveResponse
         # A new leader renews leases before it has applied all that this gateway has seen.
         seen = caller.shared.streams.latest.revision
         header = caller.response(
@@ -114,7 +140,10 @@ class _KeepAlive:
                 await self._stream.send(
                     *[kind(header=header, ID=one, TTL=renewed[one].ttl) for one in piece]
                 )
-        return [one for one in leases if one not in renewed]
+
+
+def _without(leases: list[int], renewed: dict[int, LeaseInfo]) -> list[int]:
+    return [one for one in leases if one not in renewed]
 
 
 async def time_to_live(caller: EtcdCaller, request: Proto) -> Proto:
