@@ -124,19 +124,26 @@ def test_no_answer_overtakes_that_of_a_long_lease(
         assert [stream.receive() for _ in expected] == expected
 
 
-def test_a_stream_waits_only_once_for_a_busy_leader(
+def test_renewals_go_on_while_their_answers_wait(
     world: World, token: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Otherwise the waits for long leases would add up, and a short lease could end."""
+    monkeypatch.setattr(lease_service, "ORDER_WAIT_S", 3_600)
     world.store.write(k.GrantLease(LONG, 600_000))
     world.store.run(6_000_000)
     stream = Renewing(world, world.gateway(api=etcd_api(EtcdSettings())), token=token)
-    with unapplied(world, Put(b"long", b"")):
-        for _ in range(2):
-            stream.send(LONG, OWN)
-            assert stream.receive() == (OWN, 60)
-            monkeypatch.setattr(lease_service, "ORDER_WAIT_S", 3_600)
-    assert [stream.receive(), stream.receive()] == [(LONG, 600)] * 2
+    with (
+        unapplied(world, Put(b"long", b"")),
+        mock.patch.object(Keyspace, "renew", autospec=True, side_effect=Keyspace.renew) as renew,
+    ):
+        stream.send(LONG)
+        world.until(lambda: renew.called)
+        stream.send(OWN)
+        world.until(lambda: any(OWN in call.args[1] for call in renew.call_args_list))
+        stream.caller.send(stream.call, b"", ends=True)
+        world.until(lambda: renew.call_count > 10)  # the stream outlasts its last request
+    assert [stream.receive(), stream.receive()] == [(LONG, 600), (OWN, 60)]
+    assert stream.caller.status(stream.call)[0] == 0
 
 
 def test_a_renewal_over_http_does_not_wait(world: World, token: str) -> None:

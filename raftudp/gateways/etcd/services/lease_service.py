@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from contextlib import suppress
 from typing import Final
 
@@ -26,8 +27,8 @@ lease (`LEASE_MARGIN_US`), so the wait takes nothing from the time that an answe
 """
 UNDECIDED_PAUSE_S: Final = 0.05
 """The longest pause before the leader is asked again."""
-UNDECIDED_MAXIMUM: Final = 16_384
-"""With so many renewals that the leader can't decide yet, a stream takes no further ones."""
+UNANSWERED_MAXIMUM: Final = 16_384
+"""With more unanswered renewals, a stream takes no further ones."""
 _KEYS: Final = field_of(pb.LeaseTimeToLiveResponse, "keys")
 _LEASES: Final = field_of(pb.LeaseLeasesResponse, "leases")
 
@@ -68,9 +69,13 @@ class _KeepAlive:
         self._share = Share(caller.shared.lease_turns)
         self._running = OpenStream(caller.token, requires_leader=caller.origin.requires_leader)
         self._sending = asyncio.Lock()
-        self._undecided: list[int] = []
+        self._held: deque[tuple[list[int], dict[int, LeaseInfo], float]] = deque()
+        """The requests that wait in order: their leases, the results so far, and the deadline."""
+        self._late: list[int] = []
+        """The leases that were still undecided at their deadline."""
         self._pause_s = 0.0
-        self._all_decided = asyncio.Event()
+        self._unanswered = 0
+        self._answered = asyncio.Event()
 
     async def run(self) -> None:
         self._running.start(self._answer_all(), is_last=True)
@@ -79,34 +84,43 @@ class _KeepAlive:
     async def _answer_all(self) -> None:
         while requests := await self._stream.receive():
             leases = [request.ID for request in requests]
+            self._unanswered += len(leases)
             renewed = await self._renew(leases)
-            if not self._undecided:  # otherwise the leader is busy, and the waits would add up
-                await self._wait_for_rest(leases, renewed)
-            await self._send(leases, renewed)
-            undecided = _without(leases, renewed)
-            if undecided and not self._undecided:
-                self._all_decided.clear()
-                self._running.start(self._answer_late())
-            self._undecided += undecided
-            while len(self._undecided) >= UNDECIDED_MAXIMUM:
-                await asyncio.sleep(UNDECIDED_PAUSE_S)
-        if self._undecided:
-            await self._all_decided.wait()
+            if self._held or _without(leases, renewed):
+                # Another task waits. Here the waits would add up, and short leases could end.
+                deadline_s = asyncio.get_running_loop().time() + ORDER_WAIT_S
+                if not self._held:
+                    self._running.start(self._answer_held())
+                self._held.append((leases, renewed, deadline_s))
+            else:
+                await self._send(leases, renewed)
+            await self._wait_for_answers(left=UNANSWERED_MAXIMUM)
+        await self._wait_for_answers(left=0)
 
-    async def _wait_for_rest(self, leases: list[int], renewed: dict[int, LeaseInfo]) -> None:
-        """Add the leases to `renewed` that the leader decides within `ORDER_WAIT_S`."""
-        with suppress(TimeoutError):
-            async with asyncio.timeout(ORDER_WAIT_S):
-                while leases := _without(leases, renewed):
-                    renewed |= await self._ask_again(leases)
+    async def _wait_for_answers(self, *, left: int) -> None:
+        while self._unanswered > left:
+            self._answered.clear()
+            await self._answered.wait()
+
+    async def _answer_held(self) -> None:
+        while self._held:
+            leases, renewed, deadline_s = self._held[0]
+            with suppress(TimeoutError):
+                async with asyncio.timeout_at(deadline_s):
+                    while undecided := _without(leases, renewed):
+                        renewed |= await self._ask_again(undecided)
+            await self._send(leases, renewed)
+            self._held.popleft()
+            if undecided and not self._late:
+                self._running.start(self._answer_late())
+            self._late += undecided
 
     async def _answer_late(self) -> None:
-        while self._undecided:
-            asked = self._undecided.copy()
+        while self._late:
+            asked = self._late.copy()
             renewed = await self._ask_again(asked)
             await self._send(asked, renewed)
-            self._undecided[: len(asked)] = _without(asked, renewed)
-        self._all_decided.set()
+            self._late[: len(asked)] = _without(asked, renewed)
 
     async def _ask_again(self, leases: list[int]) -> dict[int, LeaseInfo]:
         # A long lease is undecided for one round, while the leader logs its renewal. So there is a
@@ -140,6 +154,8 @@ class _KeepAlive:
                 await self._stream.send(
                     *[kind(header=header, ID=one, TTL=renewed[one].ttl) for one in piece]
                 )
+                self._unanswered -= len(piece)
+                self._answered.set()
 
 
 def _without(leases: list[int], renewed: dict[int, LeaseInfo]) -> list[int]:
