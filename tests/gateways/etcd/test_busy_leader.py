@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 from unittest import mock
 
 import pytest
+from jh2.settings import SettingCodes
 
 from raftudp.client.keys import Keyspace
 from raftudp.client.requests import ReadRange
@@ -67,9 +69,9 @@ class Renewing:
         self.caller = Http2(world, served)
         self.call = self.caller.begin("Lease/LeaseKeepAlive", b"", ends=False, headers=headers)
 
-    def send(self, *leases: int) -> None:
+    def send(self, *leases: int, ends: bool = False) -> None:
         requests = b"".join(framed(pb.LeaseKeepAliveRequest(ID=one)) for one in leases)
-        self.caller.send(self.call, requests, ends=False)
+        self.caller.send(self.call, requests, ends=ends)
 
     def receive(self) -> tuple[int, int]:
         bodies, call = self.caller.bodies, self.call
@@ -138,12 +140,34 @@ def test_renewals_go_on_while_their_answers_wait(
     ):
         stream.send(LONG)
         world.until(lambda: renew.called)
-        stream.send(OWN)
+        stream.send(OWN, ends=True)
         world.until(lambda: any(OWN in call.args[1] for call in renew.call_args_list))
-        stream.caller.send(stream.call, b"", ends=True)
+        renew.reset_mock()
         world.until(lambda: renew.call_count > 10)  # the stream outlasts its last request
     assert [stream.receive(), stream.receive()] == [(LONG, 600), (OWN, 60)]
     assert stream.caller.status(stream.call)[0] == 0
+
+
+def test_a_caller_that_does_not_read_is_held_back(
+    world: World, token: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Its answers must not pile up behind that of a long lease."""
+    world.store.write(k.GrantLease(LONG, 600_000))
+    world.store.run(6_000_000)
+    monkeypatch.setattr(lease_service, "ORDER_WAIT_S", 3_600)
+    stream = Renewing(world, world.gateway(api=etcd_api(EtcdSettings())), token=token)
+    stream.caller.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    stream.caller.http2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 0})
+    renew = mock.create_autospec(Keyspace.renew, side_effect=Keyspace.renew)
+    monkeypatch.setattr(Keyspace, "renew", renew)
+    apply_after_next_answer(world, monkeypatch)
+    stream.send(LONG)
+    world.until(lambda: renew.call_count == 2)
+    for _ in range(20):
+        stream.send(OWN)
+        for _ in range(100):
+            world.pause(0.001)
+    assert renew.call_count <= 3
 
 
 def test_a_renewal_over_http_does_not_wait(world: World, token: str) -> None:

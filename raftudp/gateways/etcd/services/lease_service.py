@@ -22,8 +22,8 @@ TTL_S_MINIMUM: Final = 2
 """etcd with its default settings raises shorter times to this."""
 TTL_S_MAXIMUM: Final = 9_000_000_000
 ORDER_WAIT_S: Final = 0.25
-"""Answers wait at most so long for that of an earlier request. The leader adds as much to each
-lease (`LEASE_MARGIN_US`), so the wait takes nothing from the time that an answer states.
+"""So long after a request was read, later answers stop waiting for it. Go's client counts a lease's
+time from the answer, so this must not exceed the leader's `LEASE_MARGIN_US`.
 """
 UNDECIDED_PAUSE_S: Final = 0.05
 """The longest pause before the leader is asked again."""
@@ -85,13 +85,14 @@ class _KeepAlive:
         while requests := await self._stream.receive():
             leases = [request.ID for request in requests]
             self._unanswered += len(leases)
+            deadline_s = asyncio.get_running_loop().time() + ORDER_WAIT_S
             renewed = await self._renew(leases)
             if self._held or _without(leases, renewed):
                 # Another task waits. Here the waits would add up, and short leases could end.
-                deadline_s = asyncio.get_running_loop().time() + ORDER_WAIT_S
-                if not self._held:
-                    self._running.start(self._answer_held())
-                self._held.append((leases, renewed, deadline_s))
+                async with self._sending:  # a caller that does not read must not pile up answers
+                    if not self._held:
+                        self._running.start(self._answer_held())
+                    self._held.append((leases, renewed, deadline_s))
             else:
                 await self._send(leases, renewed)
             await self._wait_for_answers(left=UNANSWERED_MAXIMUM)
