@@ -22,28 +22,51 @@ HEAD = """
 import asyncio, ctypes, os, signal, sys, threading, time, traceback
 from raftudp import *
 
-# After a fork in C, Python itself hangs if another thread had just asked for its global lock.
-sys.setswitchinterval(60)
+# From 3.13 on, Python's table of waiting threads points into their stacks, and a fork in C does not
+# clear it. Python can crash if the child reuses those stacks, so each process asks for larger ones.
+# They stay small, because glibc unmaps unused stacks beyond 40 MiB.
+def use_new_stacks():
+    if FORK is not os.fork and sys.version_info >= (3, 13):
+        threading.stack_size(threading.stack_size() + 2**20)
 
-def are_others_running():
-    others = set(os.listdir("/proc/self/task")) - {str(threading.get_native_id())}
+use_new_stacks()
+
+def switches_of_sleeping_threads():
+    others = sorted(set(os.listdir("/proc/self/task")) - {str(threading.get_native_id())})
     try:
-        return any("State:\\tR" in open(f"/proc/self/task/{one}/status").read() for one in others)
+        texts = [open(f"/proc/self/task/{one}/status").read() for one in others]
     except OSError:  # one has just ended
-        return True
+        return None
+    if all("State:\\tS" in text for text in texts):
+        return [text.partition("voluntary_ctxt_switches")[2] for text in texts]
+
+# After a fork in C, Python itself hangs if another thread had just asked for its global lock. That
+# can only be ruled out afterwards. So the child starts only if the others have slept all the time.
+def quiet_fork():
+    while True:
+        before, (reading, writing) = switches_of_sleeping_threads(), os.pipe()
+        time.sleep(0.02)
+        with open(reading, "rb", 0) as wait, open(writing, "wb", 0) as start:
+            if not (child := FORK()):
+                wait.read(1)
+                return child
+            assert child > 0, "the fork failed"
+            if before is not None and before == switches_of_sleeping_threads():
+                start.write(b"1")
+                return child
+        os.kill(child, signal.SIGKILL)
+        os.waitpid(child, 0)
 
 def in_child(function):
-    time.sleep(0.1)
-    while are_others_running():  # on a busy machine, one may not have got the lock yet
-        time.sleep(0.1)
-    if not (child := FORK()):
+    if not (child := os.fork() if FORK is os.fork else quiet_fork()):
         signal.alarm(60)
+        use_new_stacks()
         try:
             function()
         except BaseException:
             traceback.print_exc()
         os._exit(0)
-    assert os.waitpid(child, 0)[1] == 0
+    assert (status := os.waitpid(child, 0)[1]) == 0, os.waitstatus_to_exitcode(status)
 
 def refuses(words, function, *arguments, **options):
     try:
