@@ -1,4 +1,4 @@
-"""A client works in a forked process, however it was forked. What the parent holds stays there."""
+"""A client works in a forked process, also if C code forks. What the parent holds stays there."""
 
 from __future__ import annotations
 
@@ -43,11 +43,12 @@ def switches_of_sleeping_threads():
 # After a fork in C, Python itself hangs if another thread had just asked for its global lock. That
 # can only be ruled out afterwards. So the child starts only if the others have slept all the time.
 def quiet_fork():
-    while True:
+    for _ in range(1_000):
         before, (reading, writing) = switches_of_sleeping_threads(), os.pipe()
         time.sleep(0.02)
         with open(reading, "rb", 0) as wait, open(writing, "wb", 0) as start:
             if not (child := FORK()):
+                signal.alarm(60)
                 wait.read(1)
                 return child
             assert child > 0, "the fork failed"
@@ -56,6 +57,7 @@ def quiet_fork():
                 return child
         os.kill(child, signal.SIGKILL)
         os.waitpid(child, 0)
+    raise AssertionError("the other threads never sleep")
 
 def in_child(function):
     if not (child := os.fork() if FORK is os.fork else quiet_fork()):
@@ -231,7 +233,13 @@ with Client(servers, key_file=os.environ["RAFTUDP_KEY_FILE"], timeout=30) as cli
 
 
 @pytest.mark.parametrize(
-    "fork", ["os.fork", "in C", pytest.param("in C, no native module", marks=pytest.mark.release)]
+    "fork",
+    [
+        "os.fork",
+        # Only before 3.13 do the child's threads get the stacks, and so the IDs, of the parent's.
+        pytest.param("in C", marks=pytest.mark.every_python),
+        pytest.param("in C, no native module", marks=pytest.mark.release),
+    ],
 )
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_a_program_that_forks(cluster: RealCluster, name: str, fork: str, tmp_path: Path) -> None:
