@@ -12,6 +12,7 @@ import msgspec
 
 from raftudp.client.calls import in_bytes
 from raftudp.client.deletion import Deletion, warn_of_none
+from raftudp.client.typed.class_fields import is_empty, state_of
 from raftudp.client.typed.unknown_fields import UnknownFields
 from raftudp.client.typed.value_format import ValueFormat
 from raftudp.errors import InvalidRequest, InvalidValue
@@ -66,8 +67,16 @@ class TypedKeys(Generic[T]):
             unknown = None if data is None else UnknownFields(self._form, old, data)
         except ValueError as error:  # the decoder skips an unknown field without checking it
             raise self._invalid("the value of", key, error) from error
+        before = state_of(old)
         new = function(old)
         if new is None and data is not None:
+            if state_of(old) != before and not is_empty(old):
+                raise InvalidValue(
+                    f"not done: the function changed the value of {key_text(key)!r} in place and"
+                    " returned None, which would delete the key. Return the changed value, or"
+                    " raftudp.DELETE",
+                    key,
+                )
             warn_of_none(function)
         if new is None or isinstance(new, Deletion):
             return None

@@ -122,7 +122,8 @@ class TypedView(ViewCalls[T]):
         """Replace the value by `function(value)`, and return it. See `Client.update`.
 
         Stored fields that the type does not know are kept, except in a changed copy of an item of
-        a list or set.
+        a list or set. None after a change in place raises `InvalidValue`, unless the value is now
+        empty.
         """
         return run_blocking(self._update, key, function, keep_lease, timeout)
 
