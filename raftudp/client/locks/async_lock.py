@@ -92,8 +92,9 @@ class AsyncLock(LockObject[TaskKeeper, AsyncHeld]):
     ) -> Coroutine[Any, Any, bool]:
         """Get the lock without a block. See `Lock.acquire`."""
         # An `async def` would not know its caller if `wait_for` or `gather` ran it in another task.
-        call = self._note_acquire()
-        started = self._acquire(call, partial(self._enter, self._current()), blocking, timeout)
+        call, previous = self._note_acquire()
+        enter = partial(self._enter, self._current())
+        started = self._acquire(call, previous, enter, blocking, timeout)
         call.has_ended = partial(_has_ended, ref(started))
         return started
 
@@ -103,12 +104,12 @@ class AsyncLock(LockObject[TaskKeeper, AsyncHeld]):
 
         As for `asyncio.Lock`, the call is enough. `await` also waits until the lock is free.
         """
+        if not self._may_release():
+            return _Optional(partial(asyncio.sleep, 0))
         try:
             asyncio.get_running_loop()
         except RuntimeError:  # another thread passes the result to `run_coroutine_threadsafe`
             return self.__aexit__(None, None)
-        if not self._may_release():
-            return _Optional(partial(asyncio.sleep, 0))
         who, job = self._find(self._user())
         try:
             self._end(who, job, None)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import sys
 import threading
 from collections.abc import Awaitable, Callable, Mapping
@@ -9,6 +10,7 @@ from contextvars import ContextVar
 from functools import partial
 from itertools import count
 from math import inf
+from types import FrameType
 from typing import TYPE_CHECKING, Final, Generic, TypeAlias, TypeVar
 from weakref import ref
 
@@ -43,7 +45,7 @@ IN_USE: Final = (
 )
 NOT_ENTERED: Final = "this thread or task did not enter this lock, and no other one holds it"
 NOT_ACQUIRED: Final = (
-    "nothing was released, because the caller's own `acquire` has raised an error. Call `release`"
+    "nothing was released, because the caller's own `acquire` has failed. Call `release`"
     " only after `acquire` has returned True"
 )
 FORKED_HOLDER: Final = (
@@ -60,8 +62,11 @@ HeldT = TypeVar("HeldT", "Held", "AsyncHeld")
 KeeperT = TypeVar("KeeperT", bound=Keeper)
 LockUser: TypeAlias = tuple[int, object]
 """A `fork_count` with the thread or task of a block, or with a call of `acquire`."""
-_LATEST_ACQUIRE: Final[ContextVar[AcquireCall | None]] = ContextVar("acquire", default=None)
-"""It is not kept by thread, because a thread of a pool has many callers."""
+_OWN_CALLS: Final[ContextVar[tuple[AcquireCall, ...]]] = ContextVar("acquire", default=())
+"""The caller's latest `acquire` of each lock object. A call that has succeeded may be missing.
+
+They are not kept by thread, because a thread of a pool has many callers.
+"""
 _ORDER: Final = count()
 
 
@@ -272,14 +277,20 @@ class LockJob(KeeperJob, Generic[KeeperT, HeldT]):
 
 
 class AcquireCall:
-    """A call of `acquire`. If it raises an error, its caller can't release the holder's lock."""
+    """A call of `acquire`. If it fails, its caller can't release another caller's lock."""
 
-    def __init__(self, holder: KeeperJob | None) -> None:
+    def __init__(self, lock: object, holder: KeeperJob | None) -> None:
+        self.lock = ref(lock)
+        self.lacks_lock = True
+        """False once the caller has the lock, by this call or a later one."""
         self.holder = ref(holder) if holder else None
-        """The job that had the lock instead. None after the call has returned."""
+        """The job that had the lock instead."""
         self.has_ended: Callable[[], bool] = lambda: True
         self.order = next(_ORDER)
         """When it began, or when it raised its error."""
+
+    def lost_to(self, job: KeeperJob | None) -> bool:
+        return job is not None and self.holder is not None and self.holder() is job
 
 
 class LockObject(NotCopied, Generic[KeeperT, HeldT]):
@@ -325,8 +336,9 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
     @property
     def held(self) -> HeldT:
         """After `acquire`: what a `with` block gets. Raises ClientError before that."""
-        job = self._running_job
-        if job is None or job.held is None or (self._failed_call() and not self._is_holder()):
+        job, call = self._running_job, self._failed_call()
+        is_of_another = call is not None and call.lost_to(job) and not self._is_holder()
+        if job is None or job.held is None or is_of_another:
             raise NotHeld("this lock object is not held: call `acquire` first")
         return job.held
 
@@ -346,24 +358,36 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
             wanted = wanted._replace(timeout_s=timeout_s, waits=waits)
         return LockJob(keeper, wanted, kind)
 
-    def _note_acquire(self) -> AcquireCall:
-        """Called before `acquire` begins, because it can fail at any step."""
-        _LATEST_ACQUIRE.set(call := AcquireCall(self._running_job))
-        return call
+    def _note_acquire(self) -> tuple[AcquireCall, AcquireCall | None]:
+        """Called before `acquire` begins, because it can fail at any step. Returns this call, and
+        the caller's previous one if that has failed.
+        """
+        call, previous = AcquireCall(self, self._running_job), self._failed_call()
+        kept = [
+            one for one in _OWN_CALLS.get() if one.lacks_lock and one.lock() not in (self, None)
+        ]
+        _OWN_CALLS.set((call, *kept))
+        return call, previous
 
-    def _failed_call(self) -> AcquireCall | None:
-        """The caller's latest `acquire`, if it has raised while the present holder had the lock."""
-        call, job = _LATEST_ACQUIRE.get(), self._running_job
-        if call and job and call.holder and call.holder() is job and call.has_ended():
-            return call
+    def _own_call(self) -> AcquireCall | None:
+        for call in _OWN_CALLS.get():
+            if call.lock() is self:
+                return call
         return None
 
+    def _failed_call(self) -> AcquireCall | None:
+        """The caller's latest `acquire`, if it has raised an error or returned False."""
+        call = self._own_call()
+        return call if call and call.lacks_lock and call.has_ended() else None
+
     def _is_holder(self) -> bool:
-        return (job := self._running_job) is not None and job.caller is self._current()
+        job, caller = self._running_job, self._current()
+        return job is not None and caller is not None and job.caller is caller
 
     async def _acquire(
         self,
         call: AcquireCall,
+        previous: AcquireCall | None,
         enter: Callable[[LockUser, float | None], Awaitable[object]],
         blocking: bool,
         timeout: float | None,
@@ -371,12 +395,17 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         try:
             is_taken = await self._try(partial(enter, (fork_count(), call)), blocking, timeout)
         except BaseException as error:
-            call.holder = ref(job) if (job := self._running_job) else None
             call.order = next(_ORDER)
             # It may be raised again in another thread or task, which then calls `release`.
             vars(error)[_FAILED_LOCK] = {id(self): call.order}
             raise
-        call.holder = None
+        finally:
+            call.holder = ref(job) if (job := self._running_job) else None
+        # `threading.Condition` tries the lock that it holds.
+        call.lacks_lock = not (is_taken or self._is_holder())
+        if is_taken and previous:
+            # After `asyncio.to_thread`, the caller's context still has the previous call.
+            previous.lacks_lock = False
         return is_taken
 
     async def _try(
@@ -400,13 +429,15 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
             raise
         return True
 
-    def _may_release(self) -> bool:
+    def _may_release(self, *, is_pool_job: bool = False) -> bool:
         """False, or an error, if this call of `release` belongs to an `acquire` that has failed."""
         call, error = self._failed_call(), sys.exception()
+        if call and is_pool_job and not call.lost_to(self._running_job):
+            call = None  # it was an earlier job of this thread, and the holder has changed since
         if self._is_holder():
             if call is None or not self._is_from_acquire(error):
                 return True
-            call.holder = None  # its next call belongs to the `acquire` that has succeeded
+            call.lacks_lock = False  # its next call belongs to the `acquire` that has succeeded
         if call and error is None:
             raise NothingToRelease(NOT_ACQUIRED)
         # A new error would hide the one that is being handled.
@@ -414,7 +445,7 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
 
     def _is_from_acquire(self, error: BaseException | None) -> bool:
         """`asyncio.wait_for` raises TimeoutError from the cancellation."""
-        own, (_, holder) = _LATEST_ACQUIRE.get(), self._inside.get(fork_count(), (0, None))
+        own, (_, holder) = self._own_call(), self._inside.get(fork_count(), (0, None))
         for one in (error, error.__cause__) if error else ():
             if (order := getattr(one, _FAILED_LOCK, {}).get(id(self))) is not None:
                 # After an error in a pool thread, the caller may have tried again there.
@@ -433,6 +464,8 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         """
         if self._inside.setdefault(fork_count(), who) != who:
             raise LockHeld(STILL_INSIDE)
+        if call := self._failed_call():  # a `with` block ends an earlier failure too
+            call.lacks_lock = False
         assert job.held is not None, "the job has begun"
         return job.held
 
@@ -463,6 +496,14 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
             job.held.check_time()
 
 
+def _is_pool_job(frame: FrameType | None) -> bool:
+    """Whether a thread pool itself made this call, as after `pool.submit(lock.release)`. All jobs
+    of its thread share one context, although they have different callers.
+    """
+    caller = frame.f_back if frame else None
+    return caller is not None and caller.f_globals.get("__name__") == "concurrent.futures.thread"
+
+
 class Lock(LockObject[ThreadKeeper, Held]):
     """Holds a lock during a `with` block. `Client.lock` returns it.
 
@@ -480,14 +521,15 @@ class Lock(LockObject[ThreadKeeper, Held]):
         waits without a limit. Without arguments, it waits for the lock's timeout as `with` does,
         and then raises `LockHeld`. If no server answers in time, it raises `NotDone`.
         """
-        return run_blocking(self._acquire, self._note_acquire(), self._enter, blocking, timeout)
+        return run_blocking(self._acquire, *self._note_acquire(), self._enter, blocking, timeout)
 
     def release(self) -> None:
         """Release the lock after `acquire`. Raises `LockLost` if it was lost before.
 
-        Any thread may release it, except a caller whose own `acquire` has raised an error.
+        Any thread may release it, except a caller whose own `acquire` has failed, by an error or
+        with False.
         """
-        if self._may_release():
+        if self._may_release(is_pool_job=_is_pool_job(inspect.currentframe())):
             self.__exit__(None, None)
 
     async def _enter(self, who: LockUser, timeout: float | None) -> Held:

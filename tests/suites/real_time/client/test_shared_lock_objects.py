@@ -27,7 +27,7 @@ def fail_and_release(lock: Lock, *arguments: object) -> None:
 
 @pytest.mark.parametrize(
     ("arguments", "error"),
-    [((), LockHeld), ((False, 1), InvalidRequest)],
+    [((), LockHeld), ((False,), RuntimeError), ((False, 1), InvalidRequest)],
 )
 def test_a_thread_without_the_lock_releases_nothing(
     servers: ScriptedServers, arguments: tuple[object, ...], error: type[Exception]
@@ -161,6 +161,63 @@ def test_a_failed_caller_does_not_release_a_later_holder(servers: ScriptedServer
             lock.release()
         assert taken(servers)
         pool.submit(lock.release).result()
+
+
+@pytest.mark.parametrize("is_shared", [True, False])
+def test_a_thread_that_was_turned_away_frees_no_later_holder(
+    servers: ScriptedServers, is_shared: bool
+) -> None:
+    """Before its `finally`, the holder changes, and the thread uses another lock."""
+    with Client(servers.addresses, key=KEY) as client, ThreadPoolExecutor(1) as pool:
+        lock, other = client.lock("n", ttl=TTL_S), client.lock("other", ttl=TTL_S)
+        first = lock if is_shared else client.lock("n", ttl=TTL_S)
+        pool.submit(first.acquire).result()
+        assert not lock.acquire(blocking=False)
+        pool.submit(first.release).result()
+        pool.submit(lock.acquire).result()
+        other.acquire()
+        other.release()
+        with pytest.raises(RuntimeError, match="own `acquire` has failed"):
+            lock.release()
+        assert lock.locked() and taken(servers)
+        pool.submit(lock.release).result()
+
+
+def test_a_task_can_poll_in_threads(servers: ScriptedServers) -> None:
+    async def run(lock: Lock, other: Lock) -> None:
+        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+        with other:
+            assert not lock.acquire(blocking=False)
+            assert not await asyncio.to_thread(lock.acquire, blocking=False)
+        assert await asyncio.to_thread(lock.acquire, blocking=False)
+        assert not await asyncio.create_task(asyncio.to_thread(lock.acquire, blocking=False))
+        lock.release()
+
+    with Client(servers.addresses, key=KEY) as client:
+        asyncio.run(run(client.lock("n", ttl=TTL_S), client.lock("n", ttl=TTL_S)))
+        assert not taken(servers)
+
+
+def test_a_caller_that_was_turned_away_frees_no_task(servers: ScriptedServers) -> None:
+    async def in_task(lock: AsyncLock) -> None:
+        assert not await lock.acquire(blocking=False)
+        await lock.release()
+
+    def in_thread(lock: AsyncLock, loop: asyncio.AbstractEventLoop) -> None:
+        assert not asyncio.run_coroutine_threadsafe(lock.acquire(blocking=False), loop).result()
+        asyncio.run_coroutine_threadsafe(lock.release(), loop).result()
+
+    async def run() -> None:
+        async with AsyncClient(servers.addresses, key=KEY) as client:
+            lock, loop = client.lock("n", ttl=TTL_S), asyncio.get_running_loop()
+            async with lock:
+                with pytest.raises(RuntimeError):
+                    await asyncio.create_task(in_task(lock))
+                with pytest.raises(RuntimeError):
+                    await asyncio.to_thread(in_thread, lock, loop)
+                assert taken(servers)
+
+    asyncio.run(run())
 
 
 async def take(lock: AsyncLock) -> None:
