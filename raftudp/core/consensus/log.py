@@ -11,6 +11,7 @@ from bisect import bisect_right
 from collections.abc import Sequence
 
 from raftudp.core.consensus.vocabulary import (
+    FIRST_TERM,
     NOTHING,
     Cluster,
     Entry,
@@ -323,6 +324,16 @@ class Log:
     def level_at(self, index: Index) -> int:
         """The feature level of the log at `index`."""
         return next((level for i, level in reversed(self._levels) if i <= index), self.base.level)
+
+    def may_have_recovery(self) -> bool:
+        """False if no entry is from a recovery. Of compacted entries, that is not known.
+
+        A leader begins its term with a NOOP. After the first term, only a recovery begins one with
+        a membership.
+        """
+        return self.base.index > 0 or any(
+            term > max(self.term_at(index - 1), FIRST_TERM) for index, term, _ in self._memberships
+        )
 
     def opening(self, cluster: Cluster) -> Index | None:
         """The index of this epoch's OPEN entry, or None. If it was compacted, the base's index."""

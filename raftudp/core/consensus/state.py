@@ -151,11 +151,12 @@ class State:
 
     @property
     def is_new_cluster(self) -> bool:
-        """Whether the cluster was created, and its log has no OPEN entry yet."""
+        """Whether the cluster was created, and was neither opened nor recovered since."""
         cluster = self.cluster
-        if cluster is None:
+        if cluster is None or self.log.opening(cluster) is not None:
             return False
-        return cluster.epoch == FIRST_EPOCH and self.log.opening(cluster) is None
+        # A cluster that replaces a lost one has a later epoch too.
+        return cluster.epoch == FIRST_EPOCH or not self.log.may_have_recovery()
 
     @property
     def floor(self) -> int:

@@ -2,9 +2,16 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 
-from raftudp.core.consensus.inputs import OpenRequested, ReadRequested, TooOldPeersChanged
+from raftudp.core.consensus.inputs import (
+    OpenRequested,
+    ReadRequested,
+    RecoverRequested,
+    TooOldPeersChanged,
+)
 from raftudp.core.consensus.membership import vacated
 from raftudp.core.consensus.messages import (
     DiscoveryResponse,
@@ -44,10 +51,15 @@ def test_the_first_new_leader_raises_the_level_to_the_floor(one: OneServer) -> N
     assert [entry.kind for entry in one.win().entries] == [EntryKind.NOOP]
 
 
+@pytest.mark.parametrize("epoch", [1, 2])
 @pytest.mark.parametrize("level_of_c", [None, FLOOR, FLOOR + 1])
-def test_a_new_cluster_opens_with_the_level_of_all_members(level_of_c: int | None) -> None:
-    """If one stays silent, that is the floor."""
+def test_a_new_cluster_opens_with_the_level_of_all_members(
+    level_of_c: int | None, epoch: int
+) -> None:
+    """If one stays silent, that is the floor. After a total loss, the epoch is above 1."""
     one, request = OneServer(level=FLOOR + 1, floor=FLOOR), OpenRequested("open", level=FLOOR + 1)
+    one.state.cluster = one.state.cluster._replace(epoch=epoch)
+    one.receive = partial(one.receive, cluster=one.state.cluster)
     one.win()
     one.replicate("b", level=FLOOR + 1)
     assert one.give(request).proposals[0].refusal is Refusal.NOT_READY
@@ -59,6 +71,21 @@ def test_a_new_cluster_opens_with_the_level_of_all_members(level_of_c: int | Non
             one.acknowledge("b", level=FLOOR + 1)
     assert [entry.kind for entry in one.give(request).entries] == [EntryKind.LEVEL, EntryKind.OPEN]
     assert one.state.log.level == (level_of_c or FLOOR)
+
+
+@pytest.mark.parametrize("log", ["not opened", "opened", "compacted"])
+def test_a_recovery_keeps_its_level(log: str) -> None:
+    """The other members may return with the previous release."""
+    one = OneServer(level=FLOOR + 1, floor=FLOOR)
+    if log != "not opened":
+        open_earlier(one)
+    one.give(RecoverRequested("recover", one.state.cluster._replace(epoch=2)))
+    one.persist()
+    if log == "compacted":
+        one.state.log.compact(one.state.commit_index)
+    outputs = one.give(OpenRequested("open", level=FLOOR + 1))
+    assert [entry.kind for entry in outputs.entries] == [EntryKind.OPEN]
+    assert one.state.log.level == FLOOR
 
 
 def test_a_vacant_member_keeps_a_new_cluster_at_the_floor() -> None:
