@@ -8,10 +8,17 @@ from raftudp.common.sentences import listed
 from raftudp.diagnosis.advice import LEFT_BEHIND
 from raftudp.diagnosis.level_figure import outdated
 from raftudp.errors import NotDone
+from raftudp.feature_level import LASTING_TIMES
 from raftudp_shell.arguments import CommandCall
 from raftudp_shell.command_results import DONE, CommandResult, FailedCommand
 from raftudp_shell.context import CommandContext
 from raftudp_shell.servers import require_answers
+
+_COUNTERS_CHANGE = (
+    "It breaks programs that use the lease of a counter: a new counter has none, so a key that is"
+    " written with `lease=counter.lease` never expires. See"
+    " raftudp/docs/guides/operate/upgrade.md#what-level-10-changes"
+)
 
 
 def run(context: CommandContext) -> CommandResult:
@@ -42,6 +49,8 @@ def raise_level(context: CommandContext, *, yes: str = "") -> CommandResult:
         f"This raises the feature level to {level}, and can't be undone. Afterwards no replica can"
         " be downgraded to a version without that level."
     )
+    if (found.level or 0) < LASTING_TIMES <= level:
+        warning += f"\n{_COUNTERS_CHANGE}"
     context.confirm("\n".join((warning, *_obstacles(found))), "level raise", is_given=bool(yes))
     context.client.raise_feature_level()
     return CommandResult(f"done: the cluster has the feature level {level}", fields)

@@ -173,3 +173,14 @@ def test_an_update_that_always_loses_says_so(client: Any, other: Client, done: A
     with pytest.raises(NotDone, match="contention for 'n'"):
         done(client.update("n", lose, timeout=20))
     assert len(timeouts) > 1 and min(timeouts) > 0.5
+
+
+def test_a_counter_can_share_a_lease(counter: Any, other: Client, done: Any) -> None:
+    """The recipe of the upgrade guide."""
+    for expected in (1, 2):
+        done(counter.compare_and_set("n", None, "0", lease=done(counter.grant_lease(60))))
+        assert done(counter.increment("n", ttl=60)) == expected
+    lease = other.get("n").lease
+    other.put("blocked", "1", lease=lease)
+    other.revoke_lease(lease)
+    assert not other.list()
