@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from typing import get_args
+
 import pytest
 
+from raftudp.client import results
 from raftudp.client.requests import (
     NO_KEYS,
     AskMachine,
@@ -15,12 +18,14 @@ from raftudp.client.requests import (
     ReadRange,
 )
 from raftudp.client.results import Executed, Found, Listing, RangeKeys, Replied, Written
+from raftudp.client.session.monotonic_reads import REVISION_FIELDS
 from raftudp.client.session.terms import INTERVAL_US, TERMS_PER_EPOCH
-from raftudp.core.store.commands import Call, Put
+from raftudp.core.store import commands
+from raftudp.core.store.commands import Call, CallStatus, Put
 from raftudp.core.store.keys.commands import Failure, GetRange, Receipt
 from raftudp.errors import ClientError, NoAnswer
 from raftudp.formats.encoding.keyspace import encode_result
-from raftudp.formats.wire.client_messages import Read, Status, TxnAnswer, TxnRequest
+from raftudp.formats.wire.client_messages import Called, Read, Status, TxnAnswer, TxnRequest, Write
 from tests.client.world import (
     CLUSTER,
     NOBODY,
@@ -77,6 +82,41 @@ def test_each_result_counts_as_seen(earlier: ClientOperation) -> None:
     assert len(world.received(Read)) < 20, "it pauses between its rounds"
     world["ss-1"].is_up, world.state.leader = True, None
     assert expect(world.ask(GET), Found).item is not None
+
+
+def test_each_kind_of_result_with_a_revision_counts_as_seen() -> None:
+    """The session looks up the exact class, so a subclass needs its own row. A watch reports its
+    revision by itself.
+    """
+    own = [one for one in get_args(results.Value) if one.__module__ == results.__name__]
+    kinds = {*own, *(subclass for one in own for subclass in one.__subclasses__())}
+    with_revision = {one for one in kinds if {"revision", "applied_index"} & {*dir(one)}}
+    assert with_revision - {*REVISION_FIELDS} == {results.Changes}
+
+
+@pytest.mark.parametrize(
+    ("write", "kind"),
+    [
+        (commands.Delete(b"first"), results.Deleted),
+        (commands.CompareAndSet(b"first", b"1", b"2"), results.Swapped),
+        (commands.Transaction((), (), (b"first",)), results.Transacted),
+        (commands.Transaction((), (), (b"first",)), results.LockUnwanted),
+        (commands.PutWithTtl(b"lock", b"me", 5_000, 0, 1), results.LockTaken),
+    ],
+)
+def test_no_stale_read_is_older_than_a_write(write: ClientOperation, kind: type) -> None:
+    def with_receipt(request: Write) -> list[Called]:
+        sequence, _, revision = world.state.commit(*request.commands)
+        return [Called(world.state.applied[-1].client_id, sequence, revision, CallStatus.DONE, b"")]
+
+    world = opened()
+    if kind in (results.LockTaken, results.LockUnwanted):
+        world["ss-0"].script = for_kind(Write, with_receipt)
+    result = expect(world.ask(write), kind)
+    assert result
+    leave_behind(world)
+    world["ss-2"].state = opened().state
+    expect(world.ask(GET), Found, applied_index=result.revision)
 
 
 def test_one_missing_write_is_noticed() -> None:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from itertools import product
+
 import pytest
 
 from raftudp.core.consensus.state import NEVER
-from raftudp.core.store.commands import Delete, Put, PutWithTtl, Transaction
+from raftudp.core.store.commands import Delete, Outcome, Put, PutWithTtl, Transaction
 from raftudp.core.store.keys.changes import Loss, Place
 from raftudp.core.store.keys.history import HistoryLimits
 from raftudp.formats.wire.client_messages import (
@@ -17,6 +19,7 @@ from raftudp.formats.wire.client_messages import (
     RequestRefused,
     WatchPage,
     WriteAnswer,
+    WriteResult,
 )
 from raftudp.formats.wire.compat.messages import WAITS_FOR_LOCK, WatchAnswer, WatchRequest
 from raftudp.limits import WATCHES_MAXIMUM
@@ -228,6 +231,22 @@ def test_a_release_says_if_nobody_wants_the_lock(
     leader.replica.service.sender.translator.locks.note_attempt(KEY, cluster.now_us)
     client.execute(ATTEMPT)
     assert not is_unwanted(), "without a queue, the leader does not know who waits"
+
+
+def test_a_repeated_attempt_gets_its_own_token_or_none(
+    cluster: InMemoryCluster, client: InMemoryClient, leader: Node
+) -> None:
+    """Whatever has happened to the lock since its answer was lost."""
+    other = cluster.connect()
+    for meanwhile in product((RELEASE, ATTEMPT, TAKEN, Put(b"other", b"")), repeat=2):
+        other.execute(FREE)
+        attempt = {next(client.sequences): ATTEMPT}
+        first = client.ask(leader, client.write(leader, attempt), Called)
+        assert first.data == cluster.value(KEY)
+        other.execute(*meanwhile)
+        again = client.send(leader, client.write(leader, attempt))
+        plain = WriteResult(first.sequence, Outcome.DONE, first.revision)
+        assert again in ([first], [WriteAnswer(client.client_id, (plain,))]), meanwhile
 
 
 @pytest.mark.parametrize("name", ["p2", "p3", "p4"])
