@@ -7,6 +7,7 @@ from functools import reduce
 from itertools import groupby
 from typing import Final, assert_never, overload
 
+from raftudp.common.compat.releases import is_later
 from raftudp.common.sentences import Names
 from raftudp.common.sizes import size_text
 from raftudp.core.consensus.vocabulary import FIRST_EPOCH, Cluster, ServerId
@@ -392,7 +393,7 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
     newer, _ = parse_reported_version(leader.version)
     for name, answer in answers.items():
         version, _ = parse_reported_version(answer.version)
-        if answer.state == replica_states.CATCHING_UP and _numbers(version) < _numbers(newer):
+        if answer.state == replica_states.CATCHING_UP and is_later(newer, version):
             yield advice.MEMBER_OUTDATED.found(servers=[name], version=version, newer=newer)
     yield _full_store(evidence, leader.name)
     yield from _absent_members(evidence, leader)
@@ -579,10 +580,6 @@ def _long_round_trip(evidence: Evidence) -> Finding | None:
 def _is_heard(evidence: Evidence, name: str) -> bool:
     heard_us = evidence.heard_us.get(name)
     return heard_us is not None and heard_us <= UNHEARD_US
-
-
-def _numbers(version: str) -> list[int]:
-    return [int(number) for number in version.partition("+")[0].split(".") if number.isdecimal()]
 
 
 # -- no server with data answers ------------------------------------------------------------------

@@ -23,7 +23,9 @@ def is_previous(version: str) -> bool:
 
 
 def is_later(version: str, other: str) -> bool:
-    """Whether the first version belongs to a later release than the other."""
+    """Whether the first version belongs to a later release than the other. The third number does
+    not count, because a patch release changes no format.
+    """
     return _release(version) > _release(other)
 
 
