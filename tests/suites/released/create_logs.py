@@ -19,6 +19,7 @@ from typing import Any
 
 from raftudp.core.store import commands as c
 from raftudp.core.store.keys import commands as k
+from raftudp.core.store.keys.log_clock import LONG_TTL_MS
 from raftudp.core.store.restores import commands as r
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.formats.encoding.records import decode_command, encode_command
@@ -28,6 +29,7 @@ CLIENT = bytes(16)
 KEYS = (b"a", b"b", b"c", b"d", b"raftudp/x", b"raftudp/lock/a", b"raftudp/system/a", b"z")
 VALUES = (b"", b"1", b"22")
 LEASES = (1, 2, -3)
+TTLS_MS = (1_000, LONG_TTL_MS, LONG_TTL_MS + 1, 3_600_000)
 MANY = c.Transaction((), tuple((b"b%04d" % number, b"") for number in range(1_100)), ())
 """So many keys are deleted as one range."""
 
@@ -59,6 +61,7 @@ def draw(random: Random, machine: ReplicatedState) -> Any:
     """An operation whose conditions often hold."""
     choice, index = random.choice, machine.last_applied
     key, value, lease = choice(KEYS), choice(VALUES), choice(LEASES)
+    ttl_ms = choice(TTLS_MS)
 
     def expected(key: bytes) -> bytes | int:
         item = machine.get(key)
@@ -75,14 +78,16 @@ def draw(random: Random, machine: ReplicatedState) -> Any:
         c.Delete(key),
         c.CompareAndSet(key, present, value),
         c.Transaction(((key, expected(key)),) * choice((0, 1, 2)), puts, tuple(changed[cut:])),
-        c.PutWithTtl(key, value, 1_000, choice((None, expected(key))), choice((None, 0, index))),
-        c.RenewTtl(key, expected(key) or b"", 2_000),
+        c.PutWithTtl(key, value, ttl_ms, choice((None, expected(key))), choice((None, 0, index))),
+        c.RenewTtl(key, expected(key) or b"", 2 * ttl_ms),
         c.ExpireKey(key, renewed_at(machine.ttls.get(key))),
     )
     newer = (
         k.PlainPut(key, value),
-        k.GrantLease(lease, 1_000),
-        k.Increment(key, choice((1, -7, 9 * 10**17)), *choice(((0, 0), (lease, 1_000)))),
+        k.GrantLease(lease, ttl_ms),
+        k.Increment(key, choice((1, -7, 9 * 10**17)), *choice(((0, 0), (lease, ttl_ms)))),
+        k.Tick(max(0, machine.store.clock.reading_us + choice((-1, 1, 2_500_000)))),
+        k.LogRenewal(lease),
         *(draw_txn(random, 1) for _ in range(3)),
     )
     rare = (
@@ -93,7 +98,7 @@ def draw(random: Random, machine: ReplicatedState) -> Any:
         k.Compact(machine.store.revision + choice((-9, 0, 1)) if index > 9 else 0),
         choice((k.AdvanceRevision(index << 21), k.AdvanceEpoch(0, random.randrange(4)))),
         k.RestoreKey(key, present, value, choice((1, 1 << 30)), 3, choice((0, lease))),
-        k.RestoreKey(key, present, value, 1, 3, 0, choice((0, 5_000)), choice((1, index))),
+        k.RestoreKey(key, present, value, 1, 3, 0, choice((0, ttl_ms)), choice((1, index))),
         k.RevokeLease(lease, (key,)),
         draw_txn(random, 0)._replace(within=(b"a", b"b")),
         k.AdvanceEpoch(0, random.randrange(6), max(1, index - 5)),
