@@ -3,6 +3,8 @@
 import pytest
 
 from raftudp.common.compat import releases
+from raftudp.version import __version__
+from tests.suites.released import sources
 
 
 @pytest.mark.parametrize(
@@ -23,3 +25,8 @@ def test_the_first_two_numbers_decide(
     monkeypatch.setattr(releases, "PREVIOUS", "0.7.0")
     assert releases.is_too_old(version) == is_too_old
     assert releases.is_previous(version) == is_previous
+
+
+def test_the_releases_that_are_tested_as_compatible_are_accepted() -> None:
+    accepted = [one for one in (*sources.RELEASES, __version__) if not releases.is_too_old(one)]
+    assert accepted == [*sources.COMPATIBLE, __version__]

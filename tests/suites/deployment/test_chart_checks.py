@@ -12,9 +12,10 @@ from typing import Any
 
 import pytest
 
+from raftudp.version import __version__
 from tests.suites.deployment.manifests import run
 from tests.suites.deployment.test_chart import CHART, by_name, parent_chart, templated
-from tests.suites.released.sources import PREVIOUS, TOO_OLD
+from tests.suites.released.sources import COMPATIBLE, PREVIOUS, TOO_OLD
 
 pytestmark = pytest.mark.skipif(shutil.which("helm") is None, reason="helm is not installed")
 KINDS = ("StatefulSet", "PersistentVolumeClaim", "ConfigMap", "Secret", "Pod")
@@ -172,5 +173,5 @@ def test_an_upgrade_skips_no_release() -> None:
     assert f"Upgrade to {PREVIOUS} first" in refusal_from(TOO_OLD)
     assert "is 0.4.0" in refusal_from("")
     assert not refusal_from(TOO_OLD, "force=true") and not refusal_from(TOO_OLD, ready=0)
-    for version in (PREVIOUS, "0.100.0", "main"):
+    for version in (*COMPATIBLE, __version__, "0.100.0", "main"):
         assert not refusal_from(version)

@@ -12,7 +12,7 @@ import yaml
 
 from tests.suites.deployment.manifests import DEPLOY, ROOT, run
 from tests.suites.deployment.stand_ins import StandIns
-from tests.suites.released.sources import PREVIOUS, TOO_OLD
+from tests.suites.released.sources import COMPATIBLE, PREVIOUS, TOO_OLD
 
 SCRIPTS = sorted(path.name for path in DEPLOY.glob("*.sh"))
 KIND = "kind-with-registry.sh"
@@ -236,7 +236,7 @@ def test_an_upgrade_that_loses_the_data_is_refused(
         (TOO_OLD, "--no-build", "0.100.0", True),
         (TOO_OLD, "--no-build", PREVIOUS, False),
         (TOO_OLD, "--force", "", False),
-        (PREVIOUS, "", "", False),
+        *((release, "", "", False) for release in COMPATIBLE),
         ("0+unknown", "", "", False),
     ],
 )

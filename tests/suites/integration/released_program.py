@@ -116,12 +116,15 @@ def use_typed_data(client: Client) -> None:
     assert sorted(done) == ["failed", "waiting"]
 
 
-def use_failure_and_expiring_counter(client: Client) -> None:
-    """Continue with those of `leave_data`. The counter's lease ends."""
+def use_failure_and_expiring_counter(client: Client, *, has_lease: bool) -> None:
+    """Continue with those of `leave_data`. The counter's lease ends, if it has one."""
     (failure,) = client.queue("jobs/", Mail).failures()
     assert "ZeroDivisionError" in failure.reason
     assert client.increment("hourly") == 2 and client.lifetime("hourly") > HOUR_S / 2
-    client.revoke_lease(client.get("hourly").lease)
+    lease = client.get("hourly").lease
+    assert bool(lease) == has_lease
+    if has_lease:
+        client.revoke_lease(lease)
 
 
 def use_keys(client: Client) -> None:
@@ -305,6 +308,13 @@ def use_concurrent_jobs(client: Client) -> None:
     assert jobs.counts() == (0, 0, 0)
 
 
+def use_explicit_deletion(client: Client) -> None:
+    mails = client.view("mails/", Mail)
+    mails.put("sent", Mail("ann"))
+    mails.update("sent", lambda _: raftudp.DELETE)
+    assert mails.get("sent") is None
+
+
 def begin_restore(client: Client) -> None:
     """Send all but the switch. Repeat the block, so that a snapshot has the restore."""
     from raftudp.client.restore_requests import RestoreRequests
@@ -347,6 +357,7 @@ def use_all(client: Client) -> str:
         ((0, 9), use_queues),
         ((0, 10), use_expiring_counters),
         ((0, 10), use_concurrent_jobs),
+        ((0, 11), use_explicit_deletion),
         ((0, 1), fill_the_store),
     ):
         if since <= VERSION:

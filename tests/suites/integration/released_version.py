@@ -24,7 +24,7 @@ from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.http_gateway.callers import Http
 from tests.suites.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment
 from tests.suites.integration.writers import Told, Writers
-from tests.suites.released.sources import COMMITS, PREVIOUS, build_native_module, unpack_package
+from tests.suites.released.sources import COMMITS, COMPATIBLE, build_native_module, unpack_package
 
 NEW = "new"
 """Stands for this checkout in place of a release."""
@@ -47,7 +47,7 @@ def released_source(release: str) -> Path:
     """
     if release == NEW:
         return ROOT
-    has_native_module = release == PREVIOUS and native.IS_ACTIVE and shutil.which("cc")
+    has_native_module = release in COMPATIBLE and native.IS_ACTIVE and shutil.which("cc")
     source = SOURCES / f"{COMMITS[release]}{'-native' if has_native_module else ''}"
     SOURCES.mkdir(parents=True, exist_ok=True)
     with source.with_suffix(".lock").open("w") as lock:

@@ -15,7 +15,7 @@ import pytest
 
 from raftudp import Client
 from tests.suites.integration.deployed_service import CONCURRENCY, OldSettings, Settings
-from tests.suites.integration.released_version import NEW, released_source
+from tests.suites.integration.released_version import NEW, in_tiers, released_source
 from tests.suites.integration.replicas import (
     ROOT,
     TIMEOUT_S,
@@ -23,7 +23,7 @@ from tests.suites.integration.replicas import (
     clean_environment,
     wait_until,
 )
-from tests.suites.released.sources import PREVIOUS
+from tests.suites.released.sources import COMPATIBLE, PREVIOUS
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -100,17 +100,18 @@ def client(deployment: Deployment) -> Iterator[Client]:
         yield client
 
 
+@pytest.mark.parametrize("release", in_tiers(COMPATIBLE, PREVIOUS))
 def test_no_job_overlaps_or_fails_and_no_field_is_lost(
-    deployment: Deployment, client: Client, tmp_path: Path
+    release: str, deployment: Deployment, client: Client, tmp_path: Path
 ) -> None:
     client.view("settings/", OldSettings).put("shop", OldSettings(timeout=5))
-    deployment.prepare("released", 1, "blocking", PREVIOUS)
+    deployment.prepare("released", 1, "blocking", release)
     for style in ("blocking", "asyncio"):
         deployment.prepare(f"old-{style}", 1, style)
         deployment.prepare(f"new-{style}", 2, style)
     deployment.prepare("last", 2, "blocking")
     wait_until(lambda: len(deployment.events("prepared")) == len(deployment.processes))
-    assert deployment.events("prepared", "released")[0]["release"] == PREVIOUS
+    assert deployment.events("prepared", "released")[0]["release"] == release
 
     deployment.start("released", "old-blocking", "old-asyncio")
     for style in ("blocking", "asyncio"):

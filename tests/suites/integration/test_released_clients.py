@@ -1,4 +1,4 @@
-"""Clients and servers of each release at new replicas, and new ones at the previous release."""
+"""Clients and servers of each release at new replicas, and new ones at compatible releases."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.suites.integration.replicas import (
     RealCluster,
     wait_until,
 )
-from tests.suites.released.sources import PREVIOUS, RELEASES
+from tests.suites.released.sources import COMPATIBLE, PREVIOUS, RELEASES
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -85,7 +85,7 @@ def use_servers(release: str, cluster: RealCluster) -> None:
         assert http("GET /v1/status")["servers"] and etcd("Status").leader
 
 
-@pytest.mark.parametrize("release", in_tiers(RELEASES, RELEASES[0], PREVIOUS))
+@pytest.mark.parametrize("release", in_tiers(RELEASES, RELEASES[0], *COMPATIBLE))
 def test_programs_keep_working(release: str, cluster: RealCluster) -> None:
     """With all that the client of their release offers."""
     assert run_program(release, cluster, "use_all") == release
@@ -97,8 +97,9 @@ def test_servers_keep_working(release: str, cluster: RealCluster) -> None:
     use_servers(release, cluster)
 
 
-def test_clients_and_servers_can_be_upgraded_first(tmp_path: Path) -> None:
-    """The previous release understands all that they send."""
-    with small_store(PREVIOUS, tmp_path, 1) as cluster:
+@pytest.mark.parametrize("release", in_tiers(COMPATIBLE, PREVIOUS))
+def test_clients_and_servers_can_be_upgraded_first(release: str, tmp_path: Path) -> None:
+    """The release understands all that they send."""
+    with small_store(release, tmp_path, 1) as cluster:
         use_servers(NEW, cluster)
         run_program(NEW, cluster, "use_all")

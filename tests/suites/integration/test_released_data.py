@@ -10,7 +10,7 @@ import pytest
 from raftudp import Client, RestoreInProgress
 from raftudp.client.restore_requests import RestoreRequests
 from raftudp.core.store.restores.commands import SwitchRestore
-from raftudp.feature_level import FLOOR
+from raftudp.feature_level import FLOOR, LASTING_TIMES
 from raftudp.operations.administration.member_backup import MachineChoice, back_up_directory
 from tests.suites.integration.cluster_status import wait_for_tick, wait_for_voters
 from tests.suites.integration.commands import call
@@ -30,7 +30,7 @@ from tests.suites.integration.released_version import (
     start,
 )
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
-from tests.suites.released.sources import PREVIOUS, RELEASES
+from tests.suites.released.sources import COMPATIBLE, RELEASES
 
 pytestmark = pytest.mark.timeout(300)
 RAFTUDP = ("-m", "raftudp")
@@ -59,10 +59,11 @@ def loaded(cluster: RealCluster, subcommand: str, *words: object) -> list[tuple[
         return [item[:2] for item in items(client)]
 
 
-@pytest.mark.parametrize("release", in_tiers(RELEASES, RELEASES[0], PREVIOUS))
+@pytest.mark.parametrize("release", in_tiers(RELEASES, RELEASES[0], *COMPATIBLE))
 def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Path) -> None:
     """A majority is enough, and the last replica follows. All keep their data and identity."""
     since = RELEASES[: RELEASES.index(release) + 1]
+    level = LASTING_TIMES if "0.11.0" in since else FLOOR
     backup, export = tmp_path / "backup", tmp_path / "export.jsonl"
     with cluster_of(release, "disk", tmp_path) as cluster:
         written = [*map(tuple, run_program(release, cluster, "leave_data"))]
@@ -71,6 +72,9 @@ def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Pa
             export.write_text(python_of(release, cluster, *RAFTUDP, "export"))
         with cluster.client(timeout=TIMEOUT_S) as client:
             before = wait_for_voters(client, *cluster.names)
+            if level >= LASTING_TIMES:
+                wait_for_tick(client)
+                client.renew_lease(7)  # after a tick, this is an entry of the log
             leader = cluster.leader(client)
             cluster.end()
             back_up_directory(tmp_path / f"data-{leader}", tmp_path / "rescued", MachineChoice())
@@ -79,14 +83,14 @@ def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Pa
             assert client.put("new", "").revision > max(item[2] for item in written)
             assert "0.3.0" not in since or (client.lifetime("expiring") or 0) > HOUR_S / 2
             if "0.10.0" in since:
-                use_failure_and_expiring_counter(client)
+                use_failure_and_expiring_counter(client, has_lease=level < LASTING_TIMES)
             assert client.leases() == ([7] if "0.5.0" in since else [])
             start(cluster, NEW, "ss-2")
             for name, now in wait_for_voters(client, *cluster.names).items():
                 assert now.instance_id == before[name].instance_id
                 assert now.cluster == before[name].cluster == cluster.marker.read().cluster
             assert client.compare().equal
-            wait_until(lambda: client.feature_level().level == FLOOR)
+            wait_until(lambda: client.feature_level().level == level)
             if "0.9.0" in since:
                 use_typed_data(client)
     pairs = [item[:2] for item in written]

@@ -1,4 +1,4 @@
-"""The previous release's own tests of the public client and the shell pass with today's code.
+"""The compatible releases' own tests of the public client and the shell pass with today's code.
 
 Today's tests change together with the code, so they can hide a break. If an old test fails, repair
 the code. Add it to a table here only if it depends on internal parts or on the wording of advice,
@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from tests.suites.integration.replicas import ROOT, clean_environment
-from tests.suites.released.sources import PREVIOUS, unpack
+from tests.suites.released.sources import COMPATIBLE, unpack
 
 FILES = {
     "client": "calls drivers imports results typed_updates typed_writes wrong_arguments",
@@ -36,6 +36,14 @@ FILES = {
     """,
 }
 """By folder. The other files test internal parts or replicas, or mostly wait for timeouts."""
+LATER_FILES = {
+    "0.11.0": {
+        "client": "claims counting",
+        "suites/real_time": "repeated_signals",
+        "suites/integration": "signals_at_exit",
+    }
+}
+"""By release: its files that the previous release lacks."""
 MOVED: dict[str, dict[str, str]] = {}
 """By release: replacements in the old tests, for internal names that were moved or deleted."""
 EXCEPTIONS: dict[str, dict[str, str]] = {
@@ -53,25 +61,8 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         "client/test_typed_updates.py::test_the_default_of_a_factory_relates_no_items": (
             "expects that items are matched by position or similarity"
         ),
-        "client/test_typed_updates.py::test_none_deletes_only_an_unchanged_value": (
-            "expects that None is refused after a change in place"
-        ),
-        "client/test_typed_updates.py::test_a_change_of_a_private_attribute_does_not_delete": (
-            "expects that None is refused after a change in place"
-        ),
-        "suites/features/test_typed_values.py::test_update_does_not_delete_a_changed_value": (
-            "expects that None is refused after a change in place"
-        ),
         "client/test_typed_writes.py::test_any_value_reads_back_equal_or_is_refused": (
             "expects that a tuple for a list is refused"
-        ),
-        "suites/real_time/client/test_shared_lock_objects.py"
-        "::test_a_thread_without_the_lock_releases_nothing": (
-            "a thread whose `acquire` has returned False may release"
-        ),
-        "suites/real_time/client/test_shared_lock_objects.py"
-        "::test_a_thread_without_the_lock_gets_no_token": (
-            "a thread whose `acquire` has returned False may read `held`"
         ),
         "suites/real_time/client/test_shared_lock_objects.py"
         "::test_a_second_acquire_of_the_holder_releases_nothing": (
@@ -121,7 +112,7 @@ def prepare(release: str, directory: Path) -> None:
 def selection(release: str, directory: Path) -> list[str]:
     """The arguments for pytest."""
     arguments = [f"-Wignore:{text}" for text in NEW_WARNINGS.get(release, ())]
-    for folder, names in FILES.items():
+    for folder, names in (*FILES.items(), *LATER_FILES.get(release, {}).items()):
         for name in names.split():
             paths = sorted(directory.glob(f"tests/{folder}/test_{name}.py"))
             assert paths, f"{release} has no {folder}/test_{name}.py"
@@ -138,10 +129,11 @@ def selection(release: str, directory: Path) -> list[str]:
 
 @pytest.mark.release
 @pytest.mark.timeout(1_800)
-def test_the_tests_of_the_previous_release_pass(tmp_path: Path) -> None:
+@pytest.mark.parametrize("release", COMPATIBLE)
+def test_the_tests_of_a_release_pass(release: str, tmp_path: Path) -> None:
     """After a failure, the next run begins with that test."""
-    prepare(PREVIOUS, tmp_path)
-    command = [sys.executable, "-m", "pytest", "-q", "--stepwise", *selection(PREVIOUS, tmp_path)]
+    prepare(release, tmp_path)
+    command = [sys.executable, "-m", "pytest", "-q", "--stepwise", *selection(release, tmp_path)]
     assert any(
         subprocess.call(command, cwd=tmp_path, env=clean_environment()) == pytest.ExitCode.OK
         for _ in range(1 + RETRIES)

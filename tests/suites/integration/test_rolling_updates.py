@@ -1,4 +1,4 @@
-"""Upgrades of a running cluster: from the previous release and back, and from older ones."""
+"""Upgrades of a running cluster: from the compatible releases and back, and from older ones."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ from tests.suites.integration.replicas import (
     wait_until,
 )
 from tests.suites.integration.writers import Writers, check_nothing_lost
-from tests.suites.released.sources import PREVIOUS, RELEASES, TOO_OLD
+from tests.suites.released.sources import LATEST, PREVIOUS, RELEASES, TOO_OLD
 
 pytestmark = pytest.mark.timeout(600)
 LONG_TIMEOUT_S = 2 * TIMEOUT_S
@@ -82,37 +82,47 @@ def level_of(client: Client) -> int:
     return next(level for _ in until_timeout() if (level := client.feature_level().level))
 
 
-def restart_with_previous(cluster: RealCluster, client: Client) -> None:
-    """The cluster stays below the floor. One that the previous release creates has the floor."""
+def restart_with(release: str, cluster: RealCluster, client: Client) -> None:
+    """The cluster stays below the level of one that this release creates."""
     wait_for_voters(client, *cluster.names)
     for name in cluster.names:
         cluster.kill(name)
-    start(cluster, PREVIOUS, *cluster.names)
+    start(cluster, release, *cluster.names)
     wait_for_voters(client, *cluster.names)
-    assert level_of(client) < FLOOR
+    assert level_of(client) < (FLOOR if release == PREVIOUS else LASTING_TIMES)
 
 
-@pytest.mark.parametrize("durability", [pytest.param("memory", marks=pytest.mark.release), "disk"])
-def test_update_and_back(durability: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("creator", "old", "durability", "level"),
+    [
+        (TOO_OLD, PREVIOUS, "disk", FLOOR),
+        (LATEST, LATEST, "disk", LASTING_TIMES),
+        pytest.param(PREVIOUS, PREVIOUS, "memory", FLOOR, marks=pytest.mark.release),
+        pytest.param(PREVIOUS, LATEST, "disk", FLOOR, marks=pytest.mark.release),
+        pytest.param(LATEST, LATEST, "memory", LASTING_TIMES, marks=pytest.mark.release),
+    ],
+)
+def test_update_and_back(
+    creator: str, old: str, durability: str, level: int, tmp_path: Path
+) -> None:
     """Clients of both versions write meanwhile. Datagrams are lost, doubled and reordered. Each
-    version leads as a minority and as a majority, and a leader of each is killed. The cluster with
-    disks begins below the floor, and goes back after its level has risen.
+    version leads as a minority and as a majority, and a leader of each is killed. The first
+    cluster begins below the floor, and goes back after its level has risen.
     """
-    creator = TOO_OLD if durability == "disk" else PREVIOUS
     cluster = cluster_of(creator, durability, tmp_path, drawn_faults=FAULTS)
     with cluster, cluster.client(timeout=LONG_TIMEOUT_S) as client:
-        if creator == TOO_OLD:
-            restart_with_previous(cluster, client)
+        if creator != old:
+            restart_with(old, cluster, client)
         wait_for_voters(client, *cluster.names)
         lease = client.grant_lease(600).id
         with (
-            ReleasedWriter(PREVIOUS, cluster, client) as released,
+            ReleasedWriter(old, cluster, client) as released,
             Writers(client, 2) as writers,
             client.watch("large", timeout=LONG_TIMEOUT_S) as watch,
         ):
             watch.read()
             use(cluster, client, watch, lease)
-            for release in (NEW, PREVIOUS):
+            for release in (NEW, old):
                 for name in cluster.names:
                     if name == "ss-1":
                         make_leader(cluster, client, name)
@@ -127,7 +137,7 @@ def test_update_and_back(durability: str, tmp_path: Path) -> None:
                     writers.wait_for_more(30, TIMEOUT_S)
                     assert client.compare().equal
                     check_all_understood(cluster)
-        assert level_of(client) == FLOOR
+        assert level_of(client) == level
         check_all_done(client, writers)
         check_all_done(client, released.writers)
 
@@ -148,7 +158,7 @@ def test_only_a_new_leader_raises_the_level_to_the_floor(
     monkeypatch.setattr(counting, "ASK_LEVEL_AGAIN_S", 0)
     cluster = cluster_of(TOO_OLD, "disk", tmp_path, options=STABLE_LEADER)
     with cluster, cluster.client(timeout=LONG_TIMEOUT_S) as client:
-        restart_with_previous(cluster, client)
+        restart_with(PREVIOUS, cluster, client)
         new = min({*cluster.names} - {cluster.leader(client)})
         roll(cluster, client, NEW, new)
         assert reads_for(1) and reads_for(2)
@@ -163,12 +173,18 @@ def test_only_a_new_leader_raises_the_level_to_the_floor(
 
 
 @pytest.mark.release
-def test_old_times_outlast_a_leader_after_the_level_is_raised(tmp_path: Path) -> None:
-    """Until then an idle cluster writes nothing. Afterwards no replica can go back."""
+@pytest.mark.parametrize("successor", [NEW, LATEST])
+def test_old_times_outlast_a_leader_after_the_level_is_raised(
+    successor: str, tmp_path: Path
+) -> None:
+    """Until then an idle cluster writes nothing. Afterwards no replica can go back to the previous
+    release. `successor` is the version of the next leader, so up to three versions run together.
+    """
     cluster = cluster_of(PREVIOUS, "disk", tmp_path, options=STABLE_LEADER)
     with cluster, cluster.client(timeout=LONG_TIMEOUT_S) as client:
         run_program(PREVIOUS, cluster, "leave_data")
-        roll(cluster, client, NEW, "ss-0", "ss-1")
+        roll(cluster, client, NEW, "ss-0")
+        roll(cluster, client, successor, "ss-1")
         make_leader(cluster, client, "ss-0")
         with pytest.raises(NotDone):
             client.raise_feature_level()

@@ -17,11 +17,15 @@ COMMITS = {
     "0.8.0": "c7c28925",
     "0.9.0": "8eacce50",
     "0.10.0": "796795cf",
+    "0.11.0": "ec826568",
 }
 RELEASES = tuple(COMMITS)
-PREVIOUS = RELEASES[-1]
-"""The only release whose replicas run beside those of this version."""
-TOO_OLD = RELEASES[-2]
+PREVIOUS = "0.10.0"
+"""The release whose highest level is the floor. A patch release does not change it."""
+COMPATIBLE = RELEASES[RELEASES.index(PREVIOUS) :]
+"""The releases whose replicas run beside those of this version."""
+LATEST = RELEASES[-1]
+TOO_OLD = RELEASES[RELEASES.index(PREVIOUS) - 1]
 COMPILER = ("cc", "-std=c11", "-fPIC", "-shared", "-fvisibility=hidden")
 
 
