@@ -326,12 +326,14 @@ class Log:
         return next((level for i, level in reversed(self._levels) if i <= index), self.base.level)
 
     def may_have_recovery(self) -> bool:
-        """False if no entry is from a recovery. Of compacted entries, that is not known.
+        """False if no entry is from a recovery.
 
         A leader begins its term with a NOOP. After the first term, only a recovery begins one with
         a membership.
         """
-        return self.base.index > 0 or any(
+        if self.base.index and self.level:
+            return True  # it may be compacted. Before that, its first leader has appended a level
+        return any(
             term > max(self.term_at(index - 1), FIRST_TERM) for index, term, _ in self._memberships
         )
 

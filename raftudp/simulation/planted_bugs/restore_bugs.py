@@ -65,7 +65,7 @@ def _without_placeholder(self: Server, request: OpenRequested, now_us: int) -> N
 
 
 def level_long_before_opening(seed: int) -> None:
-    """After a total loss, a new cluster gets its feature level with its first leader."""
+    """After a total loss, a leader of 0.11.0 gives a new cluster its level when it is elected."""
     with schedules.NewClusterWorld(seed, is_in_use=False) as world:
         operator = world.start_creation()
         world.run_until(lambda: any(one.state.cluster for one in world.pods.running()))

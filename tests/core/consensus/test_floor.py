@@ -51,10 +51,10 @@ def test_the_first_new_leader_raises_the_level_to_the_floor(one: OneServer) -> N
     assert [entry.kind for entry in one.win().entries] == [EntryKind.NOOP]
 
 
-@pytest.mark.parametrize("epoch", [1, 2])
+@pytest.mark.parametrize(("epoch", "is_compacted"), [(1, False), (2, False), (2, True)])
 @pytest.mark.parametrize("level_of_c", [None, FLOOR, FLOOR + 1])
 def test_a_new_cluster_opens_with_the_level_of_all_members(
-    level_of_c: int | None, epoch: int
+    level_of_c: int | None, epoch: int, is_compacted: bool
 ) -> None:
     """If one stays silent, that is the floor. After a total loss, the epoch is above 1."""
     one, request = OneServer(level=FLOOR + 1, floor=FLOOR), OpenRequested("open", level=FLOOR + 1)
@@ -62,6 +62,8 @@ def test_a_new_cluster_opens_with_the_level_of_all_members(
     one.receive = partial(one.receive, cluster=one.state.cluster)
     one.win()
     one.replicate("b", level=FLOOR + 1)
+    if is_compacted:
+        one.state.log.compact(one.state.commit_index)
     assert one.give(request).proposals[0].refusal is Refusal.NOT_READY
     if level_of_c:
         one.acknowledge("c", level=level_of_c)
