@@ -6,6 +6,7 @@ import inspect
 import sys
 import threading
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from contextvars import ContextVar
 from functools import partial
 from itertools import count
@@ -46,7 +47,7 @@ IN_USE: Final = (
 NOT_ENTERED: Final = "this thread or task did not enter this lock, and no other one holds it"
 NOT_ACQUIRED: Final = (
     "nothing was released, because the caller's own `acquire` has failed. Call `release`"
-    " only after `acquire` has returned True"
+    " only after `acquire` has returned True. For a task, run both with `asyncio.to_thread`"
 )
 FORKED_HOLDER: Final = (
     "the lock {!r} belongs to the parent process. A forked process can't see whether it is still"
@@ -283,6 +284,9 @@ class AcquireCall:
         self.lock = ref(lock)
         self.lacks_lock = True
         """False once the caller has the lock, by this call or a later one."""
+        self.is_pool_job = False
+        """Whether the result goes to a caller in another thread. See `_is_pool_job`."""
+        self.has_returned = False
         self.holder = ref(holder) if holder else None
         """The job that had the lock instead."""
         self.has_ended: Callable[[], bool] = lambda: True
@@ -349,6 +353,13 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
     def _user(self) -> LockUser:
         return fork_count(), self._current()
 
+    def _caller(self) -> object:
+        """The running task, or else `_current`. The tasks of one thread can share a `Lock` too."""
+        if "asyncio" in sys.modules:
+            with suppress(RuntimeError, AttributeError):  # no loop; another thread still imports it
+                return sys.modules["asyncio"].current_task() or self._current()
+        return self._current()
+
     def _new_job(self, kind: type[HeldT], timeout: float | None = None) -> LockJob[KeeperT, HeldT]:
         """`timeout` replaces that of the lock."""
         keeper = self._keeper()
@@ -381,7 +392,7 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         return call if call and call.lacks_lock and call.has_ended() else None
 
     def _is_holder(self) -> bool:
-        job, caller = self._running_job, self._current()
+        job, caller = self._running_job, self._caller()
         return job is not None and caller is not None and job.caller is caller
 
     async def _acquire(
@@ -401,6 +412,7 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
             raise
         finally:
             call.holder = ref(job) if (job := self._running_job) else None
+        call.has_returned = True
         # `threading.Condition` tries the lock that it holds.
         call.lacks_lock = not (is_taken or self._is_holder())
         if is_taken and previous:
@@ -432,6 +444,8 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
     def _may_release(self, *, is_pool_job: bool = False) -> bool:
         """False, or an error, if this call of `release` belongs to an `acquire` that has failed."""
         call, error = self._failed_call(), sys.exception()
+        if call and call.is_pool_job and call.has_returned:
+            call = None  # this thread has only polled for another caller
         if call and is_pool_job and not call.lost_to(self._running_job):
             call = None  # it was an earlier job of this thread, and the holder has changed since
         if self._is_holder():
@@ -521,7 +535,9 @@ class Lock(LockObject[ThreadKeeper, Held]):
         waits without a limit. Without arguments, it waits for the lock's timeout as `with` does,
         and then raises `LockHeld`. If no server answers in time, it raises `NotDone`.
         """
-        return run_blocking(self._acquire, *self._note_acquire(), self._enter, blocking, timeout)
+        call, previous = self._note_acquire()
+        call.is_pool_job = _is_pool_job(inspect.currentframe())
+        return run_blocking(self._acquire, call, previous, self._enter, blocking, timeout)
 
     def release(self) -> None:
         """Release the lock after `acquire`. Raises `LockLost` if it was lost before.
@@ -540,7 +556,7 @@ class Lock(LockObject[ThreadKeeper, Held]):
 
     def _enter_blocking(self, who: LockUser, timeout: float | None) -> Held:
         job = self._new_job(Held, timeout)
-        job.caller = self._current()
+        job.caller = self._caller()
         try:
             self._add(who, job)
             job.keeper.enter(job)

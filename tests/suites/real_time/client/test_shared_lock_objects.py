@@ -183,6 +183,29 @@ def test_a_thread_that_was_turned_away_frees_no_later_holder(
         pool.submit(lock.release).result()
 
 
+def test_a_pool_thread_can_poll_and_release_for_different_callers(servers: ScriptedServers) -> None:
+    with Client(servers.addresses, key=KEY) as client, ThreadPoolExecutor(1) as pool:
+        lock = client.lock("n", ttl=TTL_S)
+        for release in (lock.release, lambda: Lock.release(lock)):
+            assert lock.acquire() and not pool.submit(lock.acquire, False).result()
+            pool.submit(release).result()
+            assert not taken(servers)
+
+
+def test_the_tasks_of_one_thread_are_different_callers(servers: ScriptedServers) -> None:
+    async def second(lock: Lock) -> None:
+        fail_and_release(lock, False)
+
+    async def first(lock: Lock) -> None:
+        with lock:
+            with pytest.raises(RuntimeError):
+                await asyncio.create_task(second(lock))
+            assert taken(servers)
+
+    with Client(servers.addresses, key=KEY) as client:
+        asyncio.run(first(client.lock("n", ttl=TTL_S)))
+
+
 def test_a_task_can_poll_in_threads(servers: ScriptedServers) -> None:
     async def run(lock: Lock, other: Lock) -> None:
         asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
