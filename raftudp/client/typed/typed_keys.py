@@ -67,10 +67,10 @@ class TypedKeys(Generic[T]):
             unknown = None if data is None else UnknownFields(self._form, old, data)
         except ValueError as error:  # the decoder skips an unknown field without checking it
             raise self._invalid("the value of", key, error) from error
-        before = state_of(old)
+        before = _copy_of(old)
         new = function(old)
         if new is None and data is not None:
-            if state_of(old) != before and not is_empty(old):
+            if _copy_of(old) != before and not is_empty(old):
                 raise InvalidValue(
                     f"not done: the function changed the value of {key_text(key)!r} in place and"
                     " returned None, which would delete the key. Return the changed value, or"
@@ -107,6 +107,14 @@ class TypedKeys(Generic[T]):
         if type(error) is not msgspec.DecodeError:
             return ""
         return f". Write JSON. In a shell, type a value such as {_EXAMPLES}"
+
+
+def _copy_of(value: object) -> object:
+    """It differs after a change in place. JSON is much faster, but not every value has one."""
+    try:
+        return msgspec.json.encode(value)
+    except (TypeError, ValueError, RecursionError):
+        return state_of(value)
 
 
 def key_text(key: bytes) -> str:
