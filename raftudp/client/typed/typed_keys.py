@@ -113,7 +113,7 @@ def _copy_of(value: object) -> object:
     """It differs after a change in place. JSON is much faster, but not every value has one."""
     try:
         return msgspec.json.encode(value)
-    except (TypeError, ValueError, RecursionError):
+    except Exception:  # a user's class can raise any error
         return state_of(value)
 
 
