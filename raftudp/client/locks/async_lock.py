@@ -93,7 +93,7 @@ class AsyncLock(LockObject[TaskKeeper, AsyncHeld]):
         """Get the lock without a block. See `Lock.acquire`."""
         # An `async def` would not know its caller if `wait_for` or `gather` ran it in another task.
         call, previous = self._note_acquire()
-        enter = partial(self._enter, self._current())
+        enter = partial(self._enter, self._caller())
         started = self._acquire(call, previous, enter, blocking, timeout)
         call.has_ended = partial(_has_ended, ref(started))
         return started

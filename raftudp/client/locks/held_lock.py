@@ -354,11 +354,11 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         return fork_count(), self._current()
 
     def _caller(self) -> object:
-        """The running task, or else `_current`. The tasks of one thread can share a `Lock` too."""
+        """The running task, or else the thread. The tasks of one thread can share a `Lock` too."""
         if "asyncio" in sys.modules:
             with suppress(RuntimeError, AttributeError):  # no loop; another thread still imports it
-                return sys.modules["asyncio"].current_task() or self._current()
-        return self._current()
+                return sys.modules["asyncio"].current_task() or threading.current_thread()
+        return threading.current_thread()
 
     def _new_job(self, kind: type[HeldT], timeout: float | None = None) -> LockJob[KeeperT, HeldT]:
         """`timeout` replaces that of the lock."""
@@ -392,8 +392,7 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         return call if call and call.lacks_lock and call.has_ended() else None
 
     def _is_holder(self) -> bool:
-        job, caller = self._running_job, self._caller()
-        return job is not None and caller is not None and job.caller is caller
+        return (job := self._running_job) is not None and job.caller is self._caller()
 
     async def _acquire(
         self,
