@@ -107,13 +107,14 @@ def test_each_kind_of_result_with_a_revision_counts_as_seen() -> None:
 def test_no_stale_read_is_older_than_a_write(write: ClientOperation, kind: type) -> None:
     def with_receipt(request: Write) -> list[Called]:
         sequence, _, revision = world.state.commit(*request.commands)
-        return [Called(world.state.applied[-1].client_id, sequence, revision, CallStatus.DONE, b"")]
+        client_id = world.state.applied[-1].client_id
+        return [Called(client_id, sequence, revision, CallStatus.DONE, receipt)]
 
-    world = opened()
+    world, receipt = opened(), b"1 me" if kind is results.LockTaken else b""
     if kind in (results.LockTaken, results.LockUnwanted):
         world["ss-0"].script = for_kind(Write, with_receipt)
     result = expect(world.ask(write), kind)
-    assert result
+    assert result and getattr(result, "value", b"") == receipt
     leave_behind(world)
     world["ss-2"].state = opened().state
     expect(world.ask(GET), Found, applied_index=result.revision)

@@ -9,6 +9,7 @@ import pytest
 from raftudp.core.store.commands import Outcome, Put, PutWithTtl
 from raftudp.core.store.keys.commands import Failure, GrantLease, Increment, PutKey, Txn
 from raftudp.core.store.keys.counters import from_receipt
+from raftudp.core.store.keys.times_to_live import TimeToLive
 from raftudp.feature_level import COUNTERS, LASTING_TIMES
 from raftudp.limits import COUNTER_MAXIMUM, KEY_MEMORY_BYTES, LOCK_PREFIX, VALUE_BYTES_MAXIMUM
 from tests.core.store.applying import apply, read_all, write
@@ -72,6 +73,14 @@ def test_no_write_restarts_a_window() -> None:
     assert window.is_window and window.ttl_ms == TIMED.ttl_ms
     run(state, Txn((), (PutKey(b"n", b"5", keeps_lease=True),)), ADD, TIMED._replace(ttl_ms=9_000))
     assert state.get(b"n").value == b"7" and state.ttls.get(b"n") == window
+
+
+@pytest.mark.parametrize("level", [COUNTERS, LASTING_TIMES])
+@pytest.mark.parametrize("add", [ADD, TIMED._replace(lease=0), TIMED._replace(ttl_ms=0)])
+def test_a_plain_increment_restarts_the_time_of_a_put(add: Increment, level: int) -> None:
+    state = state_with(PutWithTtl(b"n", b"1", 9_000, None, None), add, level=level)
+    assert state.get(b"n").value == b"2"
+    assert state.ttls.get(b"n") == TimeToLive(state.last_applied, 9_000)
 
 
 def test_an_entry_of_level_9_gives_an_existing_key_no_expiry() -> None:

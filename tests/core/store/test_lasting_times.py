@@ -102,6 +102,8 @@ def test_a_long_time_counts_from_its_latest_renewal_or_recovery(seed: int) -> No
             if ttl.is_long:
                 age_us = now_us - applied_us[max(ttl.renewed_at, recovered_at)]
                 assert state.store.clock.passed_us(ttl.began_us) == max(age_us - UNCERTAIN_US, 0)
+            else:
+                assert not ttl.began_us
 
 
 @pytest.mark.parametrize("level", [COUNTERS, LASTING_TIMES])
@@ -124,3 +126,10 @@ def test_a_recovery_keeps_the_length_and_kind_of_each_time(seed: int) -> None:
     before = kinds()
     commit(state, recovery_of(state))
     assert kinds() == before
+
+
+def test_replicas_with_different_clocks_have_different_digests(seed: int) -> None:
+    state = random_state(seed)
+    copy = copied(state)
+    copy.store.clock.reading_us += 1
+    assert copy.digest() != state.digest()

@@ -233,6 +233,17 @@ def test_a_release_says_if_nobody_wants_the_lock(
     assert not is_unwanted(), "without a queue, the leader does not know who waits"
 
 
+def test_only_recent_failed_attempts_are_kept() -> None:
+    """One lock is wanted all the time, and each other one once."""
+    queues = Leader().queues
+    for number in range(9):
+        now_us = number * CONTENDED_US * 2 // 3
+        for key in (KEY, KEY + b"%d" % number):
+            queues.note_failed_attempt(key, now_us)
+            assert queues.is_wanted(key, now_us)
+        assert len(queues._failed_us) <= 3
+
+
 def test_a_repeated_attempt_gets_its_own_token_or_none(
     cluster: InMemoryCluster, client: InMemoryClient, leader: Node
 ) -> None:

@@ -5,20 +5,29 @@ from __future__ import annotations
 import pytest
 
 from raftudp.core.consensus.inputs import CommandsProposed
-from raftudp.core.store.commands import Delete, PutWithTtl
-from raftudp.core.store.keys.commands import AdvanceEpoch, GrantLease, Increment
+from raftudp.core.consensus.state import NEVER
+from raftudp.core.store.commands import Delete, Operation, PutWithTtl
+from raftudp.core.store.keys.commands import AdvanceEpoch, ExpireLease, GrantLease, Increment
 from raftudp.core.store.keys.leases import lease_name
 from raftudp.core.store.state_machine import ReplicatedState
-from raftudp.feature_level import LASTING_TIMES
-from raftudp.formats.wire.client_messages import renewal_of
-from raftudp.server.replica.expiry.ticks import Ticks
+from raftudp.feature_level import COUNTERS, LASTING_TIMES
+from raftudp.formats.wire.client_messages import (
+    LifetimeAnswer,
+    LifetimeRequest,
+    RenewalAnswer,
+    renewal_of,
+)
+from raftudp.limits import LOCK_PREFIX
+from raftudp.server.replica.expiry.ticks import TICK_INTERVAL_US, Ticks
 from raftudp.server.replica.expiry.ttl_expiry import LeaseExpiry, TtlExpiry, leader_command
 from raftudp.server.replica.scheduling.log_work import LogWork
 from tests.core.store.applying import execute, loaded_from, machine_with_session, read_all
+from tests.in_memory_cluster import ELECTION_US, InMemoryCluster, one_replica
 
 SECOND = 1_000_000
 HOUR_MS = 3_600_000
 QUOTA = Increment(b"k", 1, 1, HOUR_MS)
+LONG_TIMES = [QUOTA, PutWithTtl(b"k", b"", HOUR_MS, None, None), GrantLease(7, HOUR_MS)]
 
 
 class TimingLeader:
@@ -146,3 +155,101 @@ def test_a_recovery_starts_all_times_again(state: ReplicatedState) -> None:
     leader.proposed.append(leader_command(AdvanceEpoch(1, epoch)))
     leader.run(2)
     assert leader.left_s == 3_601
+
+
+@pytest.mark.parametrize("write", LONG_TIMES)
+def test_a_leader_knows_the_time_left_before_it_has_loaded_it(
+    state: ReplicatedState, write: Operation
+) -> None:
+    execute(state, write)
+    TimingLeader(state).run(100)
+    assert 0 <= TimingLeader(state).left_s - TimingLeader(state, unapplied=1).left_s <= 1
+
+
+def test_a_former_leader_has_nothing_left_to_propose(state: ReplicatedState) -> None:
+    """In a later term, its ends would ignore the renewals of other leaders."""
+    writes = [*LONG_TIMES, PutWithTtl(LOCK_PREFIX + b"a", b"", HOUR_MS, 0, 1)]
+    execute(state, *writes)
+    leader = TimingLeader(state)
+    leader.run(12)
+    assert leader.renew() is None
+    proposers = leader.keys, leader.leases, leader.ticks
+    for one in proposers:
+        one.stop()
+    execute(state, *writes)
+    leader.run(12, commits=False)
+    assert not leader.proposed and {one.alarm.deadline_us() for one in proposers} == {NEVER}
+
+
+def test_each_term_counts_only_its_own_time(cluster: InMemoryCluster) -> None:
+    """With four terms, one of the three replicas leads for a second time."""
+    cluster.write(QUOTA)
+    cluster.run(SECOND)
+    for _ in range(3):
+        earlier, began_us = cluster.leader(), cluster.now_us
+        reading_us = earlier.state.store.clock.reading_us
+        cluster.cut_off.add(earlier.name)
+        cluster.run(ELECTION_US)
+        cluster.cut_off.clear()
+        cluster.run(TICK_INTERVAL_US)
+        counted_us = cluster.leader().state.store.clock.reading_us - reading_us
+        assert 0 < counted_us <= cluster.now_us - began_us
+
+
+@pytest.mark.parametrize("level", [COUNTERS, LASTING_TIMES])
+@pytest.mark.parametrize("write", LONG_TIMES)
+def test_an_idle_leader_ticks_once_it_has_a_long_time_and_the_level(
+    write: Operation, level: int
+) -> None:
+    cluster = InMemoryCluster(1).run_version(level).create_cluster()
+    cluster.write(write)
+    if level < LASTING_TIMES:
+        cluster.run_version(LASTING_TIMES).run(2 * TICK_INTERVAL_US)
+        cluster.raise_level(LASTING_TIMES)
+    cluster.run(TICK_INTERVAL_US + SECOND)
+    assert cluster.leader().state.store.clock.reading_us == TICK_INTERVAL_US
+
+
+def test_an_idle_leader_logs_a_renewal_at_once() -> None:
+    """Its holder would otherwise get no confirmation, and give the lease up."""
+    cluster = one_replica()
+    client, leader, renewal = cluster.connect(), cluster.leader(), renewal_of(lease_name(7))
+    client.execute(GrantLease(7, HOUR_MS))
+    cluster.run(TICK_INTERVAL_US + SECOND)
+    client.send(leader, renewal)
+    cluster.run(0)
+    assert client.ask(leader, renewal, RenewalAnswer).ttls_ms == (HOUR_MS,)
+
+
+@pytest.mark.parametrize("write", LONG_TIMES)
+def test_only_a_counter_is_reported_as_a_window(write: Operation) -> None:
+    cluster = one_replica()
+    cluster.write(write)
+    answer = cluster.connect().ask(cluster.leader(), LifetimeRequest(1, b"k"), LifetimeAnswer)
+    assert answer.is_window == (write is QUOTA)
+
+
+def test_a_leader_that_is_elected_again_measures_from_its_election() -> None:
+    """Its first term ends between two ticks."""
+    cluster = one_replica()
+    cluster.write(QUOTA)
+    cluster.run(2 * SECOND)
+    ended_us = cluster.now_us
+    cluster.recover()
+    cluster.run(ended_us + TICK_INTERVAL_US - 1 - cluster.now_us)
+    assert cluster.leader().state.store.clock.reading_us == 0
+    cluster.run(TICK_INTERVAL_US)
+    assert cluster.leader().state.store.clock.reading_us == TICK_INTERVAL_US
+
+
+@pytest.mark.parametrize("ttl_s", [10, 400])
+def test_a_leader_of_level_9_proposes_only_the_expiry(ttl_s: int) -> None:
+    """Replicas of 0.10.0 can't apply ticks and logged renewals."""
+    state = machine_with_session()
+    state.apply_level(2, COUNTERS)
+    execute(state, GrantLease(7, ttl_s * 1_000))
+    leader = TimingLeader(state)
+    for answer in (ttl_s * 1_000, None):
+        assert leader.renew() == answer
+        leader.run(ttl_s + 2, commits=False)
+    assert {*leader.proposed} == {leader_command(ExpireLease(7, state.last_applied))}
