@@ -374,7 +374,7 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         the caller's previous one if that has failed.
         """
         call, previous = AcquireCall(self, self._running_job), self._failed_call()
-        kept = [
+        kept: list[AcquireCall] = [
             one for one in _OWN_CALLS.get() if one.lacks_lock and one.lock() not in (self, None)
         ]
         _OWN_CALLS.set((call, *kept))
