@@ -39,8 +39,8 @@ from raftudp.gateways.shared.access.token_file import read_token_file
 from raftudp.gateways.shared.access.tokens import TokenHash, TokenRecord
 from raftudp.gateways.shared.access.users_file import read_users_file
 from raftudp.limits import PASSWORD_BYTES_MAXIMUM
-from raftudp_shell.entry import client_addresses
-from raftudp_shell.texts import visible
+from raftudp_shell.parsing.texts import visible
+from raftudp_shell.program.options import client_addresses
 
 _YEARS_MAXIMUM: Final = 100
 _URL: Final = f"http://127.0.0.1:{PORT}"

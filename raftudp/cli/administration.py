@@ -27,8 +27,8 @@ from raftudp.limits import IDENTIFIER_BYTES
 from raftudp.operations.administration.administrative_command import TIMEOUT_S, Confirm
 from raftudp.operations.administration.backup_places import STANDARD_STREAM, StandardOutput
 from raftudp.system.kubernetes.config_map_names import METAVAR
-from raftudp_shell.entry import WrongSettings
-from raftudp_shell.output import Output
+from raftudp_shell.printing.output import Output
+from raftudp_shell.program.options import WrongSettings
 
 if TYPE_CHECKING:
     from raftudp.operations.administration.cluster_creation import CreatedCluster

@@ -32,8 +32,8 @@ from raftudp.operations.administration.backup import back_up
 from raftudp.operations.administration.backup_file import BackupFacts
 from raftudp.operations.administration.backup_places import Destination
 from raftudp.operations.administration.regular_backups import recorded_run
-from raftudp_shell.entry import WrongSettings, client_addresses
-from raftudp_shell.output import Output
+from raftudp_shell.printing.output import Output
+from raftudp_shell.program.options import WrongSettings, client_addresses
 
 _FIELDS: Final = (
     *("file", "cluster_id", "epoch", "index", "keys", "size_bytes"),

@@ -38,10 +38,10 @@ from raftudp.limits import (
 from raftudp.operations.benchmark import report
 from raftudp.operations.benchmark.load import Level, LoadGenerator
 from raftudp.operations.benchmark.workload import KEYS_DEFAULT, Workload
-from raftudp_shell.command_results import ExitStatus
-from raftudp_shell.entry import WrongSettings, client_addresses
-from raftudp_shell.rendering import console
-from raftudp_shell.signals import Ended, ending_by_signals
+from raftudp_shell.printing.command_results import ExitStatus
+from raftudp_shell.printing.rendering import console
+from raftudp_shell.program.options import WrongSettings, client_addresses
+from raftudp_shell.running.signals import Ended, ending_by_signals
 
 OUTSTANDING_DEFAULT: Final = "1,16,64,256,1000"
 FILLING_OUTSTANDING: Final = 1_000

@@ -13,16 +13,16 @@ from click.shell_completion import ShellComplete
 from raftudp.cli.dispatch import is_for_shell
 from raftudp.common.connection import find_connection
 from raftudp.errors import ConfigurationError, RaftudpError
-from raftudp_shell import shell_program
-from raftudp_shell.arguments import HELP, JSON
-from raftudp_shell.command_table import command_tree
-from raftudp_shell.launcher import connection_in
-from raftudp_shell.line_completion import next_words
-from raftudp_shell.lookups import Lookups
-from raftudp_shell.program_arguments import CONNECTION_OPTIONS, ProgramArguments, separate
-from raftudp_shell.servers import Servers
-from raftudp_shell.shell_session import connect
-from raftudp_shell.value_files import paths_beginning
+from raftudp_shell.parsing.arguments import HELP, JSON
+from raftudp_shell.parsing.command_table import command_tree
+from raftudp_shell.program import shell_program
+from raftudp_shell.program.launcher import connection_in
+from raftudp_shell.program.program_arguments import CONNECTION_OPTIONS, ProgramArguments, separate
+from raftudp_shell.program.session import connect
+from raftudp_shell.reading.line_completion import next_words
+from raftudp_shell.running.lookups import Lookups
+from raftudp_shell.running.servers import Servers
+from raftudp_shell.running.value_files import paths_beginning
 
 LOOKUP_TIMEOUT_S: Final = 2.0
 """How long the Tab key waits for the cluster."""

@@ -11,8 +11,8 @@ from itertools import count
 from typing import Final, NoReturn
 
 from raftudp.cli.misspelt_settings import misspelt_settings
-from raftudp_shell.command_table import command_tree
-from raftudp_shell.program_arguments import separate
+from raftudp_shell.parsing.command_table import command_tree
+from raftudp_shell.program.program_arguments import separate
 
 _LEASE_RUN: Final = ["lease", "run"]
 
@@ -54,7 +54,7 @@ def program() -> NoReturn:
         from raftudp.cli import main  # noqa: PLC0415 (a shell command does not load it)
 
         main.program()
-    from raftudp_shell.launcher import launch  # noqa: PLC0415 (a replica does not load it)
+    from raftudp_shell.program.launcher import launch  # noqa: PLC0415 (a replica does not load it)
 
     with suppress(OSError):
         for warning in misspelt_settings(os.environ):

@@ -19,7 +19,7 @@ from raftudp.gateways.etcd.etcd_variables import dropped_restrictions
 from raftudp.gateways.etcd.loading import etcd_api
 from raftudp.limits import ETCD_OPERATIONS_MAXIMUM, TRANSACTION_KEYS_MAXIMUM
 from raftudp.system.network.addresses import parse_host_port
-from raftudp_shell.entry import WrongSettings
+from raftudp_shell.program.options import WrongSettings
 
 
 @click.command(

@@ -11,7 +11,7 @@ from raftudp.cli.administration import explaining, overdue_option
 from raftudp.client.blocking_client import Client
 from raftudp.common.program import examples, key_file_option, some_servers_option
 from raftudp.operations.administration.regular_backups import update_report
-from raftudp_shell.entry import WrongSettings, client_addresses
+from raftudp_shell.program.options import WrongSettings, client_addresses
 
 
 @click.command(

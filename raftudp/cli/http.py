@@ -14,7 +14,7 @@ from raftudp.gateways.http.gateway_settings import PORT
 from raftudp.gateways.http.loading import gateway_api
 from raftudp.gateways.shared.settings import parse_token_limits
 from raftudp.limits import HTTP_TOKEN_LOCK_WAITS_MAXIMUM
-from raftudp_shell.entry import WrongSettings
+from raftudp_shell.program.options import WrongSettings
 
 
 @click.command(

@@ -26,8 +26,8 @@ from raftudp.system.kubernetes.stuck_pods import replace_stuck_pods
 from raftudp.system.marker.config_map_marker import ConfigMapMarker
 from raftudp.system.marker.locations import marker_at
 from raftudp.system.network.addresses import parse_named_servers
-from raftudp_shell.entry import WrongSettings
-from raftudp_shell.output import Output
+from raftudp_shell.printing.output import Output
+from raftudp_shell.program.options import WrongSettings
 
 
 @click.command(

@@ -33,7 +33,7 @@ from raftudp.operations.administration.backup_places import source_at
 from raftudp.operations.administration.change_counts import ChangeCount
 from raftudp.operations.administration.restore_plan import RestoreOptions, RestorePlanner
 from raftudp.operations.administration.restored_tokens import names_in
-from raftudp_shell.texts import counted
+from raftudp_shell.parsing.texts import counted
 
 _FACTS: Final = (
     "cluster_id",

@@ -13,14 +13,14 @@ from raftudp.client.inspection.json_fields import item_fields
 from raftudp.common.program import FAILED
 from raftudp.core.store.keys.items import Item
 from raftudp.errors import BackupError, DamageError, MachineError
-from raftudp_shell.reserved_keys import is_hidden
+from raftudp_shell.printing.reserved_keys import is_hidden
 
 
 def show_keys(read: Callable[[], Iterable[Item]], *, as_json: bool) -> None:
     """Print the keys that are not hidden."""
-    from raftudp_shell.command_results import LongResult  # noqa: PLC0415  # it loads the client
-    from raftudp_shell.long_results import item_texts, json_lines  # noqa: PLC0415  # the same
-    from raftudp_shell.output import Output  # noqa: PLC0415  # the same
+    from raftudp_shell.printing.command_results import LongResult  # noqa: PLC0415  # it loads the client
+    from raftudp_shell.printing.long_results import item_texts, json_lines  # noqa: PLC0415  # the same
+    from raftudp_shell.printing.output import Output  # noqa: PLC0415  # the same
 
     if not as_json:
         click.echo()

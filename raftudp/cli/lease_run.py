@@ -40,7 +40,7 @@ from raftudp.common.start import start_collecting
 from raftudp.common.system import IS_LINUX
 from raftudp.errors import ConfigurationError, InvalidRequest, LeaseNotFound, RaftudpError
 from raftudp.system.kubernetes.config_map_names import CONFIG_MAP
-from raftudp_shell.entry import WrongSettings, client_addresses
+from raftudp_shell.program.options import WrongSettings, client_addresses
 
 _NAME: Final = "raftudp lease run"
 

@@ -21,7 +21,7 @@ from raftudp.common.program import duration, examples, key_file_option, option, 
 from raftudp.common.system import IS_LINUX
 from raftudp.errors import ConfigurationError, InvalidRequest, LockHeld, RaftudpError
 from raftudp.limits import TTL_MS_MAXIMUM, TTL_MS_MINIMUM
-from raftudp_shell.entry import WrongSettings, client_addresses
+from raftudp_shell.program.options import WrongSettings, client_addresses
 
 HELD_BY_ANOTHER: Final = 124
 _LEASE_S_MAXIMUM: Final = TTL_MS_MAXIMUM / 1_000

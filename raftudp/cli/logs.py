@@ -30,7 +30,7 @@ from raftudp.timeline.merged_logs.kubectl import Kubectl, KubectlError
 from raftudp.timeline.merged_logs.lines import LEVELS, NO_TIME, MergedLine, Selection
 from raftudp.timeline.merged_logs.merger import NEW_WAIT_S, LogMerger
 from raftudp.timeline.merged_logs.sources import AllEnded, PastExpected, Problem, Sources
-from raftudp_shell.signals import Ended, ending_by_signals
+from raftudp_shell.running.signals import Ended, ending_by_signals
 
 NO_INPUT: Final = (
     "there are no log lines. Name files, or use a pipe; `kubectl exec` needs -i. For pods, run:\n"

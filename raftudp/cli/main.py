@@ -13,8 +13,8 @@ from raftudp.cli.misspelt_settings import misspelt_settings
 from raftudp.common.program import SETTINGS, run
 from raftudp.common.start import loading, start_collecting
 from raftudp.version import VERSION_MESSAGE, __version__
-from raftudp_shell.command_table import command_tree
-from raftudp_shell.other_tools import about_other_tool
+from raftudp_shell.parsing.command_table import command_tree
+from raftudp_shell.parsing.other_tools import about_other_tool
 
 COMMANDS: Final = {
     "access": "raftudp.cli.access:access",
@@ -35,7 +35,7 @@ COMMANDS: Final = {
     "restore": "raftudp.cli.restore:restore_command",
     "serve": "raftudp.cli.serve:serve",
     "setup": "raftudp.cli.setup:setup",
-    "shell": "raftudp_shell.shell_program:main",
+    "shell": "raftudp_shell.program.shell_program:main",
     "simulate": "raftudp.cli.simulate:simulate",
     "skip": "raftudp.cli.skip:skip",
     "sync-secrets": "raftudp.cli.sync_secrets:sync_secrets",

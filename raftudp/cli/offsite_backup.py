@@ -26,8 +26,8 @@ from raftudp.common.program import (
 from raftudp.operations.administration.administrative_command import TIMEOUT_S, CommandSettings
 from raftudp.operations.administration.offsite_backup import UploadSettings, back_up_offsite
 from raftudp.operations.administration.regular_backups import recorded_run
-from raftudp_shell.entry import client_addresses
-from raftudp_shell.output import Output
+from raftudp_shell.printing.output import Output
+from raftudp_shell.program.options import client_addresses
 
 
 @click.command(

@@ -20,8 +20,8 @@ from raftudp.operations.administration import quorum_recovery as recovery
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.system.marker.locations import marker_at
 from raftudp.system.network.addresses import parse_named_servers
-from raftudp_shell.entry import WrongSettings
-from raftudp_shell.output import Output
+from raftudp_shell.printing.output import Output
+from raftudp_shell.program.options import WrongSettings
 
 
 @click.command(

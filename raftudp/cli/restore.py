@@ -56,9 +56,9 @@ from raftudp.operations.administration.restore_plan import RestoreOptions
 from raftudp.operations.administration.restored_tokens import KEEP_TOKENS
 from raftudp.system.marker.locations import marker_at
 from raftudp.system.network.addresses import parse_named_servers
-from raftudp_shell.entry import WrongSettings
-from raftudp_shell.output import Output
-from raftudp_shell.texts import counted
+from raftudp_shell.parsing.texts import counted
+from raftudp_shell.printing.output import Output
+from raftudp_shell.program.options import WrongSettings
 
 _FIELDS: Final = (
     "file",

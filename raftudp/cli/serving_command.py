@@ -35,7 +35,7 @@ from raftudp.gateways.shared.settings import (
 from raftudp.server.runtime.configuration import LOG_FORMATS, LOG_LEVELS
 from raftudp.system.kubernetes.config_map_names import METAVAR
 from raftudp.system.network.addresses import HostPort, parse_host_port
-from raftudp_shell.entry import WrongSettings, client_addresses
+from raftudp_shell.program.options import WrongSettings, client_addresses
 
 if TYPE_CHECKING:
     from raftudp.gateways.shared.gateway import Gateway

@@ -45,7 +45,7 @@ from raftudp.operations.systemd.machine_files import (
 )
 from raftudp.server.runtime.configuration import configuration_from
 from raftudp.system.network.addresses import HostPort, parse_host_port
-from raftudp_shell.entry import WrongSettings
+from raftudp_shell.program.options import WrongSettings
 
 ANSWER_TIMEOUT_S: Final = 20.0
 PAUSE_S: Final = 0.1

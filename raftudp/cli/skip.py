@@ -19,8 +19,8 @@ from raftudp.common.program import (
 from raftudp.limits import INTEGER_MAXIMUM
 from raftudp.operations.administration.administrative_command import TIMEOUT_S
 from raftudp.operations.administration.command_skipping import skip_command
-from raftudp_shell.entry import client_addresses
-from raftudp_shell.output import Output
+from raftudp_shell.printing.output import Output
+from raftudp_shell.program.options import client_addresses
 
 
 @click.command(

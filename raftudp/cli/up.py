@@ -40,12 +40,12 @@ from raftudp.operations.local.process_manager import CREATION_TIMEOUT_S, Process
 from raftudp.operations.local.temporary_directory import TemporaryDirectory, remove_abandoned
 from raftudp.system.marker.content import MarkerContent, MarkerState
 from raftudp.system.marker.file_marker import FileMarker
-from raftudp_shell.command_results import ExitStatus
-from raftudp_shell.entry import EXIT_STATUS_HELP, WrongSettings, reading_options
-from raftudp_shell.output import Output
-from raftudp_shell.shell_session import run_shell
-from raftudp_shell.signals import Ended, ending_by_signals, undisturbed
-from raftudp_shell.texts import visible
+from raftudp_shell.parsing.texts import visible
+from raftudp_shell.printing.command_results import ExitStatus
+from raftudp_shell.printing.output import Output
+from raftudp_shell.program.options import EXIT_STATUS_HELP, WrongSettings, reading_options
+from raftudp_shell.program.session import run_shell
+from raftudp_shell.running.signals import Ended, ending_by_signals, undisturbed
 
 WATCH_INTERVAL_S = 0.2
 _IN_MEMORY = (

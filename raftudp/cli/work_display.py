@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from raftudp.common.clock import monotonic_s
 from raftudp.operations.administration.administrative_command import Confirm
-from raftudp_shell.output import Output
+from raftudp_shell.printing.output import Output
 
 if TYPE_CHECKING:
     from rich.progress import Progress

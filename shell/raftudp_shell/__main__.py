@@ -9,7 +9,7 @@ from raftudp.common.start import start
 
 def program() -> NoReturn:
     """Run the program `raftudp-shell`."""
-    start("raftudp_shell.launcher")
+    start("raftudp_shell.program.launcher")
 
 
 if __name__ == "__main__":

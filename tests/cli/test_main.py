@@ -15,8 +15,8 @@ from raftudp.cli.dispatch import is_for_shell, program
 from raftudp.cli.main import COMMANDS, main
 from raftudp.common.connection import recorded
 from raftudp.common.program import run
-from raftudp_shell.entry import WrongSettings
-from raftudp_shell.shell_program import main as shell_command
+from raftudp_shell.program.options import WrongSettings
+from raftudp_shell.program.shell_program import main as shell_command
 from tests.command_runner import CommandRunner
 
 

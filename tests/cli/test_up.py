@@ -12,7 +12,7 @@ import pytest
 from raftudp import native
 from raftudp.cli import up
 from raftudp.common.connection import ConnectionSettings
-from raftudp_shell.output import Output
+from raftudp_shell.printing.output import Output
 from tests.command_runner import CommandRunner
 
 

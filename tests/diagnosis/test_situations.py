@@ -30,7 +30,8 @@ from raftudp.operations.administration.cluster_creation import (
 from raftudp.operations.administration.quorum_recovery import Recovered, recover
 from raftudp.server.runtime.log.telemetry import Telemetry
 from raftudp.server.runtime.marker_file.marker_watch import MarkerWatch
-from raftudp_shell.commands import server_status, why
+from raftudp_shell.running.commands import status as server_status
+from raftudp_shell.running.commands import why
 from tests.diagnosis.situation import Situation
 from tests.server.runtime.server_statuses import LEADER
 from tests.shell.fakes import ADDRESSES, CLUSTER, context_for

@@ -35,14 +35,14 @@ from raftudp.operations.administration.administrative_command import Confirm
 from raftudp.operations.administration.cluster_creation import CreatedCluster
 from raftudp.operations.administration.quorum_recovery import Recovered
 from raftudp.operations.local.process_failure import ProcessFailure
-from raftudp_shell.command_results import ExitStatus
-from raftudp_shell.command_table import command_tree
-from raftudp_shell.context import CommandContext
-from raftudp_shell.line_runner import Runner
-from raftudp_shell.lookups import Lookups
-from raftudp_shell.output import Output
-from raftudp_shell.servers import Servers
-from raftudp_shell.shell_session import run_shell
+from raftudp_shell.parsing.command_table import command_tree
+from raftudp_shell.printing.command_results import ExitStatus
+from raftudp_shell.printing.output import Output
+from raftudp_shell.program.session import run_shell
+from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.line_runner import Runner
+from raftudp_shell.running.lookups import Lookups
+from raftudp_shell.running.servers import Servers
 
 Captured = pytest.CaptureFixture[str]
 ADDRESSES = {f"ss-{number}": f"127.0.0.1:{6000 + number}" for number in range(3)}

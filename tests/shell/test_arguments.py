@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp_shell.arguments import (
+from raftudp_shell.parsing.arguments import (
     CommandCall,
     HelpWanted,
     Node,
@@ -17,9 +17,9 @@ from raftudp_shell.arguments import (
     locate,
     parse,
 )
-from raftudp_shell.command_table import command_tree
-from raftudp_shell.commands import key_transaction
-from raftudp_shell.words import Words, words_of
+from raftudp_shell.parsing.command_table import command_tree
+from raftudp_shell.parsing.words import Words, words_of
+from raftudp_shell.running.commands import submit_transaction
 
 SHELL = command_tree(with_start=False)
 LOCAL_SHELL = command_tree(with_start=True)
@@ -214,7 +214,7 @@ def test_escape_sequences_are_read_if_that_is_wanted() -> None:
         assert found.values == ("k", value)
     line = r"""submit transaction "write k 'a\n\x27b'" 'is q 1' --escapes"""
     found = parse_call(SHELL, line)
-    assert key_transaction.parse(found.values).put == {b"k": b"a\n'b"}
+    assert submit_transaction.parse(found.values).put == {b"k": b"a\n'b"}
     with pytest.raises(WrongUsage, match=r"'\\d' is not an escape sequence: known are \\n"):
         parse(SHELL, r"put k \d --escapes")
 

@@ -10,7 +10,7 @@ import pytest
 from raftudp.errors import BackupError
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.regular_backups import recorded_run
-from raftudp_shell.command_results import ExitStatus
+from raftudp_shell.printing.command_results import ExitStatus
 from tests.shell.fakes import Captured, FakeCluster, run
 
 ENDINGS = {"fails": BackupError("failed"), "killed": SystemExit()}

@@ -7,8 +7,8 @@ from unittest import mock
 
 import pytest
 
-from raftudp_shell.command_table import command_tree
-from raftudp_shell.line_completion import complete
+from raftudp_shell.parsing.command_table import command_tree
+from raftudp_shell.reading.line_completion import complete
 from tests.shell.fakes import FakeCluster, context_for
 
 KEYS = {b"alpha": (b"1", 1), b"alpine": (b"2", 2), b"my key": (b"3", 3), b"it's": (b"4", 4)}

@@ -7,8 +7,8 @@ from itertools import permutations
 
 import pytest
 
-from raftudp_shell import staged_keys
-from raftudp_shell.key_files.formats import read_keys
+from raftudp_shell.running import staged_keys
+from raftudp_shell.running.key_files.formats import read_keys
 from tests.shell.test_large_files import KEYS, limit_entries, outcome, text_in
 
 

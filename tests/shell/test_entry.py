@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from raftudp.errors import ConfigurationError
-from raftudp_shell.command_results import ExitStatus
-from raftudp_shell.entry import client_addresses
-from raftudp_shell.shell_program import main
+from raftudp_shell.printing.command_results import ExitStatus
+from raftudp_shell.program.options import client_addresses
+from raftudp_shell.program.shell_program import main
 from tests.command_runner import CommandRunner
 from tests.shell.fakes import Captured, run_piped
 

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from raftudp.limits import VALUE_BYTES_MAXIMUM
-from raftudp_shell.command_results import ExitStatus
-from raftudp_shell.shell_session import run_shell
-from raftudp_shell.value_files import as_utf8, paths_beginning
+from raftudp_shell.printing.command_results import ExitStatus
+from raftudp_shell.program.session import run_shell
+from raftudp_shell.running.value_files import as_utf8, paths_beginning
 from tests.shell.fakes import Captured, FakeCluster, run
 
 BINARY = bytes(range(256)) + b"\n"

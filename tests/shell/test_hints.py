@@ -10,9 +10,9 @@ from raftudp.cli.dispatch import is_for_shell
 from raftudp.common.durations import parse_duration
 from raftudp.diagnosis.finding import Finding
 from raftudp.errors import NoAnswer
-from raftudp_shell.command_results import ExitStatus
-from raftudp_shell.commands import why
-from raftudp_shell.lifetimes import time_left_text
+from raftudp_shell.printing.command_results import ExitStatus
+from raftudp_shell.running.commands import why
+from raftudp_shell.running.lifetimes import time_left_text
 from tests.shell.fakes import (
     Captured,
     FakeCluster,

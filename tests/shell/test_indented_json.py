@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftudp_shell.indented_json import indented_lines
+from raftudp_shell.printing.indented_json import indented_lines
 
 
 def test_numbers_duplicate_keys_and_escapes_stay() -> None:

@@ -6,8 +6,8 @@ from textwrap import dedent
 
 import pytest
 
-from raftudp_shell.command_results import TableLayout
-from raftudp_shell.item_table import ItemRow, table_texts
+from raftudp_shell.printing.command_results import TableLayout
+from raftudp_shell.printing.item_table import ItemRow, table_texts
 
 
 def shown(width: int, *rows: ItemRow) -> str:

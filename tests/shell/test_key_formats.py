@@ -16,8 +16,8 @@ from raftudp.common.user_text import decode_chunks
 from raftudp.core.store.keys.items import Item
 from raftudp.errors import NoAnswer
 from raftudp.limits import VALUE_BYTES_MAXIMUM
-from raftudp_shell.commands import key_import
-from raftudp_shell.key_files.formats import FORMATS, lines_in, read_keys
+from raftudp_shell.running.commands import import_
+from raftudp_shell.running.key_files.formats import FORMATS, lines_in, read_keys
 from tests.shell.fakes import Captured, FakeCluster, run
 
 SYNTAX = st.text("\\\"'$`#= \t\r\nnxu0{}[]:,é\xa0")
@@ -185,7 +185,7 @@ def test_the_size_of_a_file_is_limited(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, text: str, status: int
 ) -> None:
     """A larger file is refused, and not cut."""
-    monkeypatch.setattr(key_import, "IMPORT_BYTES_MAXIMUM", 4)
+    monkeypatch.setattr(import_, "IMPORT_BYTES_MAXIMUM", 4)
     (tmp_path / "f").write_text(text)
     assert run(FakeCluster(), f"import '{tmp_path}/f' --dry-run") == status
 

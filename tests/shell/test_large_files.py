@@ -26,9 +26,9 @@ from raftudp.limits import (
     MIB,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp_shell import staged_keys
-from raftudp_shell.key_files import text_window
-from raftudp_shell.key_files.formats import FORMATS, lines_in, read_keys
+from raftudp_shell.running import staged_keys
+from raftudp_shell.running.key_files import text_window
+from raftudp_shell.running.key_files.formats import FORMATS, lines_in, read_keys
 from tests.shell.fakes import Captured, FakeCluster, run
 
 KEYS = {b"k%03d" % number: b"line\n%d'" % number for number in range(100)}
@@ -178,9 +178,9 @@ def test_a_python_without_sqlite_gets_advice() -> None:
 import sys
 sys.modules["sqlite3"] = None
 from raftudp import NotDone
-from raftudp_shell.commands import key_import
+from raftudp_shell.running.commands import import_
 try:
-    key_import.run(None, "keys.json")
+    import_.run(None, "keys.json")
 except NotDone as error:
     print(error)
 """

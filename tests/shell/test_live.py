@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp_shell.arguments import WrongUsage
-from raftudp_shell.command_results import ExitStatus
-from raftudp_shell.commands.live import show_live
-from raftudp_shell.live_view import BOLD, RED, Line
-from raftudp_shell.screen import Screen, whole_screen
+from raftudp_shell.parsing.arguments import WrongUsage
+from raftudp_shell.printing.command_results import ExitStatus
+from raftudp_shell.printing.live_view import BOLD, RED, Line
+from raftudp_shell.printing.screen import Screen, whole_screen
+from raftudp_shell.running.commands.status_live import show_live
 from tests.shell.fakes import Captured, FakeCluster, context_for, run
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from raftudp.core.consensus.trace import Action
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, Figure, HistoryAnswer, PastEvent
-from raftudp_shell.live_view import LiveView
+from raftudp_shell.printing.live_view import LiveView
 from tests.shell.fakes import ADDRESSES, FakeCluster
 
 NOON_S = datetime(2026, 7, 1, 12).timestamp()  # in local time, as it is shown

@@ -8,9 +8,9 @@ import pytest
 
 from raftudp.client.locks.lock_progress import key_of
 from raftudp.core.store.keys.items import Item
-from raftudp_shell.command_results import ExitStatus, TableLayout
-from raftudp_shell.line_completion import complete
-from raftudp_shell.long_results import item_texts
+from raftudp_shell.printing.command_results import ExitStatus, TableLayout
+from raftudp_shell.printing.long_results import item_texts
+from raftudp_shell.reading.line_completion import complete
 from tests.shell.fakes import Captured, FakeCluster, context_for, printed_json, run
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftudp.formats.wire.admin_messages import LogEntry, SummarisedEntry
-from raftudp_shell.command_results import ExitStatus
+from raftudp_shell.printing.command_results import ExitStatus
 from tests.shell.fakes import Captured, FakeCluster, printed_json, run
 
 NOOP, FIRST, SECOND = LogEntry(2, "noop"), LogEntry(1, "command"), LogEntry(2, "command")

@@ -10,10 +10,10 @@ from rich.console import Console
 
 from raftudp.core.store.keys.items import Item
 from raftudp.errors import NoAnswer
-from raftudp_shell import long_results
-from raftudp_shell.command_results import ExitStatus, TableLayout
-from raftudp_shell.item_table import ROWS_PER_PAGE
-from raftudp_shell.long_results import item_texts
+from raftudp_shell.printing import long_results
+from raftudp_shell.printing.command_results import ExitStatus, TableLayout
+from raftudp_shell.printing.item_table import ROWS_PER_PAGE
+from raftudp_shell.printing.long_results import item_texts
 from tests.shell.fakes import Captured, FakeCluster, run
 
 LONG_KEY = "key-" + 40 * "a-long-name-"

@@ -13,9 +13,9 @@ import pytest
 from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.places import Places
 from raftudp.operations.administration.quorum_recovery import Recovered
-from raftudp_shell.command_results import CommandResult, ExitStatus
-from raftudp_shell.line_runner import Runner
-from raftudp_shell.output import Output
+from raftudp_shell.printing.command_results import CommandResult, ExitStatus
+from raftudp_shell.printing.output import Output
+from raftudp_shell.running.line_runner import Runner
 from tests.shell.fakes import (
     CLUSTER,
     Captured,

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp_shell.live_view import LiveView
+from raftudp_shell.printing.live_view import LiveView
 from tests.shell.fakes import ADDRESSES, Captured, FakeCluster, FakeProcessManager, printed
 
 TOLD = "not deterministic: ss-1 and ss-2 had other results than the leader."

@@ -12,9 +12,9 @@ from raftudp.core.consensus.vocabulary import Member, Membership
 from raftudp.diagnosis.places import Places
 from raftudp.errors import NotDone, OutcomeUnknown
 from raftudp.formats.wire.client_messages import Follower
-from raftudp_shell.arguments import CommandCall, parse
-from raftudp_shell.command_results import ExitStatus
-from raftudp_shell.command_table import command_tree
+from raftudp_shell.parsing.arguments import CommandCall, parse
+from raftudp_shell.parsing.command_table import command_tree
+from raftudp_shell.printing.command_results import ExitStatus
 from tests.shell.fakes import (
     MEMBERSHIP,
     Captured,

@@ -15,8 +15,8 @@ from raftudp.core.store.keys.items import Item
 from raftudp.core.store.keys.slices import TtlsSlice
 from raftudp.operations.administration.backup_file import BackupWriter
 from raftudp.operations.administration.backup_places import NewFile
-from raftudp_shell import launcher
-from raftudp_shell.program_arguments import separate
+from raftudp_shell.program import launcher
+from raftudp_shell.program.program_arguments import separate
 from tests.operations.administration import etcd_files
 from tests.operations.administration.test_backup import stream
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from raftudp_shell.rendering import console
+from raftudp_shell.printing.rendering import console
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import pytest
 
 from raftudp.core.consensus.vocabulary import Membership
 from raftudp.diagnosis.places import Places
-from raftudp_shell.command_results import ExitStatus
+from raftudp_shell.printing.command_results import ExitStatus
 from tests.shell.fakes import (
     MEMBERSHIP,
     Captured,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp_shell.command_results import ExitStatus
+from raftudp_shell.printing.command_results import ExitStatus
 from tests.shell.fakes import Captured, FakeCluster, run
 
 

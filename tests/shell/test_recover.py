@@ -8,7 +8,7 @@ import pytest
 
 from raftudp.diagnosis.places import Places, Prompt
 from raftudp.errors import NoAnswer
-from raftudp_shell.command_results import ExitStatus
+from raftudp_shell.printing.command_results import ExitStatus
 from tests.shell.fakes import CLUSTER, Captured, FakeCluster, FakeProcessManager, run
 
 ID = CLUSTER.cluster_id.hex()

@@ -9,12 +9,12 @@ from rich.cells import cell_len
 
 from raftudp.common.durations import duration_text
 from raftudp.core.store.keys.items import Item
-from raftudp_shell import command_table
-from raftudp_shell.arguments import ShellCommand
-from raftudp_shell.command_results import TableLayout
-from raftudp_shell.long_results import item_texts
-from raftudp_shell.output import Output
-from raftudp_shell.texts import VALUE_CHARACTERS_SHOWN
+from raftudp_shell.parsing import command_table
+from raftudp_shell.parsing.arguments import ShellCommand
+from raftudp_shell.parsing.texts import VALUE_CHARACTERS_SHOWN
+from raftudp_shell.printing.command_results import TableLayout
+from raftudp_shell.printing.long_results import item_texts
+from raftudp_shell.printing.output import Output
 from tests.shell.fakes import Captured, FakeCluster, FakeProcessManager, printed, run
 
 

@@ -7,9 +7,9 @@ import json
 import pytest
 
 from raftudp.errors import NotDone
-from raftudp_shell.command_results import ExitStatus
-from raftudp_shell.line_runner import Runner
-from raftudp_shell.output import Output
+from raftudp_shell.printing.command_results import ExitStatus
+from raftudp_shell.printing.output import Output
+from raftudp_shell.running.line_runner import Runner
 from tests.shell.fakes import CLUSTER, Captured, FakeCluster, context_for, run
 
 OTHER = CLUSTER._replace(cluster_id=b"\xee" * 16)

@@ -9,12 +9,12 @@ from collections.abc import Iterator
 import pytest
 
 from raftudp.errors import InvalidRequest, NoAnswer, NotDone, OutcomeUnknown
-from raftudp_shell.command_results import ExitStatus
-from raftudp_shell.commands import leader
-from raftudp_shell.line_runner import Runner
-from raftudp_shell.output import Output
-from raftudp_shell.servers import Servers
-from raftudp_shell.signals import Ended
+from raftudp_shell.printing.command_results import ExitStatus
+from raftudp_shell.printing.output import Output
+from raftudp_shell.running.commands import leader
+from raftudp_shell.running.line_runner import Runner
+from raftudp_shell.running.servers import Servers
+from raftudp_shell.running.signals import Ended
 from tests.shell.fakes import (
     ADDRESSES,
     Captured,
@@ -152,7 +152,7 @@ def test_commands_that_were_never_run_are_no_success(
     assert "nothing was run from command 2 on" in capsys.readouterr().err
     runner = Runner(context_for(FakeCluster()), Output())
     monkeypatch.setattr(
-        "raftudp_shell.line_runner.parse", lambda *_: signal.raise_signal(signal.SIGINT)
+        "raftudp_shell.running.line_runner.parse", lambda *_: signal.raise_signal(signal.SIGINT)
     )
     runner.run_all(iter(["submit write a 1", "servers"]), "line")
     assert runner.status is ExitStatus.FAILED

@@ -8,7 +8,7 @@ from raftudp.client.results import ServerReport
 from raftudp.core.consensus.vocabulary import Membership
 from raftudp.diagnosis.advice import HINT_NO_MEMBER
 from raftudp.errors import NotDone
-from raftudp_shell.servers import Servers, UnknownServer, named_error
+from raftudp_shell.running.servers import Servers, UnknownServer, named_error
 from tests.shell.fakes import ADDRESSES, MEMBERSHIP, FakeCluster
 
 NAMED = {f"ss-{number}": f"10.0.0.{number}:6000" for number in (10, 2, 1, 0)}

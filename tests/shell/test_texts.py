@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp_shell.arguments import CommandCall, parse
-from raftudp_shell.command_table import command_tree
-from raftudp_shell.texts import bytes_of, read_command, unescaped, visible
+from raftudp_shell.parsing.arguments import CommandCall, parse
+from raftudp_shell.parsing.command_table import command_tree
+from raftudp_shell.parsing.texts import bytes_of, read_command, unescaped, visible
 
 
 @pytest.mark.parametrize(

@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from raftudp_shell.command_results import ExitStatus
-from raftudp_shell.lifetimes import MARGIN_NOTE
+from raftudp_shell.printing.command_results import ExitStatus
+from raftudp_shell.running.lifetimes import MARGIN_NOTE
 from tests.shell.fakes import Captured, FakeCluster, printed, run
 from tests.shell.test_completion import offered
 

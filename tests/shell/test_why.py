@@ -14,8 +14,8 @@ from raftudp.diagnosis.places import Places, Prompt
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
 from raftudp.limits import CERTIFICATE_REPORT_PREFIX
 from raftudp.operations.local.process_failure import ProcessFailure
-from raftudp_shell.command_results import ExitStatus
-from raftudp_shell.commands.why import reason_to_wait
+from raftudp_shell.printing.command_results import ExitStatus
+from raftudp_shell.running.commands.why import reason_to_wait
 from tests.diagnosis.situation import Situation
 from tests.shell.fakes import Captured, FakeCluster, FakeProcessManager, context_for, run
 

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftudp.limits import MIB
-from raftudp_shell.words import open_quote, quoted, split
+from raftudp_shell.parsing.words import open_quote, quoted, split
 
 ALPHABET = "ab ?#\t'\"\\é"
 LINES = st.text(alphabet=ALPHABET, max_size=20)

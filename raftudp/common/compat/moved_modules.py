@@ -4,6 +4,7 @@ A pickle names the module of each class, and editors write such imports into pro
 this finder last, so other imports don't get slower.
 """
 
+import sys
 from importlib import import_module
 from importlib.machinery import ModuleSpec
 from types import ModuleType
@@ -34,24 +35,26 @@ MOVED_CLASSES: Final = {
     },
     "raftudp.client.locks.held_lock.AsyncLock": "raftudp.client.locks.async_lock",
 }
-_PACKAGES: Final = {name.rpartition(".")[0] for name in MOVED}
 
 
 class MovedModules:
-    """A finder and loader for `sys.meta_path`. An old module gets the names of the new one."""
+    """A finder and loader for `sys.meta_path`. An old path gives the module of the new one."""
+
+    def __init__(self, moved: dict[str, str] = MOVED) -> None:
+        self._moved = moved
+        self._packages = {name.rpartition(".")[0] for name in moved}
 
     def find_spec(self, name: str, _path: object, _target: object = None) -> ModuleSpec | None:
-        if name not in MOVED and name not in _PACKAGES:
+        if name not in self._moved and name not in self._packages:
             return None
-        return ModuleSpec(name, self, is_package=name in _PACKAGES)  # type: ignore[arg-type]  # `importlib.abc` is slow to load
+        return ModuleSpec(name, self, is_package=name in self._packages)  # type: ignore[arg-type]  # `importlib.abc` is slow to load
 
     def create_module(self, _spec: ModuleSpec) -> None:
         """Let Python create an empty module."""
 
     def exec_module(self, module: ModuleType) -> None:
-        if module.__name__ in MOVED:
-            for name, value in vars(import_module(MOVED[module.__name__])).items():
-                vars(module).setdefault(name, value)
+        if module.__name__ in self._moved:
+            sys.modules[module.__name__] = import_module(self._moved[module.__name__])
 
 
 def moved_class(module: str, name: str) -> object:

@@ -17,7 +17,7 @@ from raftudp.errors import BackupError
 from raftudp.limits import KIB, MIB
 from raftudp.operations.administration import backup_places
 from raftudp.operations.administration.backup_places import ReadOnce
-from raftudp_shell.output import Output
+from raftudp_shell.printing.output import Output
 from tests.operations.administration.test_backup import Pipe
 
 DATA = os.urandom(8 * MIB)

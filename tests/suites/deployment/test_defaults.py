@@ -15,8 +15,8 @@ from raftudp.core.consensus.configuration import HEARTBEAT_MS
 from raftudp.gateways.etcd.etcd_settings import PORT as ETCD_PORT
 from raftudp.gateways.http.gateway_settings import PORT as HTTP_PORT
 from raftudp.limits import MIB, SEGMENT_BYTES, SNAPSHOT_LOG_BYTES
-from raftudp_shell.commands.job_queues import FAILURES_SHOWN
-from raftudp_shell.commands.log import ENTRIES_SHOWN
+from raftudp_shell.running.commands.log import ENTRIES_SHOWN
+from raftudp_shell.running.commands.queue import FAILURES_SHOWN
 
 ROOT = Path(__file__).resolve().parents[3]
 CHART = yaml.safe_load((ROOT / "deploy/chart/values.yaml").read_text())
@@ -38,8 +38,11 @@ COPIES = [
     (f"{REFERENCE}/backups.md", f"succeeded for {BACKUP_HOURS} hours"),
     # The installer may not import a gateway, and the shell's table loads no command.
     ("raftudp/operations/systemd/machine_files.py", f"ETCD_PORT: Final = {ETCD_PORT}"),
-    ("shell/raftudp_shell/command_table.py", f"failed jobs; the default is {FAILURES_SHOWN}"),
-    ("shell/raftudp_shell/command_table.py", f"up to 64; the default is {ENTRIES_SHOWN}"),
+    (
+        "shell/raftudp_shell/parsing/command_table.py",
+        f"failed jobs; the default is {FAILURES_SHOWN}",
+    ),
+    ("shell/raftudp_shell/parsing/command_table.py", f"up to 64; the default is {ENTRIES_SHOWN}"),
     # With `helm upgrade --reuse-values`, a template does not get the defaults of values.yaml.
     (f"{TEMPLATES}/_names.tpl", f"replicaCount | default {CHART['replicaCount']}"),
     (f"{TEMPLATES}/_replica.tpl", f'logFormat | default "{CHART["logFormat"]}"'),

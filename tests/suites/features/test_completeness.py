@@ -9,7 +9,7 @@ import pytest
 
 import raftudp
 from raftudp.cli.main import COMMANDS
-from raftudp_shell.command_table import command_tree
+from raftudp_shell.parsing.command_table import command_tree
 from tests.client import test_session_outcomes as outcomes
 from tests.operations.administration import test_quorum_recovery as recovery
 from tests.suites import features

@@ -10,7 +10,7 @@ import pexpect
 
 from raftudp.cli.dispatch import is_for_shell
 from raftudp.cli.main import main
-from raftudp_shell.program_arguments import separate
+from raftudp_shell.program.program_arguments import separate
 from tests.command_runner import CommandRunner
 from tests.suites.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment
 

@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 
 from raftudp.core.store.keys.items import Item
-from raftudp_shell.key_files.file_warnings import FileWarnings
-from raftudp_shell.key_files.formats import lines_in
+from raftudp_shell.running.key_files.file_warnings import FileWarnings
+from raftudp_shell.running.key_files.formats import lines_in
 
 USUAL = ("line 1\nline 2", "a\tb", r"^\d+$", r"C:\temp\new", "it's", '{"a": "b"}', " $5 #1 ", "")
 PARTS = (*"\\\"'$`# \t\nné", "${HOME}", "$(exit)", "B=1")

@@ -17,7 +17,7 @@ from raftudp import AsyncClient, Client
 from raftudp.client import calls, many_keys
 from raftudp.client.keys import Keyspace
 from raftudp.limits import VALUE_BYTES_MAXIMUM
-from raftudp_shell.commands import key_export
+from raftudp_shell.running.commands import export
 from tests.suites.integration import test_shell_revisions
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment
 from tests.suites.integration.test_shell_revisions import Shell
@@ -124,7 +124,7 @@ def test_a_transaction_names_the_keys_that_now_stay(
 ) -> None:
     """At a terminal, as the commands for one key do."""
     monkeypatch.setenv("FORCE_COLOR", "1")
-    monkeypatch.setattr("raftudp_shell.lifetimes.EXPIRY_HINT_TIMEOUT_S", TIMEOUT_S)
+    monkeypatch.setattr("raftudp_shell.running.lifetimes.EXPIRY_HINT_TIMEOUT_S", TIMEOUT_S)
     shell("put a 1 --ttl 600", "submit transaction 'write b 2' 'write a 2'")
     assert "'a'" in shell.errors and "'b'" not in shell.errors
 
@@ -144,7 +144,7 @@ def test_an_export_names_keys_with_a_time_to_live(
     shell("put a 1", "put b 1 --ttl 600", "export")
     assert "Warning: 'b': the key has a time to live" in shell.errors
     assert "checked" not in shell.errors
-    monkeypatch.setattr(key_export, "CHECKED_KEYS_MAXIMUM", 1)
+    monkeypatch.setattr(export, "CHECKED_KEYS_MAXIMUM", 1)
     shell("export")
     assert "Not all keys were checked" in shell.errors
 

@@ -23,8 +23,8 @@ from raftudp.limits import (
     VALUE_BYTES_MAXIMUM,
 )
 from raftudp.operations.local import replica_processes
-from raftudp_shell.key_files.formats import FORMATS
-from raftudp_shell.shell_session import run_shell
+from raftudp_shell.program.session import run_shell
+from raftudp_shell.running.key_files.formats import FORMATS
 from tests.suites.integration.replicas import RealCluster
 from tests.suites.integration.test_own_machines import BANK
 

@@ -18,8 +18,8 @@ from raftudp import Client, Compacted
 from raftudp.client.keys.watches import Position
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import LIST_ITEMS_MAXIMUM
-from raftudp_shell.commands import key_watch
-from raftudp_shell.shell_session import run_shell
+from raftudp_shell.program.session import run_shell
+from raftudp_shell.running.commands import watch
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment, wait_until
 
 pytestmark = pytest.mark.timeout(300)
@@ -115,7 +115,7 @@ def test_a_watch_that_cannot_continue_advises_a_command(
     page = client.read_page("")
     assert page.cluster is not None
     other = Position(page.cluster._replace(cluster_id=bytes(range(16))), page.revision)
-    monkeypatch.setattr(key_watch, "watch_position", lambda *_: str(other))
+    monkeypatch.setattr(watch, "watch_position", lambda *_: str(other))
     shell("watch --changes", status=1)
     assert "can't continue" in shell.errors and "`after`" not in shell.errors
     assert "Run 'watch' again" in shell.errors

@@ -14,9 +14,9 @@ from tests.suites.integration.up_process import DEADLINE_S, environment
 PROGRAM = """
 import sys, termios
 from raftudp.errors import ClientError
-from raftudp_shell.commands import live
-from raftudp_shell.shell_session import run_shell
-from raftudp_shell.signals import Ended, ending_by_signals
+from raftudp_shell.running.commands import status_live
+from raftudp_shell.program.session import run_shell
+from raftudp_shell.running.signals import Ended, ending_by_signals
 from tests.shell.fakes import FakeCluster
 
 class Cluster(FakeCluster):
@@ -26,7 +26,7 @@ class Cluster(FakeCluster):
             raise ClientError("the client was closed")
         return super().status()
 
-live.INTERVAL_S = 0.2
+status_live.INTERVAL_S = 0.2
 before = termios.tcgetattr(0)
 with ending_by_signals():
     status = run_shell(Cluster(), named={}, commands=["status --live"], as_json=False)

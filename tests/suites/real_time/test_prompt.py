@@ -12,18 +12,18 @@ from pathlib import Path
 
 import pytest
 
-from raftudp_shell.command_table import command_tree
-from raftudp_shell.prompt.editing_mode import editing_mode
-from raftudp_shell.prompt.editor import LineEditor
-from raftudp_shell.prompt.history import (
+from raftudp_shell.parsing.command_table import command_tree
+from raftudp_shell.reading.prompt.editing_mode import editing_mode
+from raftudp_shell.reading.prompt.editor import LineEditor
+from raftudp_shell.reading.prompt.history import (
     ENTRIES_MAXIMUM,
     ENTRY_CHARACTERS_MAXIMUM,
     VARIABLE,
     SharedHistory,
 )
-from raftudp_shell.prompt.keyboard import Keyboard
-from raftudp_shell.prompt.suggestions import Suggestions
-from raftudp_shell.prompt.terminal import PromptTerminal
+from raftudp_shell.reading.prompt.keyboard import Keyboard
+from raftudp_shell.reading.prompt.suggestions import Suggestions
+from raftudp_shell.reading.prompt.terminal import PromptTerminal
 from tests.shell.fakes import FakeCluster, context_for
 
 Editing = tuple[LineEditor, int]
@@ -124,7 +124,7 @@ def test_a_key_that_fails_keeps_the_line(monkeypatch: pytest.MonkeyPatch) -> Non
 def test_a_script_that_sends_single_keys_gets_no_hint(monkeypatch: pytest.MonkeyPatch) -> None:
     """It would take `[--revision N]` for the word of the result that it waits for."""
     monkeypatch.setenv("TERM", "xterm")
-    monkeypatch.setattr("raftudp_shell.prompt.editor.HINT_DELAY_S", 600)
+    monkeypatch.setattr("raftudp_shell.reading.prompt.editor.HINT_DELAY_S", 600)
 
     def type_slowly() -> bytes:
         output = b""
@@ -206,7 +206,7 @@ def test_shells_that_write_and_shorten_the_file_at_once(
     file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Only the oldest entries are lost. A very long one is not saved."""
-    monkeypatch.setattr("raftudp_shell.prompt.history.LOCK_WAIT_S", 600)
+    monkeypatch.setattr("raftudp_shell.reading.prompt.history.LOCK_WAIT_S", 600)
     file.write_text("old\n" * ENTRIES_MAXIMUM)
     lines = [*map(str, range(40)), "x" * ENTRY_CHARACTERS_MAXIMUM]
     with ThreadPoolExecutor(4) as pool:

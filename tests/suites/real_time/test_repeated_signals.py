@@ -23,7 +23,7 @@ with {block}():
 @pytest.mark.parametrize(
     ("module", "block"),
     [
-        ("raftudp_shell.signals", "ending_by_signals"),
+        ("raftudp_shell.running.signals", "ending_by_signals"),
         ("raftudp.cli.restore", "_signals_as_interrupts"),
     ],
 )

@@ -8,12 +8,12 @@ import sys
 import pexpect
 import pytest
 
-from raftudp_shell.signals import Ended, ending_by_signals, postponed
+from raftudp_shell.running.signals import Ended, ending_by_signals, postponed
 from tests.suites.integration.up_process import DEADLINE_S
 
 PROGRAM = """
 import _thread, select, signal, sys, time
-from raftudp_shell.signals import ending_by_signals
+from raftudp_shell.running.signals import ending_by_signals
 
 def send():
     time.sleep(0.1)

@@ -28,9 +28,9 @@ from raftudp.simulation.planted_bugs.all_bugs import (
     all_planted_bugs,
     find_planted_bug,
 )
-from raftudp_shell.arguments import Node
-from raftudp_shell.command_table import command_tree
-from raftudp_shell.shell_program import main as shell
+from raftudp_shell.parsing.arguments import Node
+from raftudp_shell.parsing.command_table import command_tree
+from raftudp_shell.program.shell_program import main as shell
 
 RECORD = Path(__file__).with_name("released_names.json")
 SIGNATURES = RECORD.with_name("released_signatures.json")

@@ -70,7 +70,7 @@ def test_the_examples_pass_a_strict_type_checker(user_python: Path, tmp_path: Pa
 
 def test_the_shell_is_typed_too(user_python: Path, tmp_path: Path) -> None:
     """Both packages of the wheel say that they have types."""
-    assert errors_in({"shell": "import raftudp_shell.entry"}, user_python, tmp_path) == ""
+    assert errors_in({"shell": "import raftudp_shell.program.options"}, user_python, tmp_path) == ""
 
 
 ASYNC_LEASE = """

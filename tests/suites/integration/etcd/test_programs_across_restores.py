@@ -17,7 +17,7 @@ from raftudp.operations.administration.replacement import Replacement, new_name
 from raftudp.operations.administration.restore import restore
 from raftudp.operations.administration.restore_plan import RestoreOptions
 from raftudp.system.marker.file_marker import FileMarker
-from raftudp_shell.commands.prefix_deletion import delete_prefix
+from raftudp_shell.running.commands.del_prefix import delete_prefix
 from tests.shell.fakes import context_for
 from tests.suites.integration.http_gateway.callers import TIMEOUT_S
 

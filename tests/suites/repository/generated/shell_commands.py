@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
-from raftudp_shell.arguments import ShellCommand
-from raftudp_shell.command_table import command_tree
+from raftudp_shell.parsing.arguments import ShellCommand
+from raftudp_shell.parsing.command_table import command_tree
 from tests.suites.repository.generated import ROOT, table
 
 PAGE = ROOT / "raftudp/docs/reference/shell.md"

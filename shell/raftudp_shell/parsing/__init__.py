@@ -1,0 +1,1 @@
+"""The grammar, and how a line becomes a command with its arguments."""

@@ -1,0 +1,544 @@
+"""Parses a line, or words, into a command with its arguments and options. Words may be abbreviated.
+
+Execution, `?` and completion use the same functions, so that they accept the same input.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from enum import Enum
+from types import MappingProxyType
+from typing import Final, NamedTuple
+
+from raftudp.common.sentences import listed
+from raftudp_shell.parsing.other_tools import about_other_tool
+from raftudp_shell.parsing.texts import bytes_of, text_of, unescaped
+from raftudp_shell.parsing.words import Word, Words, quoted, split
+
+YES: Final = "--yes"
+LEADER: Final = "leader"
+"""In place of the name of a server, this word means the current leader."""
+OPTIONS_END: Final = "--"
+"""The words after this one are arguments, also if they look like options."""
+_WRITE_OPTIONS_END: Final = f"write '{OPTIONS_END}' before it"
+
+
+class WrongUsage(Exception):
+    """The line is not a valid command (exit status 2). The text says how to correct it."""
+
+    def __init__(
+        self, message: str, words: tuple[str, ...] = (), values: tuple[str, ...] = ()
+    ) -> None:
+        """`words` and `values`: the command and its arguments, if known."""
+        super().__init__(message)
+        self.words = words
+        self.values = values
+        self.as_json = False
+        """Whether the line has `--json`."""
+        self.surplus = 0
+        """How many words too many follow a value."""
+
+
+class ArgumentKind(Enum):
+    """What an argument is. Its help and completion depend on this."""
+
+    SERVER = "server"
+    KEY = "key"
+    VALUE = "value"
+    PART = "part"
+    """A part of a transaction."""
+    TOPIC = "topic"
+    FILE = "file"
+    LOCK = "lock"
+    QUEUE = "queue"
+    """A word after `queue`: the prefix, the action, or the ID of a job."""
+    LEASE = "lease"
+    NUMBER = "number"
+
+
+class Argument(NamedTuple):
+    """One argument of a command."""
+
+    name: str
+    """In capital letters, as help shows it."""
+    kind: ArgumentKind
+    help: str
+    optional: bool = False
+    repeated: bool = False
+    """Takes all remaining words."""
+
+    @property
+    def usage(self) -> str:
+        """The argument in a usage line."""
+        shown = f"{self.name}..." if self.repeated else self.name
+        return f"[{shown}]" if self.optional else shown
+
+
+class CommandOption(NamedTuple):
+    """An option of a command. It can be anywhere after the command's words."""
+
+    name: str
+    """With its hyphens: `--yes`."""
+    help: str
+    value: str | None = None
+    """The name of its value, in capital letters. None if it has no value."""
+    replaces: str | None = None
+    """The name of the argument that this option replaces."""
+    is_in_usage: bool = True
+    """Whether the list of all commands shows it. The help of the command always shows it."""
+    is_repeated: bool = False
+    """Whether it can be given several times. The values are then joined by commas."""
+    argument_name: str | None = None
+    """What the command's only argument is called with this option."""
+
+    @property
+    def keyword(self) -> str:
+        """The parameter of the function that runs the command."""
+        return self.name.strip("-").replace("-", "_")
+
+    @property
+    def usage(self) -> str:
+        """The option in a usage line."""
+        return self.name if self.value is None else f"{self.name} {self.value}"
+
+
+NO_OPTIONS: Final[Mapping[str, str]] = MappingProxyType({})
+HELP: Final = CommandOption("--help", "explain the command")
+JSON: Final = CommandOption("--json", "print the result as JSON")
+ESCAPES: Final = CommandOption("--escapes", r"read \n, \t and \x00 in keys and values")
+COMMON_OPTIONS: Final = (HELP, JSON, ESCAPES)
+"""The options of every command. They can't be abbreviated, so that a new one changes nothing."""
+
+
+class ShellCommand(NamedTuple):
+    """One command: its words, its arguments, and the function that runs it."""
+
+    words: tuple[str, ...]
+    arguments: tuple[Argument, ...]
+    help: str
+    code: str
+    """`FILE:FUNCTION` in `commands/`, or `FILE` if the function is `run`."""
+    options: tuple[CommandOption, ...] = ()
+    changes_state: bool = False
+    """Whether it changes something, so that its outcome is unknown if it is interrupted."""
+    starts_or_stops: bool = False
+    """Whether it starts or stops servers. While it waits, their silence is no reason to show."""
+    is_endless: bool = False
+    """Whether it runs until it is interrupted. Then the interruption is not a failure."""
+    has_low_priority: bool = False
+    """An abbreviation that also fits another command means the other one: `sta` is `status`, not
+    `start`.
+    """
+    is_in_overview: bool = True
+    """Whether the overview has a line for it. Otherwise it is only named."""
+    alias_of: tuple[str, ...] = ()
+    """The words of the full command, if this is a shorter name for it."""
+    other_names: tuple[str, ...] = ()
+    """For help: `get` for `submit read`, and `submit read` for `get`."""
+
+    @property
+    def description(self) -> str:
+        """Its line of help, with its other names."""
+        return (
+            f"{self.help}; also: {', '.join(self.other_names)}" if self.other_names else self.help
+        )
+
+    @property
+    def full_words(self) -> tuple[str, ...]:
+        """The command's name in JSON."""
+        return self.alias_of or self.words
+
+    @property
+    def usage(self) -> str:
+        """The complete usage, for example `submit read KEY [--raw]`."""
+        replacing = {option.replaces: option for option in self.options if option.replaces}
+        shown = [*self.words]
+        for argument in self.arguments:
+            other = replacing.get(argument.name)
+            shown.append(f"{argument.usage}|{other.usage}" if other else argument.usage)
+        shown += [
+            f"[{option.usage}]"
+            for option in self.options
+            if option.is_in_usage and not option.replaces
+        ]
+        return " ".join(shown)
+
+
+class Node:
+    """A node in the tree of command words."""
+
+    def __init__(self, path: tuple[str, ...] = ()) -> None:
+        self.path = path
+        self.command: ShellCommand | None = None
+        self.children: dict[str, Node] = {}
+        self.elsewhere: dict[str, str] = {}
+        """Words that are commands elsewhere, and the end of a sentence that says where."""
+        self.synonyms: dict[str, str] = {}
+        """Words that are accepted in place of a child's name. They can't be abbreviated."""
+
+    def commands(self) -> list[ShellCommand]:
+        """All commands below this node, in the order of the table."""
+        here = [self.command] if self.command is not None else []
+        return here + [command for child in self.children.values() for command in child.commands()]
+
+
+class LinePosition(NamedTuple):
+    """The result of following some words in the tree."""
+
+    node: Node
+    values: tuple[str, ...]
+    """The arguments given."""
+    options: Mapping[str, str] = NO_OPTIONS
+    """The options given, by keyword. An option without a value has its name as value."""
+    pending: CommandOption | None = None
+    """The option whose value is missing, if it is the last word."""
+
+    @property
+    def argument(self) -> Argument | None:
+        """The next argument, if there is one."""
+        arguments = self.taken_arguments if self.pending is None else ()
+        if len(self.values) < len(arguments):
+            return arguments[len(self.values)]
+        return arguments[-1] if arguments and arguments[-1].repeated else None
+
+    @property
+    def taken_arguments(self) -> tuple[Argument, ...]:
+        """The command's arguments, without those that a given option replaces."""
+        command = self.node.command
+        if command is None:
+            return ()
+        replaced = {one.replaces for one in command.options if one.keyword in self.options}
+        return tuple(one for one in command.arguments if one.name not in replaced)
+
+    @property
+    def further_options(self) -> list[CommandOption]:
+        """The options that can still be given."""
+        if self.node.command is None or self.pending is not None:
+            return []
+        options = self.node.command.options
+        return [one for one in options if one.is_repeated or one.keyword not in self.options]
+
+
+class CommandCall(NamedTuple):
+    """A command, ready to run."""
+
+    command: ShellCommand
+    values: tuple[str, ...]
+    options: Mapping[str, str] = NO_OPTIONS
+    as_json: bool = False
+
+
+class HelpWanted(NamedTuple):
+    """A `?` at this position, after the first letters of a word."""
+
+    position: LinePosition
+    letters: str
+    as_json: bool = False
+
+
+def tree_of(commands: Iterable[ShellCommand]) -> Node:
+    """Arrange a table of commands by their words."""
+    root: Node = Node()
+    for command in commands:
+        node = root
+        for word in command.words:
+            node = node.children.setdefault(word, Node((*node.path, word)))
+        assert node.command is None, f"two commands are called {command.words}"
+        node.command = command
+    return root
+
+
+def candidates(names: Iterable[str], letters: str) -> list[str]:
+    """The names that `letters` may mean: the equal one, or else all that begin with it."""
+    names = list(names)
+    return [letters] if letters in names else [name for name in names if name.startswith(letters)]
+
+
+def locate(root: Node, texts: Sequence[str], *, has_more_words: bool = False) -> LinePosition:
+    """Follow words through the tree. Raises `WrongUsage` at an unknown word.
+
+    `has_more_words`: another word follows these.
+    """
+    node = root
+    _, texts = _without_common_options(texts)
+    for number, text in enumerate(texts):
+        if not node.children:
+            return _split_options(node, texts[number:])
+        node = _child(root, node, text, has_more_words=has_more_words or number + 1 < len(texts))
+    return LinePosition(node, ())
+
+
+def _split_options(node: Node, texts: Sequence[str]) -> LinePosition:
+    """Separate a command's arguments from its options."""
+    command = node.command
+    assert command is not None, "a node without children is a command"
+    values: list[str] = []
+    options: dict[str, str] = {}
+    pending: CommandOption | None = None
+
+    def give(option: CommandOption, value: str) -> None:
+        before = options.get(option.keyword) if option.is_repeated else None
+        options[option.keyword] = value if before is None else f"{before},{value}"
+
+    for number, text in enumerate(texts):
+        if pending is not None:
+            give(pending, text)
+            pending = None
+            continue
+        if text == OPTIONS_END:
+            values += texts[number + 1 :]
+            break
+        name, equals, value = text.partition("=")
+        found = _option(command, name)
+        if found is None:
+            _refuse_unknown_option(command, text, values)
+            values.append(text)
+        elif found.value is not None and not equals:
+            pending = found
+        elif found.value is None and equals:
+            message = f"{found.name} has no value: write it without '='"
+            raise WrongUsage(message, command.full_words, tuple(values))
+        else:
+            give(found, value if equals else found.name)
+    return LinePosition(node, tuple(values), options, pending)
+
+
+def _refuse_unknown_option(command: ShellCommand, text: str, values: Sequence[str]) -> None:
+    """Raise `WrongUsage` if the argument after `values` looks like an option. Only a VALUE may,
+    because many do.
+    """
+    arguments = command.arguments[len(values) :]
+    argument = arguments[0] if arguments else None
+    kind = None if argument is None else argument.kind
+    if kind in (ArgumentKind.VALUE, ArgumentKind.PART) or not text.startswith("--"):
+        return
+    names = ", ".join(option.name for option in (*command.options, *COMMON_OPTIONS))
+    message = f"'{text}' is not an option of '{' '.join(command.words)}', which has {names}"
+    if argument is not None and kind is ArgumentKind.KEY:
+        message += f". If it is the {argument.name}, {_WRITE_OPTIONS_END}"
+    raise WrongUsage(message, command.full_words, tuple(values))
+
+
+def _option(command: ShellCommand, text: str) -> CommandOption | None:
+    """The option with this name, or an abbreviation of it. Of several, the first one is meant, so
+    that a new option changes no abbreviation.
+    """
+    if len(text) < len("--x") or not text.startswith("--"):
+        return None
+    found = [option for option in command.options if option.name.startswith(text)]
+    return found[0] if found else None
+
+
+def _child(root: Node, node: Node, letters: str, *, has_more_words: bool) -> Node:
+    """The word after `node` that `letters` mean."""
+    found = candidates(node.children, node.synonyms.get(letters.lower(), letters.lower()))
+    children = [node.children[word] for word in found]
+    preferred = [
+        child for child in children if child.command is None or not child.command.has_low_priority
+    ] or [child for child in children if child.command and child.command.alias_of]  # `d` is `del`
+    chosen = preferred if len(preferred) == 1 else _fitting(children, has_more_words=has_more_words)
+    if len(chosen) != 1:
+        raise WrongUsage(_no_such_word(root, node, letters, found), node.path)
+    return chosen[0]
+
+
+def _fitting(children: list[Node], *, has_more_words: bool) -> list[Node]:
+    """For `member` and `members`: the one that fits the rest of the line."""
+    words = sorted(child.path[-1] for child in children)
+    if len(words) < 2 or not all(word.startswith(words[0]) for word in words):
+        return children
+    return [child for child in children if bool(child.children) is has_more_words]
+
+
+def parse(root: Node, line: str | Words) -> CommandCall | HelpWanted | None:
+    """Parse a line, or its words. Returns None for an empty one. Raises `WrongUsage`."""
+    words = split(line) if isinstance(line, str) else line
+    common, texts = _without_common_options([word.text for word in words.words])
+    as_json = JSON.name in common
+    try:
+        parsed = _parsed(root, words, common, texts)
+    except WrongUsage as error:
+        other = None if words.problem else about_other_tool(texts, root.children)
+        wrong = error if other is None else WrongUsage(other, error.words, error.values)
+        wrong.as_json = as_json
+        raise wrong from None
+    return parsed and parsed._replace(as_json=as_json)
+
+
+def _parsed(
+    root: Node, line: Words, common: Collection[str], texts: Sequence[str]
+) -> CommandCall | HelpWanted | None:
+    """Parse the words of a line. `common`: the names of the common options. `texts`: the other
+    words.
+    """
+    words, problem = line
+    wanted = _help_wanted(root, words)
+    if wanted is not None:
+        return wanted
+    if problem is not None:
+        raise WrongUsage(problem, *_understood(root, texts))
+    if HELP.name in common:
+        before = [word.text for word in words]
+        topic = locate(root, before[: before.index(HELP.name)]).node.path
+        return _call(root, ["help", *topic])
+    if not texts:
+        if common:
+            raise WrongUsage("the command is missing; 'help' lists the commands")
+        return None
+    call = _call(root, texts, has_options=bool(common))
+    return _with_escapes_read(call) if ESCAPES.name in common else call
+
+
+def _without_common_options(texts: Sequence[str]) -> tuple[set[str], list[str]]:
+    """The names of the common options that are given, and the other words."""
+    end = texts.index(OPTIONS_END) if OPTIONS_END in texts else len(texts)
+    names = {option.name for option in COMMON_OPTIONS}
+    rest = [text for text in texts[:end] if text not in names]
+    return names & {*texts[:end]}, [*rest, *texts[end:]]
+
+
+def _call(root: Node, texts: Sequence[str], *, has_options: bool = False) -> CommandCall:
+    """The call at a position in the tree. `has_options`: there were common options too."""
+    position = locate(root, texts)
+    command = position.node.command
+    if command is None:
+        path, following = position.node.path, listed(position.node.children, "or")
+        raise WrongUsage(f"'{' '.join(path)}' is incomplete. Next word: {following}", path)
+    wrong = _wrong_arguments(command, position, has_options=has_options or bool(position.options))
+    if wrong is not None:
+        error = WrongUsage(wrong, command.full_words, position.values)
+        if takes_value(command) and position.pending is None and "file" not in position.options:
+            error.surplus = max(0, len(position.values) - len(command.arguments))
+        raise error
+    values = position.values
+    if values and command.arguments[0].kind in (ArgumentKind.KEY, ArgumentKind.LOCK):
+        values = (text_of(bytes_of(values[0])), *values[1:])  # keys are UTF-8 in every locale
+    return CommandCall(command, values, position.options)
+
+
+def _with_escapes_read(call: CommandCall) -> CommandCall:
+    """The call with the escape sequences in its keys and values replaced (`--escapes`)."""
+
+    def replaced(text: str, kind: ArgumentKind) -> str:
+        if kind is ArgumentKind.PART:
+            return " ".join(quoted(unescaped(word.text)) for word in split(text).words)
+        data = (ArgumentKind.KEY, ArgumentKind.VALUE, ArgumentKind.LOCK, ArgumentKind.QUEUE)
+        return unescaped(text) if kind in data else text
+
+    kinds = [argument.kind for argument in call.command.arguments]
+    kinds += kinds[-1:] * (len(call.values) - len(kinds))
+    try:
+        values = tuple(map(replaced, call.values, kinds))
+    except ValueError as error:
+        raise WrongUsage(str(error), call.command.full_words, call.values) from None
+    return call._replace(values=values)
+
+
+def _understood(root: Node, texts: Sequence[str]) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """The command's words and arguments in a line that can't be parsed."""
+    try:
+        position = locate(root, texts)
+    except WrongUsage as error:
+        return error.words, error.values
+    node = position.node
+    return node.path if node.command is None else node.command.full_words, position.values
+
+
+def _wrong_arguments(
+    command: ShellCommand, position: LinePosition, *, has_options: bool
+) -> str | None:
+    """The text about a missing or unexpected argument, or None."""
+    if position.pending is not None:
+        return f"{position.pending.value} is missing. Usage: {command.usage}"
+    missing, taken = position.argument, len(position.taken_arguments)
+    if missing is not None and not missing.optional and len(position.values) < taken:
+        for option in command.options:
+            if (name := option.argument_name) and option.keyword in position.options:
+                return f"{name} is missing. Usage: {' '.join(command.words)} {option.name} {name}"
+        looks_like_option = (
+            f". If its text looks like an option, {_WRITE_OPTIONS_END}"
+            if has_options and missing.kind in (ArgumentKind.KEY, ArgumentKind.VALUE)
+            else ""
+        )
+        return f"{missing.name} is missing. Usage: {command.usage}{looks_like_option}"
+    if len(position.values) <= taken or (command.arguments and command.arguments[-1].repeated):
+        return None
+    if not takes_value(command) and (short := [*filter(_is_short_option, position.values)]):
+        return f"'{short[0]}' is not an option here. Usage: {command.usage}"
+    quoting = ". Put a value with spaces in quotes" if takes_value(command) else ""
+    return f"unexpected argument '{position.values[taken]}'. Usage: {command.usage}{quoting}"
+
+
+def _is_short_option(text: str) -> bool:
+    """Whether a word is a short option, such as `-r` in `del -r app/`. No command has one, so it
+    was taken for the key.
+    """
+    return text.startswith("-") and text[1:].isalpha()
+
+
+def _help_wanted(root: Node, words: Sequence[Word]) -> HelpWanted | None:
+    """Find the first `?` that asks for help.
+
+    As a separate word it asks for help anywhere. At the end of a word it does so only where a
+    command or server is expected, because keys and values may end with a question mark. In quotes
+    it never does.
+    """
+    for number, word in enumerate(words):
+        if not word.raw.endswith("?"):
+            continue
+        position = locate(root, [before.text for before in words[:number]], has_more_words=True)
+        if word.raw == "?":
+            return HelpWanted(position, "")
+        argument = position.argument
+        if position.node.children or (
+            argument is not None and argument.kind is ArgumentKind.SERVER
+        ):
+            return HelpWanted(position, word.text.removesuffix("?"))
+    return None
+
+
+def typed_revision(text: str | None) -> int | None:
+    """The value of `--revision`, if it was given. Raises `WrongUsage`."""
+    return typed_number("--revision", text)
+
+
+def typed_number(option: str, text: str | None) -> int | None:
+    """The positive integer after an option, if it was given. Raises `WrongUsage`."""
+    if text is None:
+        return None
+    if text.isascii() and text.isdecimal() and len(text) < 19 and int(text):
+        return int(text)
+    raise WrongUsage(f"{option} needs an integer of at least 1, not '{text}'")
+
+
+def takes_value(command: ShellCommand) -> bool:
+    """Whether an argument is a value, which may look like an option."""
+    return any(argument.kind is ArgumentKind.VALUE for argument in command.arguments)
+
+
+def _no_such_word(root: Node, node: Node, text: str, found: Sequence[str]) -> str:
+    after = f" after '{' '.join(node.path)}'" if node.path else ""
+    if found:
+        return f"'{text}'{after} is ambiguous: {listed(found, 'or')}"
+    if text.lower() in node.elsewhere:
+        return f"'{text}' {node.elsewhere[text.lower()]}"
+    if other := about_other_tool([*node.path, text], root.children):
+        return other
+    meant = _meant(root, node, text.lower())
+    if meant:
+        return f"'{text}' is unknown{after}. Did you mean {listed(meant, 'or')}?"
+    if not node.path:
+        return f"'{text}' is unknown; 'help' lists the commands"
+    return f"'{text}' is unknown{after}: try {listed(node.children, 'or')}"
+
+
+def _meant(root: Node, node: Node, text: str) -> list[str]:
+    """Commands that a misspelt or incomplete one may mean."""
+    if not node.path:
+        meant = [command.words for command in root.commands() if command.words[-1] == text]
+        if meant:
+            return [f"'{' '.join(words)}'" for words in meant]
+    from difflib import get_close_matches
+
+    near = get_close_matches(text, node.children, n=2)
+    return [f"'{' '.join((*node.path, word))}'" for word in near]

@@ -1,0 +1,529 @@
+"""The table of all commands. Parsing, help, `?` and completion use it.
+
+To add a command:
+
+1. Write a file in `commands/`; `known_servers.py` is a short example. Its function `run` gets the
+   `CommandContext`, the arguments, and the given options as keywords (an option without a value has
+   its name as value). It returns a `CommandResult`, or raises `RaftudpError` or `WrongUsage`. An
+   optional function `failed_fields` returns the JSON fields after an error. `command_to_check`
+   returns the command that shows the outcome of an interrupted change; the default is `status`.
+   It returns None if this call changes nothing.
+2. Add a row to `_MORE`. Its commands change no abbreviation, and `help` names them after "More:".
+   Set `changes_state` if the command changes something: then its outcome is unknown after Ctrl-C.
+   The file is loaded when the command is used.
+3. Add a step with its line and its result to tests/suites/features/test_shell.py.
+4. Describe its JSON fields in raftudp/docs/reference/json-output.md. Add its first word to
+   `SECTIONS` in tests/suites/repository/generated/shell_commands.py, and update the manual's table:
+   `python -m tests.suites.repository.generated shell_commands`.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp_shell.parsing.arguments import (
+    YES,
+    Argument,
+    ArgumentKind,
+    CommandOption,
+    Node,
+    ShellCommand,
+    tree_of,
+)
+
+_NAME = Argument("NAME", ArgumentKind.SERVER, "a server, as 'status' shows it, or 'leader'")
+_MEMBER = _NAME._replace(help="a server's full name, or 'leader'")
+_KEY = Argument("KEY", ArgumentKind.KEY, "a key, at most 4 KiB; in quotes if it has spaces")
+_YES = CommandOption(YES, "do not ask for confirmation")
+_PREFIX = Argument("PREFIX", ArgumentKind.KEY, "only keys that begin with this", optional=True)
+
+
+def _value(name: str, help_text: str) -> Argument:
+    return Argument(
+        name, ArgumentKind.VALUE, f"{help_text}, at most 1.5 MiB; in single quotes if it has spaces"
+    )
+
+
+def _file(argument: str) -> CommandOption:
+    text = f"read the {argument.lower()} from a file; - is standard input"
+    return CommandOption("--file", text, "FILE", argument)
+
+
+def _detail(name: str, help_text: str, value: str | None = None) -> CommandOption:
+    """An option that only the help of its command shows."""
+    return CommandOption(name, help_text, value, is_in_usage=False)
+
+
+_EXACT = _detail("--exact", "with --file: keep a byte-order mark")
+_REVISION = _detail("--revision", "as it was at this revision", "N")
+_DETAILS = _detail("--details", "also show create revision, version and lease")
+_FOR_LEASES = (
+    _detail("--lease", "delete the key when this lease ends", "ID"),
+    _detail("--keep-lease", "keep the key's lease or time to live"),
+)
+_STATUS = ShellCommand(
+    ("status",),
+    (_NAME._replace(optional=True),),
+    "state of all servers, or details of one",
+    "status",
+    options=(CommandOption("--live", "update it every second, with the latest events"),),
+)
+_WHY = ShellCommand(
+    ("why",),
+    (),
+    "why the cluster fails, and what to do",
+    "why",
+    options=(CommandOption("--check", "fail if there is any problem"),),
+)
+_START = ShellCommand(
+    ("start",),
+    (_NAME._replace(repeated=True),),
+    "start stopped servers",
+    "start",
+    starts_or_stops=True,
+    changes_state=True,
+    has_low_priority=True,
+    is_in_overview=False,
+)
+_FORGET = ShellCommand(
+    ("forget",),
+    (_NAME._replace(repeated=True),),
+    "wipe servers and restart them empty",
+    "recover:forget",
+    starts_or_stops=True,
+    options=(_YES,),
+    changes_state=True,
+    is_in_overview=False,
+)
+_RECOVER = ShellCommand(
+    ("recover",),
+    (_NAME,),
+    "after quorum loss, continue with NAME's data",
+    "recover:recover",
+    options=(
+        CommandOption(
+            "--gone",
+            "a stopped server whose data is lost forever; can be repeated",
+            "NAME",
+            is_in_usage=False,
+            is_repeated=True,
+        ),
+        _YES._replace(help="confirm with the cluster's ID", value="CLUSTER-ID"),
+    ),
+    changes_state=True,
+)
+_INIT = ShellCommand(
+    ("init",),
+    (),
+    "after total loss, create a new, empty cluster",
+    "recover:init",
+    options=(_YES,),
+    changes_state=True,
+    is_in_overview=False,
+)
+
+
+def _fault(word: str, help_text: str, *options: CommandOption, ends: bool = False) -> ShellCommand:
+    """A command that causes a failure, or `ends` one."""
+    return ShellCommand(
+        (word,),
+        (_NAME._replace(repeated=True, optional=ends),),
+        help_text,
+        f"faults:{word}",
+        options,
+        changes_state=True,
+        starts_or_stops=True,
+        has_low_priority=True,
+        is_in_overview=False,
+    )
+
+
+FAULTS: Final = (
+    _fault("kill", "end servers at once, as in a crash; 'start' starts them", _YES),
+    _START,
+    _fault("pause", "suspend the processes of servers"),
+    _fault("resume", "let paused servers continue; without NAME, all", ends=True),
+    _fault("cut", "cut each server off from the others, but not from clients"),
+    _fault("heal", "connect servers again; without NAME, all", ends=True),
+    _FORGET,
+)
+"""`help` names these in a line of their own."""
+_LOCAL: Final = (*FAULTS, _RECOVER, _INIT)
+"""Only in the shell of `raftudp up`."""
+_READ = ShellCommand(
+    ("submit", "read"),
+    (_KEY,),
+    "read a key",
+    "submit:read",
+    options=(
+        CommandOption("--raw", "print the value only, byte for byte"),
+        _detail("--ttl", "also show when it expires, by its time to live or lease"),
+        _REVISION,
+        _DETAILS,
+    ),
+)
+_WRITE = ShellCommand(
+    ("submit", "write"),
+    (_KEY, _value("VALUE", "the new value")),
+    "write a key",
+    "submit:write",
+    options=(
+        _file("VALUE"),
+        _EXACT,
+        _detail("--new", "only if the key is absent"),
+        _detail("--must-exist", "only if the key exists; use it with --keep-lease"),
+        _detail("--ttl", "delete it after TIME plus 20%: 30 (seconds), 10m, 2h", "TIME"),
+        *_FOR_LEASES,
+    ),
+    changes_state=True,
+)
+_DELETE = ShellCommand(
+    ("submit", "delete"),
+    (_KEY,),
+    "delete a key",
+    "submit:delete",
+    options=(
+        CommandOption("--prefix", "delete all keys that begin with KEY", argument_name="PREFIX"),
+        _YES._replace(is_in_usage=False),
+    ),
+    changes_state=True,
+)
+_LIST = ShellCommand(
+    ("submit", "list"),
+    (_PREFIX,),
+    "list keys in order",
+    "ls",
+    options=(
+        _detail("--keys", "print only the keys, one on each line"),
+        _detail("--values", "print only the values, each with a line end"),
+        _detail("--count", "print only the number of keys"),
+        _REVISION,
+        _DETAILS,
+    ),
+)
+_FORMAT = _detail("--format", "jsonl, json, env, consul or etcd", "FORMAT")
+_FOR_MACHINE = (_EXACT, CommandOption("--raw", "print the result only, byte for byte"))
+_LEASE = Argument("ID", ArgumentKind.LEASE, "a lease, in hexadecimal, as 'lease list' shows it")
+_LEASES = (
+    ShellCommand(("lease",), (), "the same as 'lease list'", "lease"),
+    ShellCommand(
+        ("lease", "grant"),
+        (Argument("TIME", ArgumentKind.NUMBER, "its time to live: 30 (seconds), 10m, 2h"),),
+        "create a lease for 'put --lease'",
+        "lease:grant",
+        options=(CommandOption("--raw", "print only the ID"),),
+        changes_state=True,
+    ),
+    ShellCommand(
+        ("lease", "run"),
+        (Argument("COMMAND", ArgumentKind.FILE, "see 'raftudp lease run --help'", repeated=True),),
+        "run a program with a new lease",
+        "lease:run_program",
+        options=(_detail("--ttl", "the time to live of the lease", "TIME"),),
+    ),
+    ShellCommand(("lease", "renew"), (_LEASE,), "restart its timer", "lease:renew"),
+    ShellCommand(
+        ("lease", "keep-alive"),
+        (_LEASE,),
+        "renew it until Ctrl-C",
+        "lease:keep_alive",
+        is_endless=True,
+    ),
+    ShellCommand(
+        ("lease", "revoke"),
+        (_LEASE,),
+        "end it, and delete its keys",
+        "lease:revoke",
+        options=(_YES,),
+        changes_state=True,
+    ),
+    ShellCommand(("lease", "show"), (_LEASE,), "its time left, and its keys", "lease:show"),
+    ShellCommand(("lease", "list"), (), "the IDs of all leases", "lease"),
+)
+_IN_QUEUE = Argument("ID", ArgumentKind.QUEUE, "", optional=True)
+_MORE = (
+    ShellCommand(
+        ("export",),
+        (_PREFIX,),
+        "print keys and values as a file",
+        "export",
+        options=(
+            _FORMAT,
+            CommandOption("--file", "write to this file", "FILE"),
+            _detail(YES, "replace FILE if it exists"),
+            _detail("--strip-prefix", "write the keys without PREFIX: app/HOST becomes HOST"),
+            _REVISION,
+            _detail("--from", "read a backup or a snapshot of etcd, not the cluster", "FILE"),
+        ),
+    ),
+    ShellCommand(
+        ("import",),
+        (
+            Argument(
+                "FILE", ArgumentKind.FILE, "JSON, .env, or from Consul or etcd; - is standard input"
+            ),
+        ),
+        "write the keys of a file",
+        "import_",
+        options=(
+            _YES,
+            _detail("--dry-run", "only show what would change"),
+            _detail("--prefix", "put this before each key", "PREFIX"),
+            _FORMAT,
+            _detail("--encoding", "of the file, if it is not Unicode: cp1252", "NAME"),
+            _detail("--system", "also import records of tokens, and locks"),
+        ),
+        changes_state=True,
+    ),
+    ShellCommand(
+        ("du",),
+        (_PREFIX,),
+        "which prefixes use the most space",
+        "du",
+        options=(
+            CommandOption("--count", "show N prefixes; the default is 20", "N"),
+            _detail("--separators", "each of them ends a prefix; the default is /:", "CHARACTERS"),
+            _detail("--length", "group the keys by the N bytes after PREFIX", "N"),
+        ),
+    ),
+    ShellCommand(
+        ("increment",),
+        (
+            _KEY,
+            Argument("BY", ArgumentKind.NUMBER, "such as 5 or -1; the default is 1", optional=True),
+        ),
+        "add to a counter; an absent key counts as 0",
+        "submit:increment",
+        options=(
+            CommandOption(
+                "--ttl", "if it has no expiry, delete it after TIME: 30, 10m, 2h", "TIME"
+            ),
+            _detail("--raw", "print only the new number"),
+        ),
+        changes_state=True,
+    ),
+    ShellCommand(("history",), (_KEY,), "the latest values of a key", "history"),
+    ShellCommand(
+        ("revert",),
+        (_KEY, Argument("REVISION", ArgumentKind.NUMBER, "as 'history KEY' shows it")),
+        "give a key an earlier value again",
+        "history:revert",
+        changes_state=True,
+    ),
+    ShellCommand(
+        ("unlock",),
+        (Argument("NAME", ArgumentKind.LOCK, "a lock, as 'locks' shows it"),),
+        "free a lock that another client holds",
+        "locks:unlock",
+        options=(_YES,),
+        changes_state=True,
+    ),
+    ShellCommand(
+        ("queue",),
+        (
+            _IN_QUEUE._replace(name="PREFIX", help="of a job queue; without it, list all queues"),
+            _IN_QUEUE._replace(name="retry", help="let failed jobs run again"),
+            _IN_QUEUE._replace(help="a failed job to retry, or 'all'", repeated=True),
+        ),
+        "count jobs, show why they failed, or retry them",
+        "queue",
+        options=(
+            _detail("--count", "show N failed jobs; the default is 20", "N"),
+            _detail("--all", "show or retry all failed jobs"),
+        ),
+        changes_state=True,
+    ),
+    ShellCommand(
+        ("call",),
+        (_value("COMMAND", "what the state machine applies"),),
+        "run a command of your own state machine",
+        "call:call",
+        options=(_file("COMMAND"), *_FOR_MACHINE),
+        changes_state=True,
+    ),
+    ShellCommand(
+        ("ask",),
+        (_value("QUERY", "what the state machine answers"),),
+        "query your own state machine",
+        "call:ask",
+        options=(_file("QUERY"), *_FOR_MACHINE, _detail("--stale", "any server may answer")),
+    ),
+    *_LEASES,
+    ShellCommand(("level",), (), "the feature level of the cluster", "level"),
+    ShellCommand(
+        ("level", "raise"),
+        (),
+        "allow the newest features; this prevents a downgrade",
+        "level:raise_level",
+        options=(_YES,),
+        changes_state=True,
+    ),
+)
+"""`help` only names these, and abbreviations mean the other commands first."""
+_EXIT = ShellCommand(("exit",), (), "leave the shell, like Ctrl-D", "exit")
+_REST = (
+    ShellCommand(
+        ("store",),
+        (_NAME._replace(optional=True), _PREFIX),
+        "data on each server, which may be behind",
+        "store",
+    ),
+    ShellCommand(
+        ("log",),
+        (_NAME,),
+        "latest log entries of NAME and the others",
+        "log",
+        options=(CommandOption("--count", "how many entries, up to 64; the default is 12", "N"),),
+        is_in_overview=False,
+        has_low_priority=True,
+    ),
+    ShellCommand(("compare",), (), "check that all servers hold the same data", "compare"),
+    ShellCommand(
+        ("stop",),
+        (_NAME._replace(repeated=True),),
+        "stop servers",
+        "stop",
+        starts_or_stops=True,
+        options=(_YES,),
+        changes_state=True,
+    ),
+    _READ,
+    _WRITE,
+    _DELETE,
+    ShellCommand(
+        ("submit", "compare"),
+        (_KEY, _value("OLD", "the expected value"), _value("NEW", "the new value")),
+        "write NEW if the value is OLD",
+        "submit:compare",
+        options=_FOR_LEASES,
+        changes_state=True,
+    ),
+    ShellCommand(
+        ("submit", "transaction"),
+        (
+            Argument(
+                "PART",
+                ArgumentKind.PART,
+                'in quotes: "is KEY VALUE", "absent KEY", "write KEY VALUE" or "delete KEY"',
+                repeated=True,
+            ),
+        ),
+        "change several keys at once, or none",
+        "submit_transaction",
+        changes_state=True,
+    ),
+    _LIST,
+    ShellCommand(
+        ("locks",), (), "who holds which lock, and until when", "locks", has_low_priority=True
+    ),
+    ShellCommand(
+        ("watch",),
+        (_PREFIX,),
+        "keys and their changes, until Ctrl-C",
+        "watch",
+        options=(
+            CommandOption("--count", "end after N lines", "N"),
+            _detail("--changes", "leave out the keys at the beginning"),
+        ),
+        is_endless=True,
+    ),
+    ShellCommand(
+        ("servers",),
+        (),
+        "known servers and their addresses",
+        "servers",
+        is_in_overview=False,
+    ),
+    ShellCommand(("leader",), (), "the current leader", "leader", is_in_overview=False),
+    ShellCommand(
+        ("leader", "transfer"),
+        (_NAME,),
+        "change the leader; 'leader' shows it",
+        "leader:transfer",
+        changes_state=True,
+    ),
+    ShellCommand(("members",), (), "members, and who votes; see also 'servers'", "members"),
+    ShellCommand(
+        ("member", "remove"),
+        (_MEMBER,),
+        "remove a server until 'member add NAME'",
+        "members:remove",
+        options=(_YES,),
+        changes_state=True,
+    ),
+    ShellCommand(
+        ("member", "add"),
+        (_MEMBER,),
+        "let a removed server join again",
+        "members:add",
+        changes_state=True,
+        is_in_overview=False,
+    ),
+    ShellCommand(
+        ("help",),
+        (Argument("WORD", ArgumentKind.TOPIC, "words of a command", optional=True, repeated=True),),
+        "this list, or details of a command",
+        "help",
+    ),
+    _EXIT,
+)
+_ALIASES: Final = {
+    "get": _READ,
+    "put": _WRITE,
+    "set": _WRITE,
+    "del": _DELETE,
+    "ls": _LIST,
+    "quit": _EXIT,
+}
+"""Names that users of other databases and shells expect. `help` shows the first one."""
+_SYNONYMS: Final = {"read": "get", "write": "put", "delete": "del", "list": "ls"}
+"""The words after `submit` work alone too, and the short names work after `submit`."""
+
+_FOR_TERMINAL: Final = (
+    "is not a command of this shell: keep the shell open, and run the line in another terminal."
+    " Commands of this shell are typed alone, for example 'status'"
+)
+
+
+def _names_of(command: ShellCommand) -> tuple[str, ...]:
+    """Its full name, and then its short ones."""
+    return " ".join(command.words), *(name for name, one in _ALIASES.items() if one is command)
+
+
+def command_tree(*, with_start: bool) -> Node:
+    """The tree of all commands. `with_start`: include those that need `raftudp up`."""
+    rest = (command._replace(other_names=_names_of(command)[1:]) for command in _REST)
+    aliases = (
+        command._replace(
+            words=(name,),
+            alias_of=command.words,
+            has_low_priority=True,
+            other_names=tuple(other for other in _names_of(command) if other != name),
+        )
+        for name, command in _ALIASES.items()
+    )
+    more = (command._replace(has_low_priority=True, is_in_overview=False) for command in _MORE)
+    root = tree_of((_STATUS, _WHY, *(_LOCAL if with_start else ()), *rest, *more, *aliases))
+    root.synonyms = _SYNONYMS
+    submit = root.children["submit"]
+    submit.synonyms = {name: _ALIASES[name].words[1] for name in ("get", "put", "set", "ls")}
+    root.children["lease"].synonyms = {"ls": "list", "timetolive": "show"}
+    root.elsewhere = dict.fromkeys(("raftudp", "raftudp-shell", "kubectl"), _FOR_TERMINAL)
+    root.elsewhere["clear"] = "works only at a terminal"
+    for name in ("backup", "restore", "init", "inspect", "benchmark"):
+        root.elsewhere[name] = (
+            f"is not a command of this shell: keep the shell open, and run 'raftudp {name} ...' in"
+            " another terminal"
+        )
+    if with_start:
+        del root.elsewhere["init"]
+    else:
+        place = "works only in the shell that 'raftudp up' opens"
+        root.elsewhere |= {command.words[0]: place for command in FAULTS}
+        root.elsewhere["kill"] = f"is unknown. Did you mean 'stop'? 'kill' {place}"
+        root.elsewhere["start"] = (
+            f"{place}. Elsewhere, start a server in the same way as before, for example with"
+            " 'raftudp serve'; 'why' shows which one"
+        )
+        root.elsewhere["recover"] = f"{place}; 'status' shows the command that works here"
+    return root

@@ -1,0 +1,103 @@
+"""Commands of Unix, `etcdctl`, `redis-cli` and `consul kv`, and ours for the same task.
+
+They are only named in errors. None is run, because their details differ.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Container, Sequence
+from itertools import dropwhile
+from typing import Final
+
+from raftudp.common.sentences import listed
+from raftudp_shell.parsing.words import quoted
+
+_PROGRAMS: Final = ("etcdctl", "redis-cli", "consul", "kv")
+_OURS: Final = {
+    "ls {PREFIX} --keys": "get --keys-only, get --keys, ls --keys-only",
+    "ls {PREFIX} --count": "get --count-only",
+    "ls {PREFIX}": "get --prefix, get --recurse, get --from-key, ls --prefix, ls --recursive",
+    "ls --count": "dbsize",
+    "ls": "keys, scan, dir, ll, find, range, hgetall, hkeys",
+    "get {KEY} --raw": "get --print-value-only",
+    "get {KEY} --details": "get --detailed",
+    "get KEY --ttl": "ttl, pttl",
+    "get KEY --json": "get --w, get --write-out",
+    "get": "cat, show, print, exists, mget, hget, strlen",
+    "put KEY VALUE --new": "setnx, set nx",
+    "put KEY VALUE --must-exist": "set xx",
+    "put KEY VALUE --ttl TIME": "expire, pexpire, setex, psetex, set ex, set px",
+    "put KEY VALUE --keep-lease": "put --ignore-lease, set keepttl",
+    "put": "insert, update, create, touch, hset, persist",
+    "del --prefix {PREFIX}": "delete --recurse, del --recurse",
+    'del --prefix ""': "flushall, flushdb",
+    "del": "rm, remove, unset, erase, drop, unlink, hdel",
+    "submit compare": "cas, put --cas, getset, append",
+    "increment {KEY}": "incr",
+    "increment KEY N": "incrby",
+    "increment {KEY} -1": "decr, decrement",
+    "increment KEY -N": "decrby",
+    "submit transaction": "txn, multi, exec, mset, rename",
+    "submit delete": "submit rm",
+    "submit list": "submit keys",
+    "watch {PREFIX}": "watch --prefix, subscribe, psubscribe, monitor",
+    "store {NAME}|export": "dump",
+    "log {NAME}|raftudp logs FILE...": "logs",
+    "export": "save, bgsave",
+    "import": "load",
+    "revert": "undo",
+    "du": "memory",
+    "lease list": "leases",
+    "lease show {ID}": "lease timetolive --keys",
+    "lease renew {ID}": "lease keep-alive --once",
+    "unlock": "release",
+    "queue": "queues, jobs, llen",
+    "queue PREFIX retry ID": "retry, requeue",
+    "compare": "endpoint hashkv",
+    "why --check": "endpoint health, alarm",
+    "members": "member list, operator list-peers, cluster nodes",
+    "leader transfer NAME": "move-leader, failover, operator transfer-leader",
+    "status": "ps, info, health, ping, role, endpoint, cluster",
+    "stop": "shutdown, halt",
+    "cut": "partition, isolate",
+    "forget": "wipe",
+    "help": "man",
+    "raftudp restore FILE": "snapshot restore",
+    "raftudp inspect FILE": "snapshot status, snapshot inspect",
+    "raftudp backup FILE": "snapshot",
+    "raftudp lock NAME COMMAND": "lock, elect",
+    "raftudp --version": "version",
+    "raftudp access": "user, auth, acl",
+}
+"""Our commands, and theirs. One of theirs fits a line that begins with its first word, and has its
+other words anywhere. The first that fits counts. `{NAME}` is the line's argument, if it has one.
+"""
+
+
+def about_other_tool(texts: Sequence[str], known: Container[str]) -> str | None:
+    """The error for words that are not a command here, if they are one of another tool.
+
+    `known`: the first words of our commands.
+    """
+    typed = [*dropwhile(_PROGRAMS.__contains__, texts)]
+    # The options of Consul have one hyphen.
+    words = [re.sub("^-+", "--", text.partition("=")[0].lower()) for text in typed]
+    for ours, theirs in _OURS.items():
+        for first, *others in map(str.split, theirs.split(",")):
+            if words[:1] == [first] and {*others} <= {*words[1:]}:
+                found = [typed[words.index(word)] for word in (first, *others)]
+                rest = [text for text in typed if text not in found and not text.startswith("-")]
+                meant = (f"'{_filled(one, rest)}'" for one in ours.split("|"))
+                problem = f"'{' '.join(found)}' is unknown"
+                if first in known:
+                    problem = f"'{found[-1]}' is unknown after '{' '.join(found[:-1])}'"
+                return f"{problem}. Did you mean {listed(meant, 'or')}?"
+    if typed and len(typed) < len(texts):
+        return f"'{texts[0]}' is unknown. Did you mean '{' '.join(map(quoted, typed))}'?"
+    return None
+
+
+def _filled(command: str, arguments: Sequence[str]) -> str:
+    is_clear = len(arguments) == 1
+    return re.sub(r"{(\w+)}", lambda name: quoted(arguments[0]) if is_clear else name[1], command)

@@ -1,0 +1,90 @@
+"""Reads and completes the words after `queue`. The action may stand before or after the prefix."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final, NamedTuple
+
+from raftudp_shell.parsing.arguments import WrongUsage
+from raftudp_shell.parsing.texts import bytes_of, text_of, typed_keys
+
+RETRY: Final = "retry"
+ALL: Final = "all"
+QUEUE_KEY: Final = re.compile(rb"(?s)(.+?/)(waiting|running|failed|why-failed|claims|idle)/")
+"""The beginning of a queue's key: its prefix, and one of its folders."""
+_RETRY_WORDS: Final = (RETRY, "requeue")
+_SHOW_WORDS: Final = ("show", "list", "ls", "status", "info", "failed", "failures")
+_USAGE: Final = "Usage: queue [PREFIX], or queue PREFIX retry ID...|all"
+
+
+class QueueRequest(NamedTuple):
+    """What the words after `queue` ask for."""
+
+    prefix: bytes | None = None
+    """It ends with `/`. None stands for all queues."""
+    retries: bool = False
+    jobs: tuple[str, ...] = ()
+    """The other words: IDs, or `all`."""
+
+    def line(self, *words: bytes) -> str:
+        """A command for this queue, ready to copy."""
+        return f"queue {typed_keys(*filter(None, [self.prefix]), *words)}".rstrip()
+
+
+def request_in(words: Sequence[str]) -> QueueRequest:
+    """Find the action and the prefix. A queue with the name of an action is typed with its `/`."""
+    rest = [*words]
+    action = _taken_action(rest)
+    if len(words) == 3 and words[0].lower() in _RETRY_WORDS and words[1] == ALL:
+        rest.reverse()
+    if not rest or (action in _RETRY_WORDS and rest == [ALL]):
+        return QueueRequest(None, action in _RETRY_WORDS)
+    prefix = bytes_of(rest[0]).removesuffix(b"/") + b"/"
+    return QueueRequest(prefix, action in _RETRY_WORDS, tuple(rest[1:]))
+
+
+def _taken_action(words: list[str]) -> str | None:
+    """Remove the word that names the action, and return it."""
+    # The second place comes first, so `queue retry retry ID` works in a script for any prefix.
+    for names, places in ((_RETRY_WORDS, (1, 0, len(words) - 1)), (_SHOW_WORDS, (1, 0))):
+        for place in places:
+            if 0 <= place < len(words) and words[place].lower() in names:
+                return words.pop(place).lower()
+    return None
+
+
+def check_request(request: QueueRequest, *, has_all: bool) -> None:
+    """Raise `WrongUsage` if a word is missing, or is too much. `has_all`: `--all` was given."""
+    if request.prefix == b"/" or (request.prefix is None and request.retries):
+        raise WrongUsage(f"PREFIX is missing. {_USAGE}")
+    if not request.retries:
+        if request.jobs not in ((), (ALL,)):
+            raise WrongUsage(f"unexpected argument '{request.jobs[0]}'. {_USAGE}")
+    elif not (request.jobs or has_all):
+        raise WrongUsage(f"ID is missing: name a failed job, or write 'all'. {_USAGE}")
+    elif (has_all or ALL in request.jobs) and {*request.jobs} - {ALL}:
+        raise WrongUsage(f"give either IDs or 'all'. {_USAGE}")
+
+
+def complete(words: Sequence[str], letters: str, keys: Callable[[str], Iterable[str]]) -> list[str]:
+    """The choices for the next word: a folder of keys, `retry`, or a failed job."""
+    request = request_in(words)
+    if request.prefix is None:
+        folders = (key for key in keys(letters) if key.endswith(("/", "…")))
+        choices = [*dict.fromkeys(map(_queue_or_folder, folders))]
+    elif not request.retries:
+        choices = [] if request.jobs else [RETRY]
+    elif ALL in request.jobs:
+        choices = []
+    else:
+        failed = f"{text_of(request.prefix)}failed/"
+        choices = [] if request.jobs else [ALL]
+        choices += [key.removeprefix(failed) for key in keys(failed + letters)]
+    return [choice for choice in choices if choice.startswith(letters)]
+
+
+def _queue_or_folder(folder: str) -> str:
+    """The folders inside a queue are no queues."""
+    found = QUEUE_KEY.match(bytes_of(folder))
+    return text_of(found[1]) if found else folder

@@ -1,0 +1,100 @@
+"""Finds mistakes with quotes, and writes the line that the user probably means."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from raftudp_shell.parsing.arguments import ArgumentKind, CommandCall, Node, WrongUsage, locate
+from raftudp_shell.parsing.words import QUOTES, has_inner_quotes, in_quotes, quoted, split
+
+_SHOWN_CHARACTERS_MAXIMUM: Final = 1_000
+
+
+def check_quotes(call: CommandCall, line: str, to_copy: Callable[[str], str] = str) -> str | None:
+    """Raise `WrongUsage` if quotes inside a word would be removed, as in `"say "hi""`. This is the
+    rule for all commands. `to_copy` converts the corrected line for the place where it is typed.
+
+    Scripts join quoted parts to build JSON. If the result is valid, this only returns a warning.
+    """
+    has_parts = any(one.kind is ArgumentKind.PART for one in call.command.arguments)
+    corrected, results = _with_quotes_kept(line, has_parts=has_parts)
+    if not results:
+        return None
+    advice = (
+        f"To keep them, put the other kind of quotes around the text{_shown(to_copy(corrected))}"
+    )
+    if all(map(_is_json, results)):
+        return f"Warning: the quotes inside the text are removed. {advice}"
+    message = f"the line was not run: the quotes inside the text would be removed. {advice}"
+    error = WrongUsage(message, call.command.full_words, call.values)
+    error.as_json = call.as_json
+    raise error
+
+
+def advice_for_spaces(root: Node, error: WrongUsage, line: str | None) -> str:
+    """The end of the error for a value that has become several words. Empty for other errors.
+
+    `line` is None if the user's own shell has split it.
+    """
+    if not error.surplus:
+        return ""
+    command = locate(root, error.words).node.commands()[0]
+    kinds = [argument.kind for argument in command.arguments]
+    if line is not None and kinds.count(ArgumentKind.VALUE) == 1:
+        words, value = split(line).words, error.values[-error.surplus - 1 :]
+        texts = tuple(word.text for word in words)
+        for first in reversed(range(len(words) - error.surplus)):
+            if texts[first : first + len(value)] == value:
+                last = words[first + error.surplus]
+                start, end = words[first].start, last.start + len(last.raw)
+                text = line[start:end]
+                text = text[1:-1] if text[0] == text[-1] and text[0] in QUOTES else text
+                return _shown(f"{line[:start]}{quoted(text)}{line[end:]}")
+    return """, and JSON in single quotes: '{"a": 1}'"""
+
+
+def _with_quotes_kept(line: str, *, has_parts: bool) -> tuple[str, list[str]]:
+    """The corrected line, and the values that have lost quotes in the typed one. `has_parts`: words
+    are split again.
+    """
+    results: list[str] = []
+    for word in reversed(split(line).words):
+        if has_inner_quotes(word) and has_parts:
+            text, found = _with_one_value(word.raw[1:-1]), [_last_word(word.text)]
+        elif has_inner_quotes(word):
+            text, found = word.raw[1:-1], [word.text]
+        elif has_parts:
+            text, found = _with_quotes_kept(word.text, has_parts=False)
+        else:
+            continue
+        if found:
+            results += found
+            line = f"{line[: word.start]}{in_quotes(text)}{line[word.start + len(word.raw) :]}"
+    return line, results
+
+
+def _last_word(part: str) -> str:
+    words = split(part).words
+    return words[-1].text if words else ""
+
+
+def _with_one_value(part: str) -> str:
+    """A part of a transaction in which all that follows the key is one word."""
+    words = split(part).words
+    if len(words) <= 3:
+        return part
+    return f"{part[: words[2].start]}{quoted(part[words[2].start :])}"
+
+
+def _is_json(text: str) -> bool:
+    import json
+
+    try:
+        return isinstance(json.loads(text), dict | list)
+    except (ValueError, RecursionError):
+        return False
+
+
+def _shown(line: str) -> str:
+    return f":\n{line.strip()}" if len(line) <= _SHOWN_CHARACTERS_MAXIMUM else ""

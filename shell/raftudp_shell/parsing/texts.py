@@ -1,0 +1,126 @@
+"""Converts between typed or printed text and stored bytes."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Final
+
+from raftudp_shell.parsing.words import quoted
+
+VALUE_CHARACTERS_SHOWN: Final = 300
+"""Longer values are shortened in tables. `get` and `--json` show all of them."""
+_ESCAPE_SEQUENCE: Final = rb"(?s)\\(?:x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|(.?))"
+_CHARACTERS: Final = {
+    b"n": b"\n",
+    b"t": b"\t",
+    b"r": b"\r",
+    **{character: character for character in (b"\\", b"'", b'"')},
+}
+_ESCAPES_HELP: Final = (
+    r"known are \n, \t, \r, \\, \' and \", \xHH for a byte, \uHHHH and \UHHHHHHHH for a character"
+)
+_ORDINARY: Final = (
+    "(?<=[^\x00-\xa0])[\u200c\u200d]"  # in Persian and Indian words, and in emoji
+    "|(?<=\U0001f3f4)[\U000e0061-\U000e007a]+\U000e007f"  # the flags of England, Scotland and Wales
+    "|[\xa0\u2000-\u200a\u202f\u205f\u3000]"  # spaces of French, Japanese and typographic text
+)
+"""Characters that `str.isprintable` rejects, where they are part of ordinary text."""
+
+
+def bytes_of(typed: str) -> bytes:
+    """The bytes of a typed word: UTF-8. Invalid input bytes are kept."""
+    return typed.encode("utf-8", "surrogateescape")
+
+
+def text_of(stored: bytes) -> str:
+    """The text for stored bytes: the inverse of `bytes_of`."""
+    return stored.decode("utf-8", "surrogateescape")
+
+
+def unescaped(typed: str) -> str:
+    """The text with its escape sequences replaced (`--escapes`). Raises ValueError."""
+    return text_of(re.sub(_ESCAPE_SEQUENCE, _unescaped_character, bytes_of(typed)))
+
+
+def _unescaped_character(match: re.Match[bytes]) -> bytes:
+    byte, short, long, other = match.groups()
+    if byte is not None:
+        return bytes([int(byte, 16)])
+    try:
+        return _CHARACTERS[other] if short is long else chr(int(short or long, 16)).encode()
+    except (KeyError, ValueError, OverflowError):
+        wrong = text_of(match[0])
+        raise ValueError(f"'{wrong}' is not an escape sequence: {_ESCAPES_HELP}") from None
+
+
+def read_command(key: bytes, typed: Sequence[str] = ("submit",)) -> str:
+    """The command that reads a key, ready to copy. It is `get`, unless `submit` was typed."""
+    read = "submit read" if "submit" in typed else "get"
+    return f"{read} {typed_key(key)}"
+
+
+def typed_key(key: bytes) -> str:
+    """A key as it is typed after a command."""
+    return typed_keys(key)
+
+
+def typed_keys(*keys: bytes) -> str:
+    """Several keys in one command. `--escapes` applies to all of them."""
+    texts = [*map(text_of, keys)]
+    if all(visible(text) == text for text in texts):
+        return " ".join(map(quoted, texts))
+    escaped = (quoted(visible(text.replace("\\", "\\\\"))) for text in texts)
+    return " ".join([*escaped, "--escapes"])
+
+
+def visible(text: str) -> str:
+    """The text with control characters, invisible ones and invalid ones as escape sequences, as
+    `unescaped` reads them.
+    """
+    if text.isprintable():
+        return text
+    parts: list[str] = []
+    end = 0
+    for ordinary in re.finditer(_ORDINARY, text):
+        parts += [*map(_visible_character, text[end : ordinary.start()]), ordinary[0]]
+        end = ordinary.end()
+    return "".join([*parts, *map(_visible_character, text[end:])])
+
+
+def _visible_character(character: str) -> str:
+    if character.isprintable():
+        return character
+    if "\udc80" <= character <= "\udcff":  # a byte that was no UTF-8, by "surrogateescape"
+        return f"\\x{ord(character) - 0xDC00:02x}"
+    if "\x80" <= character <= "\xff":
+        return f"\\u{ord(character):04x}"
+    return character.encode("unicode_escape").decode("ascii")
+
+
+def visible_lines(text: str) -> str:
+    """As `visible`, but the ends of lines stay."""
+    return "\n".join(map(visible, text.split("\n")))
+
+
+def counted(number: int) -> str:
+    """A number of keys."""
+    return "1 key" if number == 1 else f"{number:,} keys" if number else "no keys"
+
+
+def revision_note(revision: int) -> str:
+    """Names the moment that a list, an export or the start of a watch shows."""
+    return f"keys at revision {revision}"
+
+
+def shown_value(value: bytes) -> str:
+    """A whole value as text. An empty value is ''."""
+    return visible(text_of(value)) if value else "''"
+
+
+def beginning_of(value: bytes) -> str:
+    """A value as text, or its beginning and its size."""
+    text = shown_value(value[: 4 * VALUE_CHARACTERS_SHOWN])
+    if len(text) <= VALUE_CHARACTERS_SHOWN:
+        return text
+    return f"{text[:VALUE_CHARACTERS_SHOWN]}… ({len(value):,} bytes)"

@@ -1,0 +1,38 @@
+"""Indents a JSON value for a terminal. Only the spaces between its tokens change."""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import Final
+
+from raftudp_shell.parsing.texts import text_of
+
+DEPTH_MAXIMUM: Final = 20
+"""Deeper values stay as they are, because their lines would be mostly spaces."""
+_INDENT: Final = "  "
+_TOKEN: Final = r'"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}\[\],:]|[^\s{}\[\],:"]+'  # noqa: S105  # of JSON
+
+
+def indented_lines(value: bytes) -> list[str] | None:
+    """The lines of a JSON object or array. None for all other values."""
+    text = text_of(value)
+    try:
+        # Only a check: to print the result would change numbers, escapes and duplicate keys.
+        if not isinstance(json.loads(text, parse_int=str, parse_float=str), dict | list):
+            return None
+    except (ValueError, RecursionError):
+        return None
+    lines, depth = [""], 0
+    for token in re.findall(_TOKEN, text):
+        if token in ("}", "]"):
+            depth -= 1
+            lines.append(_INDENT * depth)
+        lines[-1] += ": " if token == ":" else token  # noqa: S105  # of JSON
+        if token in ("{", "["):
+            depth += 1
+            if depth > DEPTH_MAXIMUM:
+                return None
+        if token in ("{", "[", ","):
+            lines.append(_INDENT * depth)
+    return lines

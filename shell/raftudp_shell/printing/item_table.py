@@ -1,0 +1,94 @@
+"""Prints a table of any length: its beginning as soon as that is known, and then page by page.
+
+This table may have a million rows. The general table would hold all of them, and would take
+minutes, because it measures and formats each cell several times.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain, islice, zip_longest
+from typing import Final, TypeAlias
+
+from raftudp_shell.printing.command_results import TableLayout
+
+ROWS_PER_PAGE: Final = 10_000
+_GAP: Final = "  "
+
+ItemRow: TypeAlias = tuple[str, str, str]
+"""The cells of one row. The last one is a number."""
+
+
+def table_texts(head: ItemRow, rows: Iterable[ItemRow], layout: TableLayout) -> Iterator[str]:
+    """The lines of the table, with one text for each page."""
+    rows = iter(rows)
+    widths = [0, 0, 0]
+    first = [head]
+    while page := [*first, *islice(rows, ROWS_PER_PAGE)]:
+        for column in range(3):
+            longest = max(map(_width, (row[column] for row in page)))
+            widths[column] = max(widths[column], longest)
+        lines = _lines(page, _fitting(widths, layout.width), layout)
+        if first:
+            lines = chain([layout.head(next(lines))], lines)
+            first = []
+        yield "".join(f"{line}\n" for line in lines)
+
+
+def _fitting(widths: Sequence[int], width: int) -> tuple[int, int, int]:
+    """The widths of the columns, so that they fit."""
+    one, other, numbers = widths
+    room = max(2, width - numbers - 2 * len(_GAP))
+    return (*((one, other) if one + other <= room else _shared(room, one, other)), numbers)
+
+
+def _shared(room: int, one: int, other: int) -> tuple[int, int]:
+    """The widths of two columns that don't fit. A column that needs less than half keeps its
+    width.
+    """
+    half = room // 2
+    if one <= half:
+        return one, room - one
+    return (room - other, other) if other <= half else (half, room - half)
+
+
+def _lines(
+    rows: Iterable[ItemRow], widths: tuple[int, int, int], layout: TableLayout
+) -> Iterator[str]:
+    first, second, numbers = widths
+    for one, other, number in rows:
+        if one.isascii() and other.isascii() and len(one) <= first and len(other) <= second:
+            yield f"{one:{first}}  {other:{second}}  {number:>{numbers}}"
+        elif layout.is_terminal:
+            yield from _folded_lines((one, other, number), widths)
+        else:
+            yield _GAP.join((_padded(one, first), _padded(other, second), number.rjust(numbers)))
+
+
+def _folded_lines(row: ItemRow, widths: tuple[int, int, int]) -> Iterator[str]:
+    """The lines of a row whose cells may be wrapped."""
+    columns = _folded(row[0], widths[0]), _folded(row[1], widths[1]), [row[2].rjust(widths[2])]
+    for cells in zip_longest(*columns, fillvalue=""):
+        yield _GAP.join(map(_padded, cells, widths)).rstrip()
+
+
+def _width(text: str) -> int:
+    if text.isascii():
+        return len(text)
+    from rich.cells import cell_len
+
+    return cell_len(text)
+
+
+def _padded(text: str, width: int) -> str:
+    return text + " " * (width - _width(text))
+
+
+def _folded(text: str, width: int) -> Sequence[str]:
+    """Wrap the text to this width, between words if possible."""
+    if _width(text) <= width:
+        return (text,)
+    from rich import get_console
+    from rich.text import Text
+
+    return [line.plain for line in Text(text).wrap(get_console(), width, overflow="fold")]

@@ -1,0 +1,220 @@
+"""The contents of `status --live`, as lines of text, from what the servers tell."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final, NamedTuple
+
+from raftudp.client.results import ServerReport
+from raftudp.core.consensus.trace import Action
+from raftudp.diagnosis.evidence import Evidence
+from raftudp.diagnosis.judgement import differing_machines, reported_restore
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer, PastEvent
+from raftudp.formats.wire.client_messages import StatusAnswer
+from raftudp_shell.parsing.texts import visible
+
+BOLD: Final = "1"
+RED: Final = "31"
+GREEN: Final = "32"
+COLOURS: Final = (RED, GREEN)
+"""Not used if the environment variable NO_COLOR is set."""
+NARROW_COLUMNS: Final = 72
+"""In a narrower terminal, some columns are left out."""
+SERVED: Final = frozenset({"reads_served", "writes_served"})
+SAME_TIME_S: Final = 2.0
+"""The time of an event is known less exactly each time that the server tells it."""
+EVENTS_KEPT: Final = 100
+_EVENTS: Final[Mapping[str, str]] = {
+    Action.TIMEOUT: "{server} starts an election in term {term}",
+    Action.BECOME_LEADER: "{server} is the leader of term {term}",
+    Action.FOLLOW: "{server} follows {other}, the leader of term {term}",
+    Action.REFUSE_VOTE: "{server} refuses to vote for {other}: {detail}",
+    Action.QUORUM_UNHEARD: "{server} hears no majority, and stops leading",
+    Action.STEP_DOWN: "{server} no longer leads",
+    Action.RESUME: "{server} started with the data on its disk",
+    Action.OVER: "{server} starts again without data: {detail}",
+    Action.VACATE: "{other} restarted without its data",
+    Action.FILL: "{other} has the data again, and can vote",
+    Action.EVICT: "{other} lost data that it had acknowledged",
+    Action.ADD: "{other} is a new member",
+    Action.REMOVE: "{other} is no longer a member",
+    Action.QUORUM_LOST: "quorum lost: a majority of the members lost their data",
+    Action.QUORUM_NOT_LOST: "the quorum is no longer lost",
+    Action.ADOPT_EPOCH: "the cluster is recovered with the data of {server}",
+}
+"""Elections, failures and recoveries. Other events are not shown."""
+
+
+class Line(NamedTuple):
+    """A line of the screen."""
+
+    text: str
+    style: str = ""
+    """The parameter of the escape sequence SGR."""
+
+
+class LiveView:
+    """Remembers what is needed for rates, and for events that no server tells."""
+
+    def __init__(self) -> None:
+        self._evidence = Evidence(())
+        self._served: dict[str, tuple[int, float]] = {}
+        """By name: how many operations the server has executed, and when it told that."""
+        self._rates: dict[str, float] = {}
+        self._states: dict[str, str | None] = {}
+        """By name: the latest state; None if the server did not answer."""
+        self._events: dict[str, float] = {}
+        """The time of each event, by its text."""
+        self._follows: dict[tuple[str, int], dict[str, float]] = {}
+        """By leader and term: when other servers followed it, by the text of the event. Most follow
+        at the election, but a server that restarts does so later.
+        """
+        self._now_s = 0.0
+
+    def update(
+        self,
+        reports: Sequence[ServerReport],
+        diagnoses: Mapping[str, DiagnosisAnswer],
+        histories: Mapping[str, HistoryAnswer],
+        now_s: float,
+    ) -> None:
+        """Take the latest answers, by the address of the server. `now_s` is a time of day."""
+        self._evidence, self._now_s = Evidence(reports, diagnoses=diagnoses), now_s
+        self._rates.clear()
+        for report in reports:
+            name = report.name or report.server
+            if report.server in diagnoses:
+                self._measure(name, diagnoses[report.server])
+            if report.server in histories:
+                self._learn(name, histories[report.server].events)
+            self._compare(name, report.answer)
+        latest = sorted(self._events.items(), key=lambda event: event[1])[-EVENTS_KEPT:]
+        self._events = dict(latest)
+        self._follows = dict(sorted(self._follows.items(), key=_term_led)[-EVENTS_KEPT:])
+
+    def _measure(self, name: str, diagnosis: DiagnosisAnswer) -> None:
+        """Compute the operations per second since the last answer."""
+        counts = [figure.value for figure in diagnosis.figures if figure.name in SERVED]
+        if not counts:
+            return  # an older version, or it has not counted yet
+        served, before = sum(counts), self._served.get(name)
+        self._served[name] = served, self._now_s
+        if before is not None and served >= before[0] and self._now_s > before[1]:
+            self._rates[name] = (served - before[0]) / (self._now_s - before[1])
+
+    def _learn(self, name: str, events: Iterable[PastEvent]) -> None:
+        """Take the events that a server tells. Several servers may tell the same."""
+        for event in events:
+            text = _EVENTS.get(event.action)
+            if text is not None:
+                facts = {"term": event.term, "other": event.other, "detail": event.detail}
+                text, ago_s = text.format(server=name, **facts), event.ago_us / 1e6
+                if event.action == Action.FOLLOW:
+                    follows = self._follows.setdefault((event.other, event.term), {})
+                    follows.setdefault(text, self._now_s - ago_s)
+                else:
+                    self._note(text, ago_s)
+
+    def _note(self, text: str, ago_s: float = 0.0) -> None:
+        """Add an event, or correct its time. Of a repeated event the latest time counts."""
+        time_s = self._now_s - ago_s
+        before_s = self._events.get(text, time_s)
+        if abs(time_s - before_s) < SAME_TIME_S:
+            time_s = before_s
+        self._events[text] = max(time_s, before_s)
+
+    def _latest(self) -> list[tuple[str, float]]:
+        """All events with their times, the latest one first. If the leader of a term does not tell
+        its election, the first server that followed it is shown.
+        """
+        found = dict(self._events)
+        for (leader, term), follows in self._follows.items():
+            election = _EVENTS[Action.BECOME_LEADER].format(server=leader, term=term)
+            if election not in found:
+                text = min(follows, key=lambda text: follows[text])
+                found[text] = follows[text]
+        return sorted(found.items(), key=lambda event: event[1], reverse=True)
+
+    def _compare(self, name: str, answer: StatusAnswer | None) -> None:
+        """Note what has changed since the last answer."""
+        is_new = name not in self._states
+        before, state = self._states.get(name), None if answer is None else answer.state
+        self._states[name] = state
+        if state == before and not is_new:
+            return
+        if state is None:
+            self._note(f"{name} does not answer")
+        elif before is None and not is_new:
+            self._note(f"{name} answers again")
+        elif state == "ready" and not is_new:
+            self._note(f"{name} is ready again")
+
+    def lines(self, columns: int, rows: int) -> list[Line]:
+        """The contents of a screen of this size."""
+        shown = [self._head(columns)]
+        if found := reported_restore(self._evidence) or differing_machines(self._evidence):
+            shown.append(Line(f"{visible(found.problem)} 'status' shows what to do.", RED))
+        shown += [Line(""), *self._table(is_narrow=columns < NARROW_COLUMNS)]
+        shown += [Line(""), Line("LATEST EVENTS", BOLD)]
+        for text, time_s in self._latest():
+            clock = time.strftime("%H:%M:%S", time.localtime(time_s))
+            shown.append(Line(f"{clock}  {visible(text)}"))
+        return [Line(line.text[:columns], line.style) for line in shown[:rows]]
+
+    def _head(self, columns: int) -> Line:
+        leader = self._evidence.leader
+        if leader is None:
+            text, style = "There is no leader. 'why' shows the reason.", RED
+        else:
+            text, style = f"{visible(leader.name)} is the leader of term {leader.term}.", GREEN
+        clock = time.strftime("%H:%M:%S", time.localtime(self._now_s))
+        right = f"{clock}  q: quit"
+        return Line(f"{text:<{max(0, columns - len(right) - 1)}} {right}", style)
+
+    def _table(self, *, is_narrow: bool) -> list[Line]:
+        """A row for each server."""
+        leader = self._evidence.leader
+        followers = {each.name: each for each in leader.followers} if leader else {}
+        rows: list[tuple[str, ...]] = [
+            ("NAME", "ROLE", "TERM", "COMMIT", "LAG", "RTT ms", "OPS/s", "STATE")
+        ]
+        styles = [BOLD]
+        for report in self._evidence.reports:
+            name, answer = report.name or report.server, report.answer
+            if answer is None:
+                rows.append((visible(name), "no answer", *"-" * 6))
+                styles.append(RED)
+                continue
+            follower = None if answer.role == "leader" else followers.get(name)
+            rtt_us = None if follower is None else follower.rtt_us
+            rows.append(
+                (
+                    visible(name),
+                    answer.role,
+                    str(answer.term),
+                    str(answer.commit_index),
+                    "-" if follower is None else str(follower.lag_entries),
+                    "-" if rtt_us is None else f"{rtt_us / 1000:.1f}",
+                    f"{self._rates[name]:.0f}" if name in self._rates else "-",
+                    visible(answer.state),
+                )
+            )
+            styles.append("")
+        if is_narrow:
+            rows = [(row[0], row[1], row[3], row[4], row[7]) for row in rows]
+        widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+        sides = "<<" + ">" * (len(widths) - 3) + "<"  # numbers are on the right of their column
+        return [
+            Line("  ".join(map(_cell, row, sides, widths)).rstrip(), style)
+            for row, style in zip(rows, styles, strict=True)
+        ]
+
+
+def _cell(text: str, side: str, width: int) -> str:
+    return f"{text:{side}{width}}"
+
+
+def _term_led(follows: tuple[tuple[str, int], object]) -> int:
+    (_, term), _ = follows
+    return term

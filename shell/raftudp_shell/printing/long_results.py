@@ -1,0 +1,160 @@
+"""Reads and prints lists of keys page by page, because they may have a million lines."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator
+from itertools import chain, islice
+from typing import TYPE_CHECKING, Final
+
+from raftudp.client.inspection.json_fields import JsonObject, item_fields, lease_text, number_fields
+from raftudp.client.locks.lock_progress import LOCK_PREFIX
+from raftudp.client.long_lists import ListCursor
+from raftudp.client.results import Change, Listing
+from raftudp.core.store.keys.items import Item
+from raftudp.errors import Compacted
+from raftudp.limits import LONG_PAGE_BYTES, LONG_PAGE_ITEMS
+from raftudp_shell.parsing.texts import beginning_of, counted, text_of, visible
+from raftudp_shell.printing.command_results import TableLayout
+from raftudp_shell.printing.item_table import ROWS_PER_PAGE, ItemRow, table_texts
+from raftudp_shell.printing.reserved_keys import is_hidden
+
+if TYPE_CHECKING:
+    from raftudp.client.blocking_client import Client
+
+CHARACTERS_JOINED: Final = 65_536
+_LOCKS_NOTE: Final = (
+    f"Keys that begin with {LOCK_PREFIX.decode()} are locks that clients hold: don't change them."
+    " See 'locks'.\n"
+)
+
+
+class KeyPages:
+    """The keys that begin with a prefix, without those of the system, at one revision. The first
+    page is read at once, and each other one when it is needed.
+    """
+
+    def __init__(
+        self,
+        client: Client,
+        prefix: bytes,
+        revision: int | None = None,
+        *,
+        server: str | None = None,
+        is_one_moment: bool = True,
+    ) -> None:
+        """Without `is_one_moment`, each page has the present keys, so the list needs no history."""
+        self._client, self._prefix, self._server = client, prefix, server
+        self._first = client.read_page(prefix, revision=revision, server=server)
+        self._is_one_moment = is_one_moment
+        self.revision: Final = self._first.revision
+
+    def __iter__(self) -> Iterator[Item]:
+        page, cursor = self._first, ListCursor(is_one_moment=self._is_one_moment)
+        cursor.advance(page)
+        while True:
+            yield from (item for item in page.items if not is_hidden(item.key, self._prefix))
+            if not cursor.more:
+                return
+            page = self._next_page(cursor)
+
+    def _next_page(self, cursor: ListCursor) -> Listing:
+        # The list can't begin again, because its first keys are printed already.
+        try:
+            page = self._client.read_page(
+                self._prefix,
+                cursor.after,
+                limit=LONG_PAGE_ITEMS,
+                size_bytes=LONG_PAGE_BYTES,
+                revision=cursor.revision,
+                server=self._server,
+            )
+            cursor.advance(page, LONG_PAGE_ITEMS)
+        except Compacted as error:
+            raise Compacted(
+                f"incomplete: so many keys have changed since revision {self.revision} that the"
+                " replicas no longer have it, or a backup was restored. Try again, with a longer"
+                " prefix if necessary, or write to a file and not to a slow program."
+                " `raftudp backup` needs no history"
+            ) from error
+        return page
+
+
+def full_fields(item: Item | Change) -> JsonObject:
+    """A key with all that is known about it."""
+    return item_fields(item) | number_fields(item)
+
+
+def item_texts(
+    prefix: bytes,
+    items: Iterable[Item],
+    layout: TableLayout,
+    owner: str = "",
+    *,
+    revision: int | None = None,
+    has_details: bool = False,
+) -> Iterator[str]:
+    """How many keys there are, and a table of them. A long table begins before the number is known,
+    so that it comes at the end. Only a terminal gets the `revision`.
+    """
+    count, has_locks = 0, False
+    created_width = max(len("CREATED"), len(str(revision)))
+
+    def details(changed: object, created: object, version: object, lease: str) -> str:
+        return f"{changed}  {created:>{created_width}}  {version:>7}  {lease:>16}"
+
+    def rows() -> Iterator[ItemRow]:
+        nonlocal count, has_locks
+        for item in items:
+            key, value, changed = item
+            count += 1
+            has_locks = has_locks or key.startswith(LOCK_PREFIX)
+            numbers = str(changed)
+            if has_details:
+                lease = lease_text(item.lease) if item.lease else "-"
+                numbers = details(changed, item.create_revision, item.version, lease)
+            yield visible(text_of(key)), beginning_of(value), numbers
+
+    remaining = rows()
+    first = [*islice(remaining, ROWS_PER_PAGE + 1)]
+    is_long = len(first) > ROWS_PER_PAGE
+    number = f"more than {ROWS_PER_PAGE:,} keys" if is_long else counted(count)
+    beginning = f" beginning with '{visible(text_of(prefix))}'" if prefix else ""
+    moment = f"  (revision {revision})" if layout.is_terminal and revision is not None else ""
+    yield f"{layout.head(f'{owner}{number}{beginning}')}{moment}\n"
+    if first:
+        last = details("REVISION", "CREATED", "VERSION", "LEASE") if has_details else "REVISION"
+        yield from table_texts(("KEY", "VALUE", last), chain(first, remaining), layout)
+    if layout.is_terminal and is_long:
+        yield f"{counted(count)}\n"
+    if layout.is_terminal and has_locks and not owner:
+        yield _LOCKS_NOTE
+
+
+def with_items(before: JsonObject, items: Iterable[JsonObject], after: JsonObject) -> Iterator[str]:
+    """One JSON object, with the field `items` between other fields."""
+    separator = f'{json.dumps(before)[:-1]}, "items": ['
+    for text in joined(map(json.dumps, items), ", "):
+        yield f"{separator}{text}"
+        separator = ", "
+    start = separator if separator != ", " else ""
+    yield f"{start}]{', ' if after else ''}{json.dumps(after)[1:]}\n"
+
+
+def json_lines(objects: Iterable[JsonObject]) -> Iterator[str]:
+    """One line for each object."""
+    return joined(f"{json.dumps(each)}\n" for each in objects)
+
+
+def joined(texts: Iterator[str], separator: str = "") -> Iterator[str]:
+    """Join many short texts to fewer longer ones."""
+    some: list[str] = []
+    characters = 0
+    for text in texts:
+        some.append(text)
+        characters += len(text)
+        if characters >= CHARACTERS_JOINED:
+            yield separator.join(some)
+            some, characters = [], 0
+    if some:
+        yield separator.join(some)

@@ -1,0 +1,247 @@
+"""Prints results and errors, for people or programs, to a terminal, a pager or a pipe."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from functools import cached_property
+from itertools import chain
+from threading import Timer
+from typing import TYPE_CHECKING, TextIO
+
+from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.errors import RaftudpError
+from raftudp_shell.parsing.texts import bytes_of, text_of, visible, visible_lines
+from raftudp_shell.printing.command_results import (
+    CommandResult,
+    LongResult,
+    TableLayout,
+    TextPart,
+    Unwrapped,
+)
+
+if TYPE_CHECKING:
+    from rich.console import Console
+    from rich.status import Status
+
+PIPE_WIDTH = 80
+"""Columns of tables are aligned for this width if there is no terminal. Longer cells stand out."""
+PROGRESS_DELAY_S = 1.0
+REASON_DELAY_S = 0.2
+
+
+class _Stream:
+    """Standard output or standard error. Plain lines are printed without loading `rich`."""
+
+    def __init__(self, file: TextIO) -> None:
+        self.file = file
+        is_forced = "FORCE_COLOR" in os.environ or "TTY_COMPATIBLE" in os.environ
+        self.is_terminal = self.console.is_terminal if is_forced else file.isatty()
+
+    @cached_property
+    def console(self) -> Console:
+        from raftudp_shell.printing.rendering import console
+
+        return console(self.file)
+
+    def write(self, text: str) -> None:
+        self.file.write(text)
+        self.file.flush()
+
+
+class Output:
+    """Standard output and standard error, in the form that the options choose."""
+
+    def __init__(self, *, as_json: bool = False, has_pager: bool = False) -> None:
+        """`has_pager`: show long results in a pager, if the terminal has too few lines for them."""
+        self._as_json = as_json
+        self._has_pager = has_pager
+        self.release_terminal: Callable[[], AbstractContextManager[None]] = nullcontext
+        """Gives the terminal its usual settings in a block, for the pager."""
+        self._out = _Stream(sys.stdout)
+        self._errors = _Stream(sys.stderr)
+        self._waiting: _Spinner | None = None
+        self._is_line_open = False
+        """Whether a long result ended within its `items`, because it could not all be read."""
+
+    @contextmanager
+    def as_json(self, wanted: bool) -> Iterator[None]:
+        """In this block, print results as JSON, if that is `wanted` or the program's option."""
+        before = self._as_json
+        self._as_json = before or wanted
+        try:
+            yield
+        finally:
+            self._as_json = before
+
+    def width(self) -> int:
+        """The number of columns for tables."""
+        return self._out.console.width
+
+    @property
+    def is_terminal(self) -> bool:
+        """Whether results are printed at a terminal."""
+        return self._out.is_terminal
+
+    def show(self, result: CommandResult | LongResult, *, place: str = "") -> None:
+        """Print a result. `place`: the line or command, for errors."""
+        if isinstance(result, LongResult):
+            self._show_long(result)
+            return
+        self.end_progress()
+        if self._as_json:
+            for fields in result.objects:
+                self._print_json(fields)
+        if result.error is not None:
+            self.error(result.error, place=place)
+        elif not self._as_json and result.text is not None:
+            for part in result.text if isinstance(result.text, list) else [result.text]:
+                self._print(part)
+        if result.hint is not None and not self._as_json:
+            self.note(result.hint)
+
+    def _print_json(self, fields: JsonObject) -> None:
+        """Print one line. It is ASCII, so that programs can read it in every locale."""
+        import json
+
+        line = json.dumps(fields)
+        if self._is_line_open:
+            rest = {name: fields[name] for name in ("outcome", "error") if name in fields}
+            line, self._is_line_open = f"], {json.dumps(rest)[1:]}", False
+        self._out.write(f"{line}\n")
+
+    def _print(self, part: TextPart) -> None:
+        if isinstance(part, bytes) and not self.is_terminal:
+            self._out.file.buffer.write(part)
+            self._out.file.buffer.flush()
+        elif isinstance(part, bytes):
+            self._out.write(visible_lines(text_of(part).removesuffix("\n")) + "\n")
+        elif isinstance(part, Unwrapped):
+            self._out.write(f"{visible(part)}\n")
+        elif isinstance(part, str) and not self.is_terminal:
+            self._out.write(f"{visible_lines(part)}\n")
+        else:
+            from raftudp_shell.printing.rendering import rendered
+
+            shown = visible_lines(part) if isinstance(part, str) else part
+            self._out.write(rendered(shown, self._out.console))
+
+    def _show_long(self, result: LongResult) -> None:
+        """Print a result while it is read. What is read before the first line may take long."""
+        layout = TableLayout(PIPE_WIDTH, is_terminal=False)
+        if self.is_terminal:
+            layout = TableLayout(self.width(), head=self._highlighted)
+        texts = iter(result.json_texts if self._as_json else result.texts(layout))
+        if result.is_raw and self.is_terminal:
+            texts = map(visible_lines, texts)
+        has_pager = self._has_pager and self.is_terminal and result.is_paged
+        first: list[str] = []
+        while has_pager and (text := next(texts, None)) is not None:
+            first.append(text)
+            if sum(text.count("\n") for text in first) >= self._out.console.height:
+                self.end_progress()
+                with self.release_terminal():
+                    _show_in_pager(chain(first, texts))
+                return
+        for text in filter(None, chain(first, texts)):
+            self.end_progress()
+            if result.is_raw and not self.is_terminal:
+                self._print(bytes_of(text))
+            else:
+                self._out.write(text)
+            self._is_line_open = self._as_json and not text.endswith("\n")
+
+    def _highlighted(self, text: str) -> str:
+        """The text in bold, if the terminal can print it."""
+        return text if self._out.console.color_system is None else f"\x1b[1m{text}\x1b[0m"
+
+    def error(self, message: str, *, place: str = "") -> None:
+        """Print an error on standard error."""
+        self._say(message, f"{place or 'Error'}: ")
+
+    def note(self, message: str) -> None:
+        """Print a note on standard error."""
+        self._say(message, "")
+
+    def _say(self, message: str, head: str) -> None:
+        text = visible_lines(message.removesuffix("\n"))
+        if self._errors.is_terminal:
+            from raftudp_shell.printing.rendering import print_text
+
+            print_text(text, self._errors.console, head)
+        else:
+            self._errors.write(f"{head}{text}\n")
+
+    def new_line(self) -> None:
+        """End the line of the prompt, after Ctrl-C and Ctrl-D."""
+        self._out.write("\n")
+
+    @contextmanager
+    def progress(
+        self, message: str, explain: Callable[[], str | None] = lambda: None
+    ) -> Iterator[None]:
+        """Show a message at a terminal while this takes longer than a second.
+
+        `explain` finds out the reason, which is then added. It runs in a thread and may be slow. It
+        begins earlier, so that the reason is usually known after that second.
+        """
+        if self._errors.is_terminal:
+            self._waiting = _Spinner(self._errors, message, explain)
+        try:
+            yield
+        finally:
+            self.end_progress()
+
+    def end_progress(self) -> None:
+        """Remove the message of `progress`, because the command has ended or asks a question."""
+        waiting, self._waiting = self._waiting, None
+        if waiting is not None:
+            waiting.stop()
+
+
+class _Spinner:
+    """The message of `Output.progress`."""
+
+    def __init__(self, stream: _Stream, message: str, explain: Callable[[], str | None]) -> None:
+        self._status: Status | None = None
+        self._start = Timer(PROGRESS_DELAY_S, self._show, (stream, message))
+        self._search = Timer(REASON_DELAY_S, self._add_reason, (message, explain))
+        for timer in (self._start, self._search):
+            timer.daemon = True
+            timer.start()
+
+    def _show(self, stream: _Stream, message: str) -> None:
+        self._status = stream.console.status(message)
+        self._status.start()
+
+    def _add_reason(self, message: str, explain: Callable[[], str | None]) -> None:
+        reason = explain()
+        self._start.join()
+        if reason is not None and self._status is not None:
+            self._status.update(f"{message}\n{visible(reason)}")
+
+    def stop(self) -> None:
+        self._search.cancel()
+        self._start.cancel()
+        self._start.join()
+        if self._status is not None:
+            self._status.stop()
+
+
+def _show_in_pager(texts: Iterable[str]) -> None:
+    """Show texts in the user's pager, which may end before it has read them all."""
+    import click
+
+    failures: list[Exception] = []
+
+    def readable() -> Iterator[str]:
+        try:
+            yield from texts
+        except RaftudpError as error:  # some versions of click would leave the pager open
+            failures.append(error)
+
+    click.echo_via_pager(readable())
+    if failures:
+        raise failures[0]

@@ -1,0 +1,99 @@
+"""Tables and wrapped text, by `rich`. It takes long to load, so only commands with tables and
+messages at a terminal import this file.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterable
+from typing import TextIO
+
+from rich.console import Console, RenderableType
+from rich.table import Table
+from rich.text import Text
+
+from raftudp_shell.parsing.texts import visible
+
+OVERVIEW_WIDTH_MINIMUM = 60
+"""In a narrower terminal, tables of servers have fewer columns."""
+_UNLIMITED_WIDTH = 100_000
+"""In a pipe, nothing is wrapped, so that `grep` finds it."""
+_TRAILING_SPACES = re.compile(" +$", re.MULTILINE)
+_COMMAND = re.compile(
+    r"^(kubectl \w+|(\S*/|'.*/)?raftudp'? [\w-]+) .*[^.:]$|"
+    r"(?<![`'])(kubectl exec (-n \S+ )?-ti \S+ -- )?"
+    r"\S*(?<![\w`'-])(raftudp (recover|restore|init|serve)|raftudp-shell) --.*$"
+)
+"""A command that fills or ends a line. In quotes, it is a part of the sentence."""
+
+
+def new_table(*columns: str) -> Table:
+    """An empty table in the style of the shell."""
+    table = Table(box=None, padding=(0, 2, 0, 0), pad_edge=False, header_style="bold")
+    for column in columns:
+        table.add_column(column, overflow="fold")
+    return table
+
+
+def labelled(rows: Iterable[tuple[str, str]]) -> Table:
+    """A table of labels and their texts."""
+    grid = Table.grid(padding=(0, 2))
+    grid.add_column(no_wrap=True, style="bold")
+    grid.add_column(overflow="fold")
+    for label, text in rows:
+        grid.add_row(visible(label), Text(visible(text)))
+    return grid
+
+
+def rendered(part: RenderableType, console: Console) -> str:
+    """The lines of a table, or of sentences."""
+    with console.capture() as captured:
+        if isinstance(part, str):
+            print_text(part, console)
+        else:
+            console.print(part)
+    return _TRAILING_SPACES.sub("", captured.get())
+
+
+def print_text(text: str, console: Console, head: str = "") -> None:
+    """Print a text at a terminal, after a red `head`. Lines are wrapped at spaces. A command has a
+    line of its own that is not wrapped, so that it can be copied.
+    """
+    for line in Text.assemble((head, "bold red"), text).split("\n", allow_blank=True):
+        command = _COMMAND.search(line.plain)
+        start = len(line) if command is None else command.start()
+        if start or command is None:
+            console.print(line[:start])
+        if command is not None:
+            console.print(line[start:], soft_wrap=True)
+
+
+def console(stream: TextIO) -> Console:
+    """A console without markup. If it is no terminal, nothing is wrapped, unless COLUMNS is set.
+
+    A terminal has the size that it says itself. LINES and COLUMNS may have an older one: programs
+    with GNU readline export them, and they do not change when the window does.
+    """
+    is_terminal = stream.isatty()
+    has_width = is_terminal or "COLUMNS" in os.environ
+    environment = dict(os.environ)
+    if is_terminal and _has_size(stream):
+        for name in ("LINES", "COLUMNS"):
+            environment.pop(name, None)
+    return Console(
+        file=stream,
+        width=None if has_width else _UNLIMITED_WIDTH,
+        markup=False,
+        highlight=False,
+        emoji=False,
+        _environ=environment,
+    )
+
+
+def _has_size(terminal: TextIO) -> bool:
+    """Whether a terminal knows its size. Serial lines and some containers do not."""
+    try:
+        return all(os.get_terminal_size(terminal.fileno()))
+    except OSError:
+        return False

@@ -1,0 +1,74 @@
+"""The whole terminal, for a view that is redrawn in place."""
+
+from __future__ import annotations
+
+import os
+import select
+import sys
+import termios
+import tty
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from typing import Final
+
+from raftudp_shell.printing.live_view import COLOURS, Line
+from raftudp_shell.printing.rendering import console
+
+_BEGIN: Final = "\x1b[?1049h\x1b[?25l"
+"""Use the alternate screen, so that the earlier contents come back, and hide the cursor."""
+_END: Final = "\x1b[?25h\x1b[?1049l"
+_HOME, _END_OF_LINE, _END_OF_SCREEN = "\x1b[H", "\x1b[K", "\x1b[J"
+_KEY_BYTES: Final = 64
+"""More than one key sends, and than a user types at a time."""
+
+
+class Screen:
+    """Shows lines, and reads keys."""
+
+    @property
+    def size(self) -> tuple[int, int]:
+        """Columns and rows that can be used; of 80 and 24 if the terminal does not tell them.
+
+        The last column stays empty. After a character there, the cursor has not moved on, and the
+        rest of the line can't be erased without it.
+        """
+        shown = console(sys.stdout)
+        return shown.width - 1, shown.height
+
+    def show(self, lines: Sequence[Line]) -> None:
+        """Replace the contents. Nothing is cleared before, so that the screen does not flicker."""
+        hidden = COLOURS if os.environ.get("NO_COLOR") else ()
+        drawn = [
+            f"\x1b[{line.style}m{line.text}\x1b[m"
+            if line.style and line.style not in hidden
+            else line.text
+            for line in lines
+        ]
+        content = f"{_END_OF_LINE}\n".join(drawn)
+        sys.stdout.write(f"{_HOME}{content}{_END_OF_LINE}{_END_OF_SCREEN}")
+        sys.stdout.flush()
+
+    def read_keys(self, timeout_s: float) -> str | None:
+        """The keys that are typed within this time. None if no more can come."""
+        if not select.select([sys.stdin], [], [], timeout_s)[0]:
+            return ""
+        return os.read(sys.stdin.fileno(), _KEY_BYTES).decode(errors="replace") or None
+
+
+@contextmanager
+def whole_screen() -> Iterator[Screen]:
+    """Take over the terminal in this block. Afterwards it is as it was, also after an error."""
+    descriptor = sys.stdin.fileno()
+    before = termios.tcgetattr(descriptor)
+    try:
+        tty.setcbreak(descriptor)
+        settings = termios.tcgetattr(descriptor)
+        settings[6][termios.VSUSP] = os.fpathconf(descriptor, "PC_VDISABLE").to_bytes()
+        termios.tcsetattr(descriptor, termios.TCSADRAIN, settings)  # Ctrl-Z would not restore it
+        sys.stdout.write(_BEGIN)
+        yield Screen()
+    finally:
+        with suppress(termios.error):  # the terminal is gone
+            termios.tcsetattr(descriptor, termios.TCSAFLUSH, before)
+        sys.stdout.write(_END)
+        sys.stdout.flush()

@@ -1,0 +1,1 @@
+"""Starts the shell as a program: its options, its client and its exit status."""

@@ -1,0 +1,42 @@
+"""Runs `raftudp export --from FILE`, the only command that needs no servers and no key."""
+
+from __future__ import annotations
+
+import os
+import sys
+from functools import partial
+
+import click
+
+from raftudp.common.start import start_collecting
+from raftudp.errors import RaftudpError
+from raftudp_shell.parsing.arguments import CommandCall, WrongUsage
+from raftudp_shell.printing.command_results import CommandResult, ExitStatus, FailedCommand
+from raftudp_shell.printing.output import Output
+from raftudp_shell.program.session import ask_user
+from raftudp_shell.running.commands import export
+from raftudp_shell.running.signals import ending_by_signals
+from raftudp_shell.running.value_files import input_once
+
+
+def run_export(call: CommandCall, *, as_json: bool) -> ExitStatus:
+    """Run the command, and print its result or error as the shell does."""
+    start_collecting()
+    try:
+        as_json = as_json or call.as_json or bool(click.BOOL(os.getenv("RAFTUDP_JSON") or "0"))
+    except click.BadParameter as error:
+        Output().error(f"RAFTUDP_JSON: {error}")
+        return ExitStatus.WRONG_USAGE
+    output = Output(as_json=as_json)
+    can_ask = sys.stdin.isatty() and sys.stdout.isatty() and not as_json
+    ask = partial(ask_user, output) if can_ask else None
+    streams = export.Streams(output.note, ask, input_once(), output.show)
+    try:
+        with ending_by_signals(), output.progress("reading the backup (Ctrl-C interrupts it)"):
+            result = export.Export(streams, *call.values, **call.options).from_backup()
+    except (RaftudpError, WrongUsage) as error:
+        status = ExitStatus.WRONG_USAGE if isinstance(error, WrongUsage) else ExitStatus.FAILED
+        fields = export.failed_fields(FailedCommand(str(error), status))
+        result = CommandResult(None, [{**fields, "error": str(error)}], status, str(error))
+    output.show(result)
+    return result.status

@@ -1,0 +1,67 @@
+"""The options that `raftudp-shell` shares with subcommands of `raftudp`."""
+
+from __future__ import annotations
+
+import click
+
+from raftudp.common.program import option, together
+from raftudp.common.user_text import is_encoding, split_list
+from raftudp.errors import ConfigurationError
+from raftudp.system.network.addresses import parse_host_port, parse_named_servers
+from raftudp_shell.printing.command_results import ExitStatus
+
+EXIT_STATUS_HELP = (
+    "Exit status: 0 every command succeeded, 1 a command failed, 2 wrong usage or settings, "
+    "3 the outcome of a change is unknown; of several the highest. A failed command does not stop "
+    "those after it. The same applies to interactive sessions."
+)
+JSON_HELP = (
+    "Print one JSON object on each line of standard output, and nothing else. If a command fails "
+    "with an error, the object has the field 'error'. If a condition is not met, it has only the "
+    "outcome 'not done'."
+)
+
+
+class WrongSettings(click.ClickException):
+    """A setting is wrong. Only its text is printed, and the exit status is 2."""
+
+    exit_code = ExitStatus.WRONG_USAGE
+
+
+def _encoding(_context: click.Context, _option: click.Parameter, name: str | None) -> str | None:
+    if name is not None and not is_encoding(name):
+        raise click.BadParameter(f"{name!r} is unknown; write for example cp1252 or utf-16-le")
+    return name
+
+
+reading_options = together(
+    option(
+        "--encoding",
+        callback=_encoding,
+        metavar="NAME",
+        help="The encoding of commands from a file or pipe, for example cp1252. Not needed for "
+        "UTF-8, or UTF-16 with a byte-order mark.",
+    ),
+    click.option(
+        "-c",
+        "commands",
+        multiple=True,
+        metavar="COMMAND",
+        help="Run this command instead of reading any; may be repeated.",
+    ),
+    option("--json", "as_json", is_flag=True, help=JSON_HELP),
+)
+"""The options for the source of commands and the form of answers."""
+
+
+def client_addresses(text: str) -> dict[str, str | None]:
+    """Read `HOST:PORT,...` or `NAME=HOST:PORT,...`. Returns names by address; None: no name given.
+
+    Raises `ConfigurationError`.
+    """
+    if "=" in text:
+        return {address: name for name, address in parse_named_servers(text)}
+    parts = split_list(text)
+    if not parts:
+        raise ConfigurationError("no server is given; write --servers HOST:PORT,...")
+    return {str(parse_host_port(part)): None for part in parts}

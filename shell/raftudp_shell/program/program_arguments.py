@@ -1,0 +1,49 @@
+"""Separates the arguments of `raftudp` and `raftudp-shell` into options and a command."""
+
+from collections.abc import Container, Iterable
+from typing import Final, NamedTuple
+
+from raftudp_shell.parsing.arguments import OPTIONS_END
+
+CONNECTION_OPTIONS: Final = ("--servers", "--key-file", "--marker", "--timeout")
+"""They can be before or behind the command."""
+_WITH_VALUE: Final = (*CONNECTION_OPTIONS, "--encoding", "-c")
+
+
+class ProgramArguments(NamedTuple):
+    """The options of the program, and the words of a command."""
+
+    options: list[tuple[str, str | None]]
+    """Names and values."""
+    words: list[str]
+
+    @property
+    def lacks_value(self) -> bool:
+        """Whether the last argument is an option that needs a value."""
+        return any(value is None and name in _WITH_VALUE for name, value in self.options)
+
+    def in_order(self) -> list[str]:
+        """All arguments, with the options first."""
+        options = [text for option in self.options for text in option if text is not None]
+        return options if self.lacks_value else [*options, OPTIONS_END, *self.words]
+
+
+def separate(
+    arguments: Iterable[str], behind: Container[str] = CONNECTION_OPTIONS
+) -> ProgramArguments:
+    """Separate the program's options from the command. `behind`: the options that belong to the
+    program also after the command's first word.
+    """
+    found = ProgramArguments([], [])
+    remaining = iter(arguments)
+    for text in remaining:
+        name, equals, value = text.partition("=")
+        if text == OPTIONS_END:
+            found.words.extend([text, *remaining] if found.words else remaining)
+        elif not text.startswith("-") or (found.words and name not in behind):
+            found.words.append(text)
+        elif name in _WITH_VALUE:
+            found.options.append((name, value if equals else next(remaining, None)))
+        else:
+            found.options.append((text, None))
+    return found

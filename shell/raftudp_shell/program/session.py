@@ -1,0 +1,165 @@
+"""Runs the shell on a cluster: interactive, with given commands, or with commands from a pipe."""
+
+from __future__ import annotations
+
+import io
+import sys
+from collections.abc import Mapping, Sequence
+from contextlib import AbstractContextManager
+from functools import partial
+from typing import TYPE_CHECKING, cast
+
+from raftudp.client.blocking_client import Client
+from raftudp.client.calls import TIMEOUT_S
+from raftudp.common.connection import ConnectionSettings, is_found_up
+from raftudp.common.start import start_collecting
+from raftudp.common.user_text import Chunks, read_lines
+from raftudp.diagnosis.environment import places_of, programs_directory
+from raftudp.diagnosis.places import NOWHERE, Places, Prompt
+from raftudp.errors import TextError
+from raftudp.system.kubernetes.config_map_names import namespace_of
+from raftudp.system.network.addresses import parse_named_servers
+from raftudp_shell.parsing.command_table import command_tree
+from raftudp_shell.parsing.words import Words
+from raftudp_shell.printing.command_results import ExitStatus
+from raftudp_shell.printing.output import Output
+from raftudp_shell.reading.command_lines import joined_lines
+from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.line_runner import Runner
+from raftudp_shell.running.lookups import Lookups
+from raftudp_shell.running.servers import Servers
+from raftudp_shell.running.signals import ending_by_signals
+from raftudp_shell.running.value_files import ENCODING_ADVICE, input_once
+
+if TYPE_CHECKING:
+    from raftudp.operations.local.controls import Controls
+    from raftudp.operations.local.process_manager import ProcessManager
+    from raftudp_shell.printing.screen import Screen
+
+
+def connect(connection: ConnectionSettings, timeout_s: float) -> Client:
+    """A client of the cluster. Nothing is sent yet. Raises `RaftudpError` for wrong settings."""
+    if is_found_up(connection):
+        return Client(timeout=timeout_s)  # it follows a restart
+    servers, key_file, marker = connection
+    return Client(servers, key_file=key_file, marker=marker, timeout=timeout_s)
+
+
+def run_connected(
+    client: Client,
+    connection: ConnectionSettings,
+    timeout_s: float,
+    commands: Sequence[str | Words],
+    *,
+    as_json: bool,
+    encoding: str | None = None,
+    program: Sequence[str] = (),
+) -> ExitStatus:
+    """Run the shell with a client from `connect`, and close that."""
+    servers, key_file, marker = connection
+    with ending_by_signals(), client:
+        return run_shell(
+            client,
+            named=dict(parse_named_servers(servers)) if "=" in servers else {},
+            commands=commands,
+            as_json=as_json,
+            encoding=encoding,
+            places=places_of(marker, key_file)._replace(
+                namespace=namespace_of(marker),
+                servers_option=servers,
+                is_found_up=is_found_up(connection),
+            ),
+            timeout_s=timeout_s,
+            program=program,
+        )
+
+
+def run_shell(
+    client: Client,
+    *,
+    named: Mapping[str, str],
+    commands: Sequence[str | Words],
+    as_json: bool,
+    encoding: str | None = None,
+    program: Sequence[str] = (),
+    processes: ProcessManager | None = None,
+    controls: Controls | None = None,
+    places: Places = NOWHERE,
+    timeout_s: float = TIMEOUT_S,
+) -> ExitStatus:
+    """Run the commands, or those from standard input. Returns the exit status.
+
+    `named`: the addresses of servers whose names are known. `encoding`: the encoding of standard
+    input, if it is not UTF-8, or UTF-16 with a byte-order mark. `processes` and `controls`: add the
+    commands of `raftudp up`. `places` and `program`: for recommended commands.
+    """
+    start_collecting()
+    servers = Servers(client, named, processes, controls)
+    lookups = Lookups(client, servers)
+    if processes is not None:
+        places = places._replace(prompt=Prompt.SHELL_OF_UP, programs=programs_directory())
+    has_screen = sys.stdin.isatty() and sys.stdout.isatty() and not as_json
+    is_typed = has_screen and not commands
+    output = Output(as_json=as_json, has_pager=is_typed)
+
+    if is_typed and processes is None:
+        places = places._replace(prompt=Prompt.SHELL, programs=programs_directory())
+
+    can_ask = has_screen and all(isinstance(command, Words) for command in commands)  # no -c
+    context = CommandContext(
+        command_tree(with_start=processes is not None),
+        client,
+        servers,
+        lookups,
+        processes,
+        places,
+        output.note,
+        partial(ask_user, output) if can_ask else None,
+        input_once() if commands else None,
+        output.show,
+        partial(_take_screen, output) if has_screen else None,
+        output.width,
+        output.is_terminal,
+        timeout_s,
+        program,
+        controls=controls,
+    )
+    if is_typed:
+        from raftudp_shell.reading.prompt.session import Console
+
+        return Console(context, output).interact()
+    runner = Runner(context, output)
+    if isinstance(sys.stdin, io.TextIOWrapper):
+        sys.stdin.reconfigure(encoding="utf-8", errors="surrogateescape")
+    if commands:
+        runner.run_all(commands, "command" if len(commands) > 1 else "")
+    else:
+        try:
+            lines = read_lines(cast("Chunks", sys.stdin.buffer), encoding)
+            runner.run_all(joined_lines(lines), "line")
+        except TextError as error:
+            output.error(f"standard input can't be read ({error}); {ENCODING_ADVICE}")
+            return max(runner.status, ExitStatus.WRONG_USAGE)
+        except OSError as error:
+            output.error(f"standard input can't be read ({error.strerror})")
+            return max(runner.status, ExitStatus.FAILED)
+    return runner.status
+
+
+def ask_user(output: Output, question: str) -> str:
+    """Read the answer to the question of a single command. Empty after Ctrl-C or Ctrl-D."""
+    output.end_progress()
+    try:
+        sys.stdout.write(question)  # `input` would write it to standard error
+        sys.stdout.flush()
+        return input()
+    except (EOFError, KeyboardInterrupt):
+        output.new_line()
+        return ""
+
+
+def _take_screen(output: Output) -> AbstractContextManager[Screen]:
+    from raftudp_shell.printing.screen import whole_screen
+
+    output.end_progress()
+    return whole_screen()

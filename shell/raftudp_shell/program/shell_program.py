@@ -1,0 +1,82 @@
+"""The options and the help of `raftudp shell` and `raftudp-shell`."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+
+import click
+
+from raftudp.client.calls import TIMEOUT_S
+from raftudp.common.connection import ConnectionSettings
+from raftudp.common.program import (
+    SETTINGS,
+    examples,
+    key_file_option,
+    option,
+    some_servers_option,
+    timeout_option,
+)
+from raftudp.errors import ClientError, ConfigurationError
+from raftudp.system.kubernetes.config_map_names import METAVAR
+from raftudp.version import VERSION_MESSAGE, __version__
+from raftudp_shell.parsing.words import Words, words_of
+from raftudp_shell.program.options import (
+    EXIT_STATUS_HELP,
+    WrongSettings,
+    client_addresses,
+    reading_options,
+)
+from raftudp_shell.program.session import connect, run_connected
+
+_EXAMPLES = examples(
+    "raftudp shell --servers 127.0.0.1:6000,127.0.0.1:6001,127.0.0.1:6002 --key-file key",
+    "raftudp shell --servers 127.0.0.1:6000 --key-file key -c 'put a 1' -c 'get a'",
+    "echo status | raftudp shell --servers 127.0.0.1:6000 --key-file key --json",
+)
+
+
+@click.command(
+    name="shell",
+    short_help="Open the shell on a running cluster.",
+    epilog=f"{_EXAMPLES}\n\n{EXIT_STATUS_HELP}",
+    context_settings={**SETTINGS, "allow_interspersed_args": False},
+)
+@click.version_option(__version__, prog_name="raftudp-shell", message=VERSION_MESSAGE)
+@some_servers_option
+@key_file_option
+@option(
+    "--marker",
+    metavar=METAVAR,
+    help="The cluster's marker file; 'status' names it in the commands that it advises.",
+)
+@timeout_option(
+    TIMEOUT_S, "How long a command waits for an answer. For a server's status, it waits one second."
+)
+@reading_options
+@click.argument("words", nargs=-1, metavar="[COMMAND]...")
+def main(
+    *,
+    servers: str,
+    key_file: Path | None,
+    marker: str | None,
+    timeout: float,
+    encoding: str | None,
+    commands: tuple[str, ...],
+    as_json: bool,
+    words: tuple[str, ...],
+) -> None:
+    """Read and write the keys of a raftudp cluster, and administer its servers.
+
+    Commands are typed at a prompt, given as arguments or with -c, or read from a pipe. 'help' lists
+    them. `raftudp-shell` is the same as `raftudp shell`.
+    """
+    connection = ConnectionSettings(servers, None if key_file is None else str(key_file), marker)
+    try:
+        client_addresses(servers)  # its errors name the option
+        client = connect(connection, timeout)
+    except (ConfigurationError, ClientError) as error:
+        raise WrongSettings(str(error)) from error
+    lines: Sequence[str | Words] = [*commands, words_of(words)] if words else commands
+    sys.exit(run_connected(client, connection, timeout, lines, as_json=as_json, encoding=encoding))

@@ -1,0 +1,1 @@
+"""Gets lines from the prompt, a pipe or the options, and completes them."""

@@ -1,0 +1,79 @@
+"""Joins the lines of a command whose value in quotes has several."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from raftudp.common.user_text import Undecodable
+from raftudp.limits import MIB
+from raftudp_shell.parsing.words import open_quote
+
+CHARACTERS_MAXIMUM: Final = 16 * MIB
+"""A longer command has an unclosed quote. The largest value has a quarter of that with each byte as
+an escape sequence.
+"""
+_REMARK: Final = "#"
+
+
+class CommandLines:
+    """The lines of one command."""
+
+    def __init__(self, first: str | Undecodable) -> None:
+        self._texts: list[str] = []
+        self._length = 0
+        self._cause = ""
+        """Why a line can't be decoded."""
+        self._quote = ""
+        """The quote that is open at the end."""
+        self.add(first)
+
+    @property
+    def are_complete(self) -> bool:
+        """Whether no quote is open."""
+        return not self._quote
+
+    @property
+    def are_too_long(self) -> bool:
+        """Whether to read no further, although a quote is open."""
+        return self._length > CHARACTERS_MAXIMUM
+
+    def add(self, line: str | Undecodable) -> None:
+        text = line.text if isinstance(line, Undecodable) else line
+        if isinstance(line, Undecodable) and not self._cause:
+            where = f"in line {len(self._texts) + 1} of this command, " if self._texts else ""
+            self._cause = f"{where}{line.cause}"
+        if self._texts or not is_remark(text):
+            self._quote = open_quote(text, self._quote)
+        self._texts.append(text)
+        self._length += len(text) + 1
+
+    def joined(self) -> str | Undecodable:
+        """The whole command."""
+        text = "\n".join(self._texts)
+        return Undecodable(self._cause, text) if self._cause else text
+
+
+def is_remark(text: str) -> bool:
+    """Whether a line is not a command, but a remark."""
+    return text.lstrip().startswith(_REMARK)
+
+
+def joined_lines(lines: Iterable[str | Undecodable]) -> Iterator[str | Undecodable]:
+    """Yield each command in place of its first line, and an empty text in place of its others, so
+    that the numbers of the lines after it stay right.
+    """
+    remaining = iter(lines)
+    for line in remaining:
+        command = CommandLines(line)
+        count = 0
+        while not command.are_complete and not command.are_too_long:
+            following = next(remaining, None)
+            if following is None:
+                break
+            command.add(following)
+            count += 1
+        yield command.joined()
+        if not command.are_complete:
+            return
+        yield from [""] * count

@@ -1,0 +1,101 @@
+"""Completes unfinished lines when the Tab key is pressed."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+from raftudp.client.locks.lock_progress import LOCK_PREFIX
+from raftudp_shell.parsing import queue_words
+from raftudp_shell.parsing.arguments import LEADER, ArgumentKind, Node, WrongUsage, locate
+from raftudp_shell.parsing.words import Word, in_double_quotes, quoted, split
+from raftudp_shell.running.commands import submit_transaction
+from raftudp_shell.running.key_files.formats import FORMATS
+from raftudp_shell.running.value_files import paths_beginning
+
+NameLookup = Callable[[], Iterable[str]]
+"""The names of the servers, or the IDs of the leases."""
+KeyLookup = Callable[[str], Iterable[str]]
+"""Some of the keys that begin with these letters. It returns quickly."""
+
+
+def complete(
+    root: Node, line: str, names: NameLookup, keys: KeyLookup, leases: NameLookup = tuple
+) -> tuple[int, list[str]]:
+    """The position of the last word of `line`, and its possible completions, quoted if
+    necessary.
+    """
+    before, word = last_word(line)
+    return word.start, [
+        _typed(text, word.raw)
+        for text in next_words(root, before, word.text, names, keys, leases=leases)
+    ]
+
+
+def last_word(line: str) -> tuple[list[str], Word]:
+    """The finished words, and the one that is being typed. After a space, that one is empty."""
+    words = split(line).words
+    word = words[-1] if words and line.endswith(words[-1].raw) else Word("", "", len(line))
+    return [other.text for other in words if other.start < word.start], word
+
+
+def next_words(
+    root: Node,
+    before: list[str],
+    letters: str,
+    names: NameLookup,
+    keys: KeyLookup,
+    *,
+    leases: NameLookup,
+) -> list[str]:
+    """The candidates that begin with `letters` and fit after the previous words."""
+    try:
+        position = locate(root, before, has_more_words=True)
+        if position.argument is not None and position.argument.kind is ArgumentKind.TOPIC:
+            position = locate(root, position.values)
+    except WrongUsage:
+        return []
+    if position.node.children:
+        return [name for name in position.node.children if name.startswith(letters.lower())]
+    if position.pending is not None:
+        if position.pending.value in ("FORMAT", "ID"):
+            choices = FORMATS if position.pending.value == "FORMAT" else leases()
+            return [name for name in choices if name.startswith(letters)]
+        return paths_beginning(letters) if position.pending.value == "FILE" else []
+    found: list[str] = []
+    match position.argument and position.argument.kind:
+        case ArgumentKind.SERVER:
+            found = [name for name in names() if name.startswith(letters)]
+            # Before the first letter, it would keep Tab from completing what the names share.
+            if letters and not found and LEADER.startswith(letters):
+                found = [LEADER]
+        case ArgumentKind.PART:
+            return submit_transaction.complete(letters, keys)
+        case ArgumentKind.KEY:
+            found = [key for key in keys(letters) if key.startswith(letters)]
+        case ArgumentKind.LOCK:
+            prefix = LOCK_PREFIX.decode()
+            found = [key.removeprefix(prefix) for key in keys(prefix + letters)]
+        case ArgumentKind.QUEUE:
+            found = queue_words.complete(position.values, letters, keys)
+        case ArgumentKind.LEASE:
+            found = [lease for lease in leases() if lease.startswith(letters)]
+        case ArgumentKind.FILE:
+            found = paths_beginning(letters)
+        case _:
+            pass
+    if letters.startswith("-") or position.argument is None:
+        options = (option.name for option in position.further_options)
+        found += [name for name in options if name.startswith(letters)]
+    return found
+
+
+def _typed(text: str, raw: str) -> str:
+    """Quote `text` in the same way as `raw`, and add a space."""
+    if isinstance(text, submit_transaction.Unfinished):
+        return in_double_quotes(text)[:-1]
+    end = "" if text.endswith("/") else " "  # in a folder, a name is still to be added
+    if raw.startswith('"'):
+        return in_double_quotes(text) + end
+    if raw.startswith("'") and "'" not in text:
+        return f"'{text}'{end}"
+    return quoted(text) + end

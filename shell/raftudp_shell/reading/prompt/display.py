@@ -1,0 +1,232 @@
+"""Draws the prompt, the line, its hint and the menu.
+
+Scripts read this output too. If they send a whole line, they get the prompt once, the line and a
+line end, without escape sequences. The renderer of prompt_toolkit can't do that: it prints the
+prompt again after Enter, breaks long lines, and needs seconds for each key in a large value.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from prompt_toolkit.buffer import CompletionState
+from prompt_toolkit.document import Document
+from prompt_toolkit.utils import get_cwidth
+
+from raftudp_shell.parsing.texts import visible
+from raftudp_shell.reading.prompt.terminal import PromptTerminal
+
+CONTINUATION_PROMPT: Final = "    ...> "
+"""A quote is open."""
+_NEXT_LINE: Final = f"\n{CONTINUATION_PROMPT}"
+_ECHO_MAXIMUM: Final = 65_536
+"""Of a paste with more characters, only the end is shown."""
+_MENU_ROWS: Final = 12
+_ERASE_BELOW, _CLEAR = "\x1b[J", "\x1b[H\x1b[2J"
+_SAVE_CURSOR, _RESTORE_CURSOR = "\x1b7", "\x1b8"
+_BOLD, _FAINT, _REVERSE, _CYAN, _GREY = "1", "2", "7", "36", "90"
+
+
+class PromptView(NamedTuple):
+    """What the prompt shows."""
+
+    prompt: str
+    document: Document
+    hint: str = ""
+    menu: CompletionState | None = None
+    page: int = 0
+    """The page of the menu, if nothing in it is selected."""
+
+
+class PromptDisplay:
+    """The part of the screen from the present prompt on."""
+
+    def __init__(self, terminal: PromptTerminal) -> None:
+        self._terminal = terminal
+        has_colour = not os.environ.get("NO_COLOR")
+        self._name_style, self._help_style = (_CYAN, _GREY) if has_colour else (_BOLD, _FAINT)
+        self._forget()
+
+    def _forget(self) -> None:
+        self._shown = ""
+        """The prompt and the line, as they were printed."""
+        self._cursor = 0
+        """An index in `_shown`."""
+        self._columns = 0
+        """The width of the terminal when the prompt was printed."""
+        self._is_decorated = False
+        """Whether more than the line was printed, such as a hint or a menu."""
+        self._menu: CompletionState | None = None
+
+    def clear(self) -> None:
+        self._terminal.write("\n" if self._terminal.is_dumb else _CLEAR)
+        self._forget()
+
+    def finish(self, prompt: str, text: str, *, is_entered: bool = False) -> None:
+        """Leave the line on the screen, without hint and menu, and go to the next row."""
+        view = PromptView(prompt, Document(text))
+        try:
+            if self._terminal.has_echo:
+                self._terminal.write(self._change_to(prompt, self._visible_part(view)[0]))
+            else:
+                self.draw(view)
+            if self._terminal.has_echo or not is_entered:
+                self._terminal.write("\n")
+        finally:
+            self._forget()
+
+    def draw(self, view: PromptView) -> None:
+        """Update the screen."""
+        terminal = self._terminal
+        if not terminal.has_echo:
+            prompts = view.prompt + CONTINUATION_PROMPT * view.document.text.count("\n")
+            terminal.write(prompts[len(self._shown) :])
+            self._shown = prompts
+            return
+        before, after = self._visible_part(view)
+        line = before + after
+        out = self._change_to(view.prompt, line)
+        is_new_menu = view.menu is not None and view.menu is not self._menu
+        if terminal.is_dumb:
+            if is_new_menu:
+                out += "\n".join(["", *self._menu_rows(view, None), line])
+            out += "\b" * get_cwidth(after)
+        elif self._fits(line):
+            end = row, column = self._position(line)
+            if column == 0:
+                out += " \b"  # a terminal wraps only at the next character
+            menu = self._menu_rows(view, min(_MENU_ROWS, terminal.size.lines - row - 2))
+            hint = _cut(view.hint, terminal.size.columns - column - 1)
+            out += self._styled(hint, self._help_style) + "".join(f"\n{text}" for text in menu)
+            place = row, column + get_cwidth(hint)
+            if menu:
+                out, place = f"{out}\r", (row + len(menu), 0)
+                if is_new_menu:  # scripts expect the prompt after a list, as readline prints it
+                    out += _move(place, (0, 0)) + line + ("" if column else " \b")
+                    place = end
+            out += _move(place, self._position(before)) + self._selection(view, before, after)
+            self._is_decorated = bool(hint or menu or view.document.selection or column == 0)
+        self._shown, self._cursor, self._menu = line, len(before), view.menu
+        terminal.write(out)  # last, because a script may answer it with a signal
+
+    def _selection(self, view: PromptView, before: str, after: str) -> str:
+        """The output that highlights the selected text, which begins or ends at the cursor."""
+        document = view.document
+        start, end = document.selection_range()
+        if start == end:
+            return ""
+        length = len(_printed(document.text[start:end]))
+        if start == document.cursor_position:
+            head, selected = before, after[:length]
+        else:
+            head, selected = before[:-length], before[-length:]
+        move = _move(self._position(before), self._position(head))
+        return f"{_SAVE_CURSOR}{move}{self._styled(selected, _REVERSE)}{_RESTORE_CURSOR}"
+
+    def _visible_part(self, view: PromptView) -> tuple[str, str]:
+        """The texts before and after the cursor. New text at the end scrolls. For other changes of
+        a line that is larger than the screen, only the part around the cursor is shown.
+        """
+        text, cursor = view.document.text, view.document.cursor_position
+        if cursor == len(text) and (cursor <= _ECHO_MAXIMUM or not self._fits(self._shown)):
+            line = view.prompt + _printed(text)
+            if line.startswith(self._shown) or self._terminal.is_dumb:
+                return line, ""
+        radius = self._terminal.size.columns * self._terminal.size.lines
+        while True:
+            start, end = max(0, cursor - radius), cursor + radius
+            before = view.prompt + ("..." if start else "") + _printed(text[start:cursor])
+            after = _printed(text[cursor:end]) + ("..." if end < len(text) else "")
+            if not radius or self._fits(before + after):
+                return before, after
+            radius = radius * 3 // 4
+
+    def _change_to(self, prompt: str, line: str) -> str:
+        """The output that shows `line` alone, with the cursor at its end."""
+        shown, was_decorated, self._is_decorated = self._shown, self._is_decorated, False
+        self._columns = self._columns or self._terminal.size.columns
+        if line.startswith(shown) and self._cursor == len(shown) and not was_decorated:
+            return line[len(shown) :]
+        if not self._fits(shown):
+            return f"\n{line}"  # the cursor can't go back to its beginning
+        earlier_lines = "".join(shown.rpartition(_NEXT_LINE)[:2]) or prompt
+        kept = next(
+            text
+            for text in (earlier_lines, prompt, "")
+            if shown.startswith(text) and line.startswith(text)
+        )
+        if self._terminal.is_dumb:
+            width = get_cwidth(shown[len(kept) :])
+            erase = "\b" * get_cwidth(shown[len(kept) : self._cursor]) + " " * width + "\b" * width
+        else:
+            if self._terminal.size.columns != self._columns:
+                kept = ""  # the resize may have moved the prompt off the screen
+            # Count from the margin, because terminals differ in the width of emoji.
+            row = self._position(shown[: self._cursor])[0]
+            erase = "\r" + _move((row, 0), self._position(kept)) + _ERASE_BELOW
+            self._columns = self._terminal.size.columns
+        return erase + line[len(kept) :]
+
+    def _fits(self, line: str) -> bool:
+        """Whether the cursor can reach all of the line."""
+        columns, rows = self._terminal.size
+        rows = 1 if self._terminal.is_dumb else rows
+        return len(line) < columns * rows and self._position(line)[0] < rows
+
+    def _position(self, text: str) -> tuple[int, int]:
+        """The row and column after a text that the terminal wraps."""
+        row, column, columns = 0, 0, self._terminal.size.columns
+        for character in text:
+            width = get_cwidth(character)
+            if character == "\n" or column + width > columns:
+                row, column = row + 1, 0
+            column += width
+        return (row + 1, 0) if column >= columns else (row, column)
+
+    def _menu_rows(self, view: PromptView, height: int | None) -> Sequence[str]:
+        """One page of the menu. Without a height, all of it."""
+        if view.menu is None or (height is not None and height < 1):
+            return []
+        choices, selected = view.menu.completions, view.menu.complete_index
+        height, columns = height or len(choices), self._terminal.size.columns - 1
+        pages = range(0, len(choices), height)
+        first = pages[view.page % len(pages) if selected is None else selected // height]
+        names = [_cut(f"  {visible(choice.display_text)}", columns) for choice in choices]
+        width = min(columns, max(map(get_cwidth, names)) + 2)
+        rows = []
+        for number, name in enumerate(names[first : first + height], first):
+            style = _REVERSE if number == selected else self._name_style
+            help_text = _cut(choices[number].display_meta_text, columns - width)
+            padded = name + " " * (width - get_cwidth(name))
+            rows.append(self._styled(padded, style) + self._styled(help_text, self._help_style))
+        if len(pages) > 1:
+            more = f"  {first + 1}-{first + len(rows)} of {len(choices)}. Tab: more, Down: select"
+            rows.append(self._styled(_cut(more, columns), self._help_style))
+        return rows
+
+    def _styled(self, text: str, style: str) -> str:
+        return f"\x1b[{style}m{text}\x1b[m" if text and not self._terminal.is_dumb else text
+
+
+def _printed(text: str) -> str:
+    return _NEXT_LINE.join(map(visible, text.split("\n")))
+
+
+def _cut(text: str, columns: int) -> str:
+    """Shorten a text to a width, at a space if it has one."""
+    if get_cwidth(text) <= columns:
+        return text
+    text = text[: max(0, columns)]
+    while text and get_cwidth(text) > columns - len("..."):
+        text = text[:-1]
+    words = text[: text.rfind(" [" if " [" in text else " ") + 1]
+    return text and f"{words if words.strip() else text}..."
+
+
+def _move(start: tuple[int, int], end: tuple[int, int]) -> str:
+    """The sequences that move the cursor from one row and column to another."""
+    down, right = end[0] - start[0], end[1] - start[1]
+    steps = ((-down, "A"), (down, "B"), (right, "C"), (-right, "D"))
+    return "".join(f"\x1b[{count}{direction}" for count, direction in steps if count > 0)

@@ -1,0 +1,143 @@
+"""Reads keys and pastes from the terminal. A paste is one key, however long it is."""
+
+from __future__ import annotations
+
+import codecs
+import fcntl
+import os
+import re
+import select
+import sys
+import termios
+from collections import deque
+from contextlib import suppress
+from itertools import takewhile
+from typing import Final
+
+from prompt_toolkit.input.ansi_escape_sequences import ANSI_SEQUENCES
+from prompt_toolkit.input.vt100_parser import Vt100Parser
+from prompt_toolkit.key_binding import KeyPress
+from prompt_toolkit.keys import Keys
+
+from raftudp_shell.running.signals import Ended
+
+_PASTE_LENGTH: Final = 1_000
+"""So much text at once is a paste, also if the terminal does not mark it."""
+_PASTE_PAUSE_S: Final = 0.05
+"""How long to wait for the next part of a paste."""
+_ESCAPE_PAUSE_S: Final = 0.3
+"""If nothing follows in this time, an escape character is the Escape key."""
+_BLOCK_BYTES: Final = 65_536
+_PASTE_START: Final = "\x1b[200~"
+_TOKEN = re.compile(
+    r"\x1b\[200~(?P<marked>.*?)\x1b\[201~"
+    r"|(?P<unfinished>\x1b\[200~.*|\x1b[\[O]?[0-9;]*\Z)"
+    rf"|(?P<unmarked>[^\x00-\x08\x0e-\x1f\x7f]{{{_PASTE_LENGTH},}})"
+    r"|\x1b[\[O][0-9;]*.|.",
+    re.DOTALL,
+)
+
+
+class Keyboard:
+    """The keys that were typed and not yet used. Each kind of line end is the Enter key."""
+
+    def __init__(self, descriptor: int) -> None:
+        self._descriptor = descriptor
+        self._keys: deque[KeyPress] = deque()
+        self._parser = Vt100Parser(self._keys.append)
+        self._decoder = codecs.getincrementaldecoder("utf-8")("surrogateescape")
+        self._unfinished = ""
+        """The beginning of a paste or of an escape sequence."""
+        self._is_after_return = False
+        self._command_bytes = 0
+
+    def begin_command(self) -> None:
+        """Called when a new prompt is shown."""
+        self._command_bytes = 0
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether no input is waiting."""
+        return not self._keys and not self.is_readable(0)
+
+    def next_key(self) -> KeyPress | None:
+        """Wait for input. None if it is not a whole key. Raises `Ended` at a closed terminal."""
+        if not self._keys:
+            is_escape = self._unfinished and not self._unfinished.startswith(_PASTE_START)
+            if self.is_readable(_ESCAPE_PAUSE_S if is_escape else None):
+                self._parse(self._read())
+            else:
+                self._parser.feed_and_flush(self._unfinished)
+                self._unfinished = ""
+        return self._keys.popleft() if self._keys else None
+
+    def rest_of_line(self) -> str:
+        """The waiting input up to the next Enter, which is `\\n`. It stays in the queue."""
+        if all(key.key != Keys.Enter for key in self._keys):
+            self._parse(self._read())
+        texts = [key.data for key in takewhile(lambda key: key.key != Keys.Enter, self._keys)]
+        return "".join(texts) + ("\n" if len(texts) < len(self._keys) else "")
+
+    def take_ctrl_c(self) -> bool:
+        """Whether Ctrl-C alone is waiting. Directly after Enter it arrives as a key, and would not
+        interrupt the command.
+        """
+        with suppress(OSError):
+            waiting = fcntl.ioctl(self._descriptor, termios.FIONREAD, bytes(4))
+            if int.from_bytes(waiting, sys.byteorder) == 1:
+                self._parse(self._read())
+        if len(self._keys) != 1 or self._keys[0].key != Keys.ControlC:
+            return False
+        self.discard()
+        return True
+
+    def put_back(self, pasted: str) -> None:
+        """Keep the rest of a paste for the next prompt."""
+        if pasted:
+            self._keys.appendleft(KeyPress(Keys.BracketedPaste, pasted))
+
+    def discard(self) -> None:
+        """Forget the input that was read, as the kernel does with its own at Ctrl-C."""
+        self._keys.clear()
+        self._unfinished = ""
+
+    def is_readable(self, timeout_s: float | None) -> bool:
+        """Whether new input arrives in this time."""
+        return bool(select.select([self._descriptor], [], [], timeout_s)[0])
+
+    def _read(self) -> str:
+        """Read what has arrived. Of a short command, nothing is read beyond the line end: that may
+        be meant for a pager, or for the user's own shell after `exit`.
+        """
+        data = bytearray()
+        while self.is_readable(_PASTE_PAUSE_S if len(data) >= _PASTE_LENGTH else 0):
+            is_short = self._command_bytes < _PASTE_LENGTH
+            try:
+                part = os.read(self._descriptor, 1 if is_short else _BLOCK_BYTES)
+            except OSError:
+                part = b""
+            if not part:
+                raise Ended
+            data += part
+            self._command_bytes += len(part)
+            if is_short and part in b"\r\n":
+                break
+        return self._decoder.decode(data)
+
+    def _parse(self, text: str) -> None:
+        if not text:
+            return
+        if text == "\x03":  # Ctrl-C must work also if the end of a paste was lost
+            self._unfinished = ""
+        new = text.removeprefix("\n") if self._is_after_return else text
+        self._is_after_return = text.endswith("\r")
+        text, self._unfinished = self._unfinished + re.sub("\r\n?", "\n", new), ""
+        for token in _TOKEN.finditer(text):
+            if token.lastgroup is None:
+                # The library would insert the end of an unknown sequence into the line.
+                if token[0] in ANSI_SEQUENCES or not token[0].startswith("\x1b["):
+                    self._parser.feed_and_flush(token[0].replace("\n", "\r"))
+            elif token.lastgroup == "unfinished":
+                self._unfinished = token[0]
+            else:
+                self._keys.append(KeyPress(Keys.BracketedPaste, token[token.lastgroup]))

@@ -1,0 +1,106 @@
+"""What the prompt suggests for an unfinished command: its remaining arguments, and completions."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from prompt_toolkit.completion import Completion
+
+from raftudp_shell.parsing.arguments import (
+    COMMON_OPTIONS,
+    OPTIONS_END,
+    ArgumentKind,
+    LinePosition,
+    Node,
+    WrongUsage,
+    locate,
+)
+from raftudp_shell.parsing.words import split
+from raftudp_shell.reading.line_completion import complete, last_word
+from raftudp_shell.running.lookups import Lookups
+
+_HINTED_CHARACTERS_MAXIMUM: Final = 10_000
+"""A longer line is not parsed after each key."""
+
+
+class Suggestions:
+    """Hints and completions for the prompt. Each method takes the line up to the cursor."""
+
+    def __init__(self, root: Node, lookups: Lookups, *, loses_keys: bool = False) -> None:
+        """`loses_keys`: the data of the cluster ends with this shell."""
+        self._loses_keys = loses_keys
+        self._root = root
+        self._lookups = lookups
+
+    def hint(self, line: str) -> str:
+        """The words that can still follow. It does not ask the cluster."""
+        if len(line) > _HINTED_CHARACTERS_MAXIMUM:
+            return ""
+        words, problem = split(line)
+        texts = [word.text for word in words]
+        if problem or not words or (position := self._locate(texts)) is None:
+            return ""
+        node, is_in_word = position.node, line.endswith(words[-1].raw)
+        if is_in_word and len(texts) == len(node.path) and texts[-1].lower() != node.path[-1]:
+            return ""  # the meaning of an abbreviation changes with each letter
+        if node.children:
+            following = "|".join(node.children)
+            parts = [f"[{following}]" if node.command else following]
+        elif self._loses_keys and node.commands()[0].full_words == ("exit",):
+            parts = ["(deletes all keys, because they are only in memory)"]
+        else:
+            parts = [position.pending.value or ""] if position.pending else []
+            if not (position.pending and position.pending.replaces):
+                parts += [one.usage for one in position.taken_arguments[len(position.values) :]]
+            if OPTIONS_END not in texts:
+                options = position.further_options
+                parts += [f"[{one.usage}]" for one in options if parts or not one.replaces]
+        return " ".join(["", *parts] if is_in_word else parts)
+
+    def is_in_value(self, line: str) -> bool:
+        """Whether the last word is a value, in which there is nothing to complete."""
+        before, word = last_word(line)
+        position = self._locate(before)
+        kind = position.argument.kind if position and position.argument else None
+        if kind is ArgumentKind.PART:
+            return len(last_word(word.text)[0]) >= 2
+        return kind is ArgumentKind.VALUE
+
+    def completions(self, line: str) -> list[Completion]:
+        """The choices for the last word, with their help. It may wait a second for the cluster."""
+        lookups = self._lookups
+        start, texts = complete(self._root, line, lookups.names, lookups.keys, lookups.leases)
+        before, word = last_word(line)
+        position = self._locate(before)
+        if position is None:
+            return []
+        if position.argument and position.argument.kind is ArgumentKind.TOPIC:
+            position = self._locate(list(position.values)) or position
+        if position.node is self._root:
+            texts.sort()
+        labels = {name: (name, _help(node)) for name, node in position.node.children.items()}
+        for option in (*position.further_options, *COMMON_OPTIONS):
+            labels[option.name] = option.usage, option.help
+        # As in a command, an abbreviation means the command's own option first.
+        if word.raw == OPTIONS_END or (word.raw.startswith("--") and not texts):
+            unused = [option.name for option in COMMON_OPTIONS if option.name not in before]
+            texts += [f"{name} " for name in unused if name.startswith(word.raw)]
+        return [
+            Completion(word.raw, start - len(line), "...", "more keys; type further letters")
+            if split(text).words[0].text == f"{word.text}…"
+            else Completion(text, start - len(line), *labels.get(text.strip(), (text.strip(), "")))
+            for text in texts
+        ]
+
+    def _locate(self, texts: list[str]) -> LinePosition | None:
+        try:
+            return locate(self._root, texts, has_more_words=True)
+        except WrongUsage:
+            return None
+
+
+def _help(node: Node) -> str:
+    following = ", ".join(node.children)
+    if node.command is None:
+        return following
+    return f"{node.command.help}; {following}" if following else node.command.help

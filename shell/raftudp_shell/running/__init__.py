@@ -1,0 +1,1 @@
+"""Runs a parsed command against the cluster."""

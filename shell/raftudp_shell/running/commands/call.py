@@ -1,0 +1,52 @@
+"""`call` and `ask`: commands and queries of the user's own state machine."""
+
+from __future__ import annotations
+
+from raftudp.client.inspection.json_fields import JsonObject, text_or_base64
+from raftudp_shell.parsing.arguments import CommandCall
+from raftudp_shell.parsing.texts import shown_value
+from raftudp_shell.printing.command_results import DONE, CommandResult, FailedCommand, Unwrapped
+from raftudp_shell.running.commands.submit import given_value
+from raftudp_shell.running.context import CommandContext
+
+
+def call(
+    context: CommandContext,
+    command: str = "",
+    *,
+    file: str | None = None,
+    exact: str = "",
+    raw: str = "",
+) -> CommandResult:
+    """`call COMMAND|--file FILE [--raw]`."""
+    reply = context.client.call(given_value(context, command, file, exact))
+    return _result("call", reply, f"done: {shown_value(reply)}" if reply else "done", raw)
+
+
+def ask(
+    context: CommandContext,
+    query: str = "",
+    *,
+    file: str | None = None,
+    exact: str = "",
+    raw: str = "",
+    stale: str = "",
+) -> CommandResult:
+    """`ask QUERY|--file FILE [--raw] [--stale]`."""
+    reply = context.client.ask(given_value(context, query, file, exact), stale=bool(stale))
+    return _result("ask", reply, shown_value(reply), raw)
+
+
+def _result(operation: str, reply: bytes, text: str, raw: str) -> CommandResult:
+    fields = {"operation": operation, "result": text_or_base64(reply), "outcome": DONE}
+    return CommandResult(reply if raw else Unwrapped(text), [fields])
+
+
+def command_to_check(_call: CommandCall) -> str:
+    """The command that shows whether an interrupted one was executed."""
+    return "ask QUERY"
+
+
+def failed_fields(failed: FailedCommand) -> JsonObject:
+    """The JSON fields after an error."""
+    return {"operation": failed.words[0], "result": None, "outcome": failed.outcome}

@@ -1,0 +1,61 @@
+"""`compare`: whether all servers hold the same data."""
+
+from __future__ import annotations
+
+from raftudp.client.inspection.comparison import Comparison
+from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.diagnosis import advice
+from raftudp.diagnosis.evidence import Evidence
+from raftudp.diagnosis.judgement import differing_machines
+from raftudp.diagnosis.reports import ServerReport
+from raftudp_shell.parsing.texts import counted
+from raftudp_shell.printing.command_results import CommandResult, ExitStatus, FailedCommand
+from raftudp_shell.running.context import CommandContext
+
+DIGEST_DIGITS_SHOWN = 16
+
+
+def run(context: CommandContext) -> CommandResult:
+    """`compare`."""
+    comparison = context.client.compare()
+    remedy = _remedy(context, comparison)
+    fields = {**comparison._asdict(), "servers": [each._asdict() for each in comparison.servers]}
+    status = ExitStatus.failed_if(not comparison.equal)
+    return CommandResult(_text(comparison, remedy), [fields], status)
+
+
+def failed_fields(_failed: FailedCommand) -> JsonObject:
+    """The JSON fields after an error."""
+    return dict.fromkeys(Comparison._fields)
+
+
+def _text(comparison: Comparison, remedy: str | None) -> str:
+    """The result, a line for each server, and what to do."""
+    equal, index, different, servers = comparison
+    if len(different) == len(servers):
+        lines = [f"All servers hold different data at index {index}."]
+    elif different:
+        lines = [f"Different data at index {index}: {', '.join(different)}."]
+    elif equal:
+        lines = [f"All servers hold the same data at index {index}."]
+    else:
+        lines = [f"Not all servers could be compared. The others are equal at index {index}."]
+    for server in servers:
+        text = server.error
+        if server.digest is not None:
+            text = f"{counted(server.keys or 0)}, digest {server.digest[:DIGEST_DIGITS_SHOWN]}"
+        lines.append(f"  {server.name}: {text}")
+    if remedy is not None:
+        lines.append(remedy)
+    return "\n".join(lines)
+
+
+def _remedy(context: CommandContext, comparison: Comparison) -> str | None:
+    """What to do. If the user's own state machine differs, new data would soon differ again."""
+    compared = [ServerReport(s.address, s.name, None, None) for s in comparison.servers if s.digest]
+    diagnoses = context.client.ask_diagnosis([report.server for report in compared])
+    found = differing_machines(Evidence(compared, diagnoses=diagnoses))
+    if found is None and 0 < len(comparison.different) < len(comparison.servers):
+        case = advice.DATA_DIFFERS if context.processes is None else advice.DATA_DIFFERS_HERE
+        found = case.found(servers=comparison.different)
+    return None if found is None else str(found)

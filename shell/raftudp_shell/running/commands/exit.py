@@ -1,0 +1,11 @@
+"""`exit`: leave the shell."""
+
+from __future__ import annotations
+
+from raftudp_shell.printing.command_results import CommandResult
+from raftudp_shell.running.context import CommandContext
+
+
+def run(_context: CommandContext) -> CommandResult:
+    """`exit`."""
+    return CommandResult(ends_shell=True)

@@ -1,0 +1,207 @@
+"""`export`: keys and values as a file that `import` and other programs read."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import BinaryIO, Final, NamedTuple
+
+from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.core.store.keys.items import Item
+from raftudp.errors import ClientError, NotDone, RaftudpError
+from raftudp_shell.parsing.arguments import WrongUsage, typed_revision
+from raftudp_shell.parsing.texts import bytes_of, counted, revision_note, text_of
+from raftudp_shell.printing.command_results import CommandResult, FailedCommand, LongResult
+from raftudp_shell.printing.long_results import KeyPages, joined
+from raftudp_shell.printing.reserved_keys import check_printable, is_protected
+from raftudp_shell.running.context import CommandContext, require_confirmation
+from raftudp_shell.running.key_files.file_warnings import FileWarnings
+from raftudp_shell.running.key_files.formats import check_format, format_for, lines_in
+from raftudp_shell.running.key_hints import star_hint
+from raftudp_shell.running.value_files import STANDARD_INPUT, ReadInput
+
+_KEYS_STAY: Final = "An export has no leases and no times to live, so imported keys never expire."
+CHECKED_KEYS_MAXIMUM: Final = 100
+"""A list has no times to live, and each takes a request. So only the first keys are checked."""
+
+
+class Streams(NamedTuple):
+    """The fields of a `CommandContext` that exist without a cluster."""
+
+    say: Callable[[str], None]
+    ask: Callable[[str], str] | None
+    read_input: ReadInput | None
+    show: Callable[[LongResult], None]
+
+
+def run(context: CommandContext, prefix: str = "", **options: str) -> CommandResult:
+    """`export [PREFIX] [--from FILE] [--format FORMAT] [--file FILE] [--revision N] ...`."""
+    streams = Streams(context.say, context.ask, context.read_input, context.show)
+    export = Export(streams, prefix, **options)
+    return export.from_backup() if "from" in options else export.from_cluster(context)
+
+
+class Export:
+    """One run of the command."""
+
+    def __init__(self, streams: Streams, prefix: str = "", /, **options: str) -> None:
+        """Check the options, and ask before an existing file is replaced."""
+        self._streams, self._prefix = streams, bytes_of(prefix)
+        self._format, self._backup = options.get("format"), options.get("from", "")
+        self._file = options.get("file", STANDARD_INPUT)
+        self._strips_prefix = "strip_prefix" in options
+        self._revision = typed_revision(options.get("revision"))
+        self._warnings = FileWarnings()
+        self._count = 0
+        self._without_lease: list[bytes] = []
+        check_format(self._format)
+        if self._strips_prefix and not prefix:
+            raise WrongUsage(
+                "--strip-prefix needs a prefix, for example: export app/ --strip-prefix"
+            )
+        if "from" in options and self._revision:
+            raise WrongUsage("a backup has only one revision; leave out --revision")
+        self._path: Path | None = None
+        if self._file == STANDARD_INPUT:
+            check_printable(self._prefix)
+        else:
+            self._path = self._path_to_write(is_confirmed="yes" in options)
+
+    def from_cluster(self, context: CommandContext) -> CommandResult:
+        """Export the keys of the cluster."""
+        pages = KeyPages(context.client, self._prefix, self._revision)
+        result = self._write(pages, pages.revision)
+        _warn_of_times_to_live(context, self._without_lease, self._warnings)
+        hint = star_hint(context, self._prefix, "export", "export")
+        return self._with_notes(result, pages.revision, hint)
+
+    def from_backup(self) -> CommandResult:
+        """Export the keys of a backup. All of it is checked before the first key is written."""
+        from raftudp.operations.administration.backup_file import items_of
+        from raftudp.operations.administration.backup_formats import open_backup
+        from raftudp.operations.administration.backup_places import source_at
+
+        prefix = self._prefix
+        with open_backup(source_at(self._backup_path(), self._standard_input)) as backup:
+            result = self._write(items_of(backup, prefix), backup.facts.revision)
+            for key in backup.leased_keys():
+                if key.startswith(prefix) and not is_protected(key, prefix):
+                    self._warnings.add(f"the key has a time to live. {_KEYS_STAY}", text_of(key))
+        for warning in backup.facts.data_warnings:
+            self._streams.say(f"Warning: {warning}")
+        has_star = prefix.endswith(b"*") and not self._count
+        hint = "* is no wildcard here. Give the prefix without it." if has_star else None
+        return self._with_notes(result, backup.facts.revision, hint)
+
+    def _backup_path(self) -> Path:
+        try:
+            return Path(self._backup).expanduser()
+        except RuntimeError as error:  # no home directory
+            raise NotDone(f"{self._backup} can't be read ({error})") from None
+
+    def _standard_input(self) -> BinaryIO:
+        if self._streams.read_input is None:
+            raise NotDone("standard input has the commands; name the file of the backup")
+        return self._streams.read_input()
+
+    def _path_to_write(self, *, is_confirmed: bool) -> Path:
+        file, backup = self._file, self._backup_path()
+        with _explaining_errors(file):
+            path = Path(file).expanduser().resolve()
+            if not path.exists():
+                return path
+            if not path.is_file():
+                raise NotDone(
+                    f"{file} is not a regular file; name another one, or leave out --file"
+                )
+            if path == backup.resolve():
+                raise WrongUsage(f"{file} is the backup itself; give --file another name")
+        if not is_confirmed:
+            warning = f"{file} exists, and will be replaced."
+            require_confirmation(warning, self._streams.say, self._streams.ask)
+        return path
+
+    def _exported(self, items: Iterable[Item]) -> Iterator[Item]:
+        prefix, strips, warnings = self._prefix, self._strips_prefix, self._warnings
+        for item in items:
+            if is_protected(item.key, prefix):
+                continue
+            if strips and item.key == prefix:
+                reason = "left out, because its name is empty without the prefix."
+                warnings.add(reason, text_of(prefix))
+                continue
+            if strips and item.key.startswith(prefix + b"/") and not prefix.endswith(b"/"):
+                warnings.add("the names begin with /. To remove it too, end the prefix with /.")
+            if item.lease:
+                warnings.add(f"the key has a lease. {_KEYS_STAY}", text_of(item.key))
+            elif len(self._without_lease) <= CHECKED_KEYS_MAXIMUM:
+                self._without_lease.append(item.key)
+            self._count += 1
+            yield item._replace(key=item.key.removeprefix(prefix)) if strips else item
+
+    def _write(self, found: Iterable[Item], revision: int) -> CommandResult:
+        file, items = self._file, self._exported(found)
+        name = self._format or format_for(file, self._warnings)
+        texts = joined(lines_in(name, items, self._warnings, revision))
+        if self._path is None:
+            json_texts = joined(lines_in("jsonl", items))
+            self._streams.show(LongResult(lambda _: texts, json_texts, is_raw=True))
+            return CommandResult()
+        with _explaining_errors(file):
+            _save(self._path, texts)
+        text = f"done: {counted(self._count)} exported to {file}"
+        return CommandResult(text, [{"file": file, "keys": self._count, "revision": revision}])
+
+    def _with_notes(self, result: CommandResult, revision: int, hint: str | None) -> CommandResult:
+        say, warnings = self._streams.say, self._warnings.lines()
+        for line in (*warnings, revision_note(revision)):
+            say(line)
+        if self._prefix and not (hint or self._count or self._path or warnings):
+            say(f"No key begins with '{text_of(self._prefix)}'. To name a file, use --file.")
+        return result._replace(hint=hint)
+
+
+def _warn_of_times_to_live(
+    context: CommandContext, keys: list[bytes], warnings: FileWarnings
+) -> None:
+    with suppress(ClientError):  # the export itself is complete
+        for key, left_s in context.client.lifetimes(keys[:CHECKED_KEYS_MAXIMUM]):
+            if left_s is not None:
+                warnings.add(f"the key has a time to live. {_KEYS_STAY}", text_of(key))
+        if len(keys) <= CHECKED_KEYS_MAXIMUM:
+            return
+    context.say(f"Not all keys were checked for a time to live. {_KEYS_STAY}")
+
+
+@contextmanager
+def _explaining_errors(file: str) -> Iterator[None]:
+    try:
+        yield
+    except RaftudpError:
+        raise
+    except (OSError, RuntimeError, ValueError) as error:  # no home directory; a null character
+        why = error.strerror if isinstance(error, OSError) else str(error)
+        raise NotDone(f"{file} can't be written ({why}); name another file") from None
+
+
+def _save(path: Path, texts: Iterable[str]) -> None:
+    """Write the export to a file. The file gets its name when it is complete. Only the user can
+    read it.
+    """
+    descriptor, name = tempfile.mkstemp(dir=path.parent, prefix=".raftudp-export-")
+    try:
+        with os.fdopen(descriptor, "wb") as file:
+            file.writelines(map(bytes_of, texts))
+            file.flush()
+            os.fsync(descriptor)
+        Path(name).replace(path)
+    finally:
+        Path(name).unlink(missing_ok=True)
+
+
+def failed_fields(_failed: FailedCommand) -> JsonObject:
+    """The JSON fields after an error."""
+    return {"file": None, "keys": None, "revision": None}

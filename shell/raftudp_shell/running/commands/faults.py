@@ -1,0 +1,86 @@
+"""`kill`, `pause`, `resume`, `cut` and `heal`: the buttons of the live page, as commands."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from raftudp.common.sentences import Names
+from raftudp.errors import NotDone
+from raftudp.operations.local.controls import Controls
+from raftudp_shell.printing.command_results import DONE, CommandResult, failed_action
+from raftudp_shell.running.commands.stop import after_stop, confirm_stop
+from raftudp_shell.running.context import CommandContext
+
+failed_fields = failed_action
+
+
+def kill(context: CommandContext, *letters: str, yes: str = "") -> CommandResult:
+    """`kill NAME... [--yes]`."""
+    assert context.processes is not None
+    names = _running(context, letters)
+    confirm_stop(context, names, () if context.processes.has_disks else names, is_given=bool(yes))
+    _controls(context).run("kill", names)
+    return _done(context, names, f"{names:was|were} killed{after_stop(context, names)}")
+
+
+def pause(context: CommandContext, *letters: str) -> CommandResult:
+    """`pause NAME...`."""
+    names = _running(context, letters)
+    _controls(context).run("pause", names)
+    undo = f"'resume {' '.join(names)}' lets {names:it|them} continue"
+    return _done(context, names, f"{names:is|are} paused; {undo}")
+
+
+def resume(context: CommandContext, *letters: str) -> CommandResult:
+    """`resume [NAME...]`."""
+    names = _with_fault(context, letters, _controls(context).faults().paused, "paused")
+    _controls(context).run("resume", names)
+    return _done(context, names, f"{names:runs|run} again")
+
+
+def cut(context: CommandContext, *letters: str) -> CommandResult:
+    """`cut NAME...`."""
+    names = _resolved(context, letters)
+    _controls(context).run("cut_off", names)
+    undo = f"'heal {' '.join(names)}' connects {names:it|them} again"
+    return _done(context, names, f"{names:is|are} cut off from the other servers; {undo}")
+
+
+def heal(context: CommandContext, *letters: str) -> CommandResult:
+    """`heal [NAME...]`."""
+    names = _with_fault(context, letters, _controls(context).faults().cut_off, "cut off")
+    _controls(context).run("heal", names)
+    return _done(context, names, f"{names:is|are} connected again")
+
+
+def _controls(context: CommandContext) -> Controls:
+    assert context.controls is not None, "only the shell of `raftudp up` has these commands"
+    return context.controls
+
+
+def _resolved(context: CommandContext, letters: Sequence[str]) -> Names:
+    return Names(dict.fromkeys(map(context.servers.resolve, letters)))
+
+
+def _running(context: CommandContext, letters: Sequence[str]) -> Names:
+    names = _resolved(context, letters)
+    if stopped := Names(name for name in _controls(context).faults().stopped if name in names):
+        raise NotDone(f"nothing was changed: {stopped} {stopped:is|are} not running")
+    return names
+
+
+def _with_fault(
+    context: CommandContext, letters: Sequence[str], faulty: Sequence[str], fault: str
+) -> Names:
+    """The named servers, or else all that have the fault."""
+    names = _resolved(context, letters or faulty)
+    if not names:
+        raise NotDone(f"no server is {fault}")
+    if others := Names(name for name in names if name not in faulty):
+        raise NotDone(f"nothing was changed: {others} {others:is|are} not {fault}")
+    return names
+
+
+def _done(context: CommandContext, names: Names, text: str) -> CommandResult:
+    objects = [{"operation": context.words[0], "name": name, "outcome": DONE} for name in names]
+    return CommandResult(f"{names} {text}", objects)

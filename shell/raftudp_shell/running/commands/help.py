@@ -1,0 +1,130 @@
+"""`help` and `?`. Their texts come from the table of commands."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from textwrap import wrap
+
+from rich.cells import cell_len
+from rich.padding import Padding
+from rich.text import Text
+
+from raftudp_shell.parsing.arguments import (
+    LEADER,
+    ArgumentKind,
+    HelpWanted,
+    LinePosition,
+    Node,
+    ShellCommand,
+    WrongUsage,
+    locate,
+)
+from raftudp_shell.parsing.command_table import FAULTS
+from raftudp_shell.parsing.texts import visible
+from raftudp_shell.printing.command_results import CommandResult, TextPart
+from raftudp_shell.printing.rendering import labelled
+from raftudp_shell.running.context import CommandContext
+
+HELP_WIDTH_MINIMUM = 24
+"""If fewer columns than this remain beside a command, its description is printed below it."""
+_OVERVIEW_WIDTH = 80
+_GAP = 2
+_ENTER = "<Enter>"
+_HINTS = ("At the prompt, words can be shortened, Tab completes, and '?' explains.",)
+
+
+def run(context: CommandContext, *words: str) -> CommandResult:
+    """`help [WORD...]`."""
+    return about(locate(context.command_tree, words).node, context.width())
+
+
+def about(node: Node, width: int) -> CommandResult:
+    """The commands that begin with some words. For a single command, its arguments too."""
+    if not node.path:
+        return _overview(node, width)
+    commands = node.commands()
+    rows = [(command.usage, command.description) for command in commands]
+    if len(commands) == 1:
+        rows += [(argument.name, argument.help) for argument in commands[0].arguments]
+        rows += [(option.usage, option.help) for option in commands[0].options]
+    return _result(width, rows, ())
+
+
+def _overview(root: Node, width: int) -> CommandResult:
+    """List all commands. The list fits a terminal of 24 lines and 80 columns. JSON has all
+    commands.
+    """
+    commands = [command for command in root.commands() if not command.alias_of]
+    rows = [_overview_row(command) for command in commands if command.is_in_overview]
+    objects = [{"usage": command.usage, "help": command.description} for command in commands]
+    others = [one for one in commands if not one.is_in_overview and one.has_low_priority]
+    more = dict.fromkeys(one.words[0] for one in others if one not in FAULTS)
+    notes = [*wrap(f"More: {', '.join(more)}.", _OVERVIEW_WIDTH, break_on_hyphens=False), *_HINTS]
+    if faults := [one.words[0] for one in commands if one in FAULTS]:
+        notes.insert(0, f"To try failures: {', '.join(faults)}.")
+    return _result(width, rows, notes)._replace(objects=objects)
+
+
+def _overview_row(command: ShellCommand) -> tuple[str, str]:
+    """`get, submit read KEY`: the short name of the manual beside the full one."""
+    if len(command.words) == 1 or not command.other_names:
+        return command.usage, command.description
+    short, *others = command.other_names
+    arguments = (argument.usage for argument in command.arguments)
+    options = [f"[{one.usage}]" for one in command.options if one.is_in_usage and not one.replaces]
+    usage = " ".join([f"{short},", *command.words, *arguments, *options])
+    return usage, command._replace(other_names=tuple(others)).description
+
+
+def at(context: CommandContext, wanted: HelpWanted) -> CommandResult:
+    """What is possible at the `?`. Raises `WrongUsage` if nothing is."""
+    names, width = context.lookups.names, context.width()
+    node, position = wanted.position.node, wanted.position
+    if not node.path and not wanted.letters:
+        return _overview(node, width)
+    rows: list[tuple[str, str]] = []
+    for word, child in node.children.items():
+        if word.startswith(wanted.letters.lower()):
+            rows += [(command.usage, command.description) for command in child.commands()]
+    argument = position.argument
+    if argument is not None and argument.kind is ArgumentKind.SERVER:
+        known = [(name, "a server") for name in names() if name.startswith(wanted.letters)]
+        if (
+            LEADER.startswith(wanted.letters)
+            and LEADER not in dict(known)
+            and (known or wanted.letters)
+        ):
+            known.append((LEADER, "the current leader"))
+        rows += known or [(argument.name, argument.help)]
+    elif argument is not None and not wanted.letters:
+        rows.append((argument.name, argument.help))
+    if position.pending is not None and position.pending.value is not None:
+        rows.append((position.pending.value, position.pending.help))
+    if not wanted.letters:
+        rows += [(option.usage, option.help) for option in position.further_options]
+    if node.command is not None and not wanted.letters and _is_enough(position):
+        enough = "run the command" if position.values or position.options else node.command.help
+        rows.append((_ENTER, enough))
+    if not rows:
+        raise WrongUsage(f"nothing here begins with '{wanted.letters}'")
+    notes = ("", f"Usage: {node.command.usage}") if node.command is not None else ()
+    return _result(width, rows, notes)
+
+
+def _is_enough(position: LinePosition) -> bool:
+    """Whether the command is complete with the words that are there."""
+    argument = position.argument
+    is_given = argument is not None and argument.repeated and bool(position.values)
+    return position.pending is None and (argument is None or argument.optional or is_given)
+
+
+def _result(width: int, rows: Sequence[tuple[str, str]], notes: Sequence[str]) -> CommandResult:
+    """Two columns. If they don't fit, the description is below the command."""
+    parts: list[TextPart] = []
+    if max(cell_len(usage) for usage, _ in rows) + _GAP + HELP_WIDTH_MINIMUM <= width:
+        parts.append(labelled(rows))
+    else:
+        for usage, text in rows:
+            parts += [Text(visible(usage), style="bold"), Padding(Text(text), (0, 0, 0, _GAP))]
+    objects = [{"usage": usage, "help": text} for usage, text in rows]
+    return CommandResult([*parts, *map(Text, notes)], objects)

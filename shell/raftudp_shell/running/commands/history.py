@@ -1,0 +1,144 @@
+"""`history` and `revert`: earlier values of a key, from the changes that replicas keep."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from raftudp.client.inspection.json_fields import JsonObject, text_or_base64
+from raftudp.client.results import Change, Listing
+from raftudp.core.store.keys.items import Item
+from raftudp.errors import ChangesLost, NotDone
+from raftudp_shell.parsing.arguments import CommandCall, WrongUsage
+from raftudp_shell.parsing.texts import beginning_of, bytes_of, read_command, typed_key, visible
+from raftudp_shell.printing.command_results import (
+    DONE,
+    CommandResult,
+    FailedCommand,
+    LongResult,
+    TableLayout,
+    Unwrapped,
+    submit_fields,
+)
+from raftudp_shell.printing.item_table import table_texts
+from raftudp_shell.printing.long_results import full_fields, with_items
+from raftudp_shell.printing.reserved_keys import check_printable
+from raftudp_shell.running.commands.watch import watch_position
+from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.key_hints import looks_like_folder, prefix_hint
+from raftudp_shell.running.lifetimes import expiry_hint
+
+if TYPE_CHECKING:
+    from raftudp.client.blocking_client import Client
+
+MARGIN_REVISIONS = 64
+"""A busy cluster drops more changes between two attempts. So each one begins later."""
+
+
+class KeyHistory(NamedTuple):
+    """What is known about one key."""
+
+    changes: Sequence[Change | Item]
+    """Oldest first. The present value is the last one, however old it is."""
+    begins_after: int
+    """Other changes up to this revision are not known."""
+
+    @property
+    def reach(self) -> str:
+        """How far back it reaches, if changes may be missing."""
+        return (
+            f"The history reaches back to revision {self.begins_after + 1}: replicas keep only the"
+            " latest changes."
+        )
+
+
+def run(context: CommandContext, key: str) -> CommandResult:
+    """`history KEY`."""
+    history = _read(context.client, bytes_of(key))
+    rows = (
+        ("delete", "", str(each.revision))
+        if each.value is None
+        else ("write", beginning_of(each.value), str(each.revision))
+        for each in history.changes
+    )
+
+    def texts(layout: TableLayout) -> Iterable[str]:
+        if not history.changes:
+            return [f"{visible(key)} is absent, and no change of it is known\n"]
+        return table_texts(("CHANGE", "VALUE", "REVISION"), rows, layout)
+
+    fields = {"key": text_or_base64(bytes_of(key)), "begins_after": history.begins_after}
+    context.show(LongResult(texts, with_items(fields, map(full_fields, history.changes), {})))
+    is_folder = not history.changes and looks_like_folder(bytes_of(key))
+    hint = prefix_hint(context, bytes_of(key), "list", "ls") if is_folder else None
+    return CommandResult(history.reach if history.begins_after else None, hint=hint)
+
+
+def revert(context: CommandContext, key: str, revision: str) -> CommandResult:
+    """`revert KEY REVISION`. It is a new write, so it can be reverted too."""
+    if not re.fullmatch("[0-9]{1,19}", revision):
+        raise WrongUsage(f"REVISION is a number that 'history' shows, not '{revision}'")
+    name = bytes_of(key)
+    history = _read(context.client, name)
+    values = {change.revision: change.value for change in history.changes}
+    to_see = "To see the revisions, run:\n" + context.to_copy(f"history {typed_key(name)}")
+    if int(revision) not in values:
+        reach = f" {history.reach}" if history.begins_after >= max(int(revision), 1) else ""
+        raise NotDone(
+            f"not done: no change of {visible(key)} at revision {revision} is known.{reach}"
+            f" {to_see}"
+        )
+    value, latest = values[int(revision)], history.changes[-1]
+    expect = {name: None if latest.value is None else latest.revision}
+    put = {} if value is None else {name: value}
+    hint = expiry_hint(context, name) if put else None
+    transacted = context.client.transact(expect, put, [] if put else [name])
+    if not transacted.done:
+        raise NotDone(f"not done: another client has just changed {visible(key)}. {to_see}")
+    if put and any(one.lease for one in history.changes if one.revision == int(revision)):
+        hint = hint or "The key had a lease at that revision. Now it has none, and never expires."
+    state = "is deleted" if value is None else f"= {beginning_of(value)}"
+    text = Unwrapped(f"done: {key} {state}  (revision {transacted.revision})")
+    fields = submit_fields("revert", name, value, transacted.revision, DONE)
+    return CommandResult(text, [fields], hint=hint)
+
+
+def _read(client: Client, key: bytes) -> KeyHistory:
+    """The history up to a linearizable read, from the replica that reaches back furthest."""
+    check_printable(key)
+    page = client.read_page(key, limit=1)
+    after, margin, changes = 0, 0, []
+    while after < page.revision:
+        try:
+            changes = _changes_after(client, key, page, after)
+            break
+        except ChangesLost as error:
+            if error.begins_after is None:
+                raise
+            after = min(error.begins_after + margin, page.revision)
+            margin = 2 * margin + MARGIN_REVISIONS
+    present = [item for item in page.items[:1] if item.key == key]
+    return KeyHistory(changes or present, after)
+
+
+def _changes_after(client: Client, key: bytes, page: Listing, after: int) -> list[Change]:
+    changes: list[Change] = []
+    with client.watch(key, after=watch_position(page, after)) as watch:
+        while (watch.revision or 0) < page.revision:
+            watch.read()
+            changes += [change for change in watch.take_all() if change.key == key]
+    return changes
+
+
+def command_to_check(call: CommandCall) -> str:
+    """The command that shows whether an interrupted one was executed."""
+    return read_command(bytes_of(call.values[0]), call.command.words)
+
+
+def failed_fields(failed: FailedCommand) -> JsonObject:
+    """The JSON fields after an error."""
+    key = bytes_of(failed.values[0]) if failed.values else None
+    if failed.words == ("revert",):
+        return submit_fields("revert", key, None, None, failed.outcome)
+    return {"key": text_or_base64(key), "begins_after": None, "items": None}

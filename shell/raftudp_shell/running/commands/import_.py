@@ -1,0 +1,258 @@
+"""`import`: write the keys of a file, after showing what will change."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from raftudp.client.inspection.data_use import DataUse, data_use
+from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.common.sizes import size_text
+from raftudp.common.sqlite import NO_SQLITE, has_sqlite
+from raftudp.common.user_text import decode_chunks, is_encoding
+from raftudp.errors import ClientError, NotDone, TextError
+from raftudp.limits import (
+    IMPORT_BYTES_MAXIMUM,
+    KEY_BYTES_MAXIMUM,
+    VALUE_BYTES_MAXIMUM,
+)
+from raftudp.operations.administration.backup_file import FIRST_BYTES
+from raftudp_shell.parsing.arguments import CommandCall, WrongUsage
+from raftudp_shell.parsing.texts import bytes_of, counted
+from raftudp_shell.parsing.words import quoted
+from raftudp_shell.printing.command_results import DONE, NOT_DONE, CommandResult, FailedCommand
+from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.import_plan import ImportPlan
+from raftudp_shell.running.key_files.formats import KeyFile, check_format, read_keys
+from raftudp_shell.running.many_changes import make_changes, summary_of_counts
+from raftudp_shell.running.value_files import ENCODING_ADVICE, STANDARD_INPUT, read_chunks
+
+if TYPE_CHECKING:
+    from raftudp_shell.running.staged_keys import StagedKeys
+
+FIGURES_AGE_S: Final = 1.0
+"""After this time, a replica has updated the figures that it tells."""
+_COUNTS: Final = ("added", "changed", "unchanged")
+
+
+def run(
+    context: CommandContext,
+    file: str,
+    *,
+    yes: str = "",
+    dry_run: str = "",
+    prefix: str = "",
+    format: str | None = None,  # noqa: A002 (the name of the option)
+    encoding: str | None = None,
+    system: str = "",
+) -> CommandResult:
+    """`import FILE [--yes] [--dry-run] ...`."""
+    check_format(format)
+    if encoding is not None and not is_encoding(encoding):
+        raise WrongUsage(f"--encoding: '{encoding}' is unknown; write for example cp1252")
+    source, start = _source(file), bytes_of(prefix)
+    if not has_sqlite():
+        raise NotDone(f"nothing was imported from {source}: {NO_SQLITE}")
+    import sqlite3  # only after that check
+
+    from raftudp_shell.running.staged_keys import staged_keys  # likewise
+
+    with ExitStack() as stack:
+        try:
+            staged = stack.enter_context(staged_keys(start))
+            found = _read(context, file, encoding, format, staged)
+            plan = ImportPlan(context.client, staged)
+            plan.compare(has_system=bool(system), dry_run=bool(dry_run), yes=bool(yes))
+        except sqlite3.Error as error:
+            raise NotDone(
+                f"nothing was imported from {source}: its keys can't be kept in a temporary file"
+                f" ({error}). Set TMPDIR to a directory with more room: see"
+                " raftudp/docs/reference/file-formats.md#large-files"
+            ) from None
+        except MemoryError:
+            raise NotDone(
+                f"nothing was imported from {source}: this process has too little memory for it."
+                " Set TMPDIR to a directory that can be written, or raise the limit (ulimit -v)"
+            ) from None
+        if plan.left_out:
+            left_out = counted(plan.left_out)
+            context.say(f"Left out: {left_out} of locks or tokens. --system imports them too.")
+        _check_values_exist(context, source, found, plan)
+        return _import(context, file, staged, plan, yes=bool(yes), dry_run=bool(dry_run))
+
+
+def _source(file: str) -> str:
+    return "standard input" if file == STANDARD_INPUT else file
+
+
+def _import(
+    context: CommandContext,
+    file: str,
+    staged: StagedKeys,
+    plan: ImportPlan,
+    *,
+    yes: bool,
+    dry_run: bool,
+) -> CommandResult:
+    source, keys = _source(file), plan.keys
+    steps = _steps_that_fit(context, source, plan)
+    added, changed = plan.added.keys, plan.changed.keys
+    counts = dict(zip(_COUNTS, (added, changed, keys - added - changed), strict=True))
+    objects = [
+        {"operation": "import", "file": file, **counts, "outcome": NOT_DONE if dry_run else DONE}
+    ]
+    if not added + changed:
+        known = ", which the cluster has already" if keys else ""
+        return CommandResult(f"nothing to import: {source} has {counted(keys)}{known}", objects)
+    head = f"Importing {source} {'would' if dry_run else 'will'} change this cluster:"
+    preview = summary_of_counts(head, plan.added, plan.changed)
+    if plan.expiring.count:
+        preview += (
+            f"\n  The lease or time to live is removed from {plan.expiring}."
+            " Imported keys never expire."
+        )
+    if plan.locks.count:
+        preview += f"\n  Imported locks never expire: {plan.locks}. 'unlock NAME' frees one."
+    if dry_run:
+        return CommandResult(preview, objects)
+    if yes:
+        context.say(preview)
+    context.confirm(preview, None, is_given=yes)
+    for is_growing in steps:
+        count = staged.count(is_growing=is_growing)
+        make_changes(context, staged.changes(is_growing=is_growing), count)
+    text = ", ".join(f"{count:,} {name}" for name, count in counts.items())
+    return CommandResult(f"done: {text}", objects)
+
+
+def _read(
+    context: CommandContext, file: str, encoding: str | None, name: str | None, staged: StagedKeys
+) -> KeyFile:
+    """Check all of the file, and put its keys into `staged`."""
+    try:
+        check = partial(_check_sizes, staged.prefix)
+        found = read_keys(_texts(context, file, encoding), staged, name, check)
+    except ValueError as error:
+        raise NotDone(f"nothing was imported from {_source(file)}: {error}") from None
+    for warning in found.warnings:
+        context.say(warning)
+    return found
+
+
+def _chunks(context: CommandContext, file: str) -> Iterator[bytes]:
+    size_bytes = 0
+    for chunk in read_chunks(
+        file, context.read_input, IMPORT_BYTES_MAXIMUM + 1, context.release_terminal
+    ):
+        if not size_bytes and chunk.startswith(FIRST_BYTES):
+            raise ValueError("it is a backup; load it with `raftudp restore`")
+        size_bytes += len(chunk)
+        if size_bytes > IMPORT_BYTES_MAXIMUM:
+            maximum = size_text(IMPORT_BYTES_MAXIMUM)
+            raise ValueError(f"it has more than {maximum}; split it, or use `raftudp restore`")
+        yield chunk
+
+
+def _texts(context: CommandContext, file: str, encoding: str | None) -> Iterator[str]:
+    is_empty = True
+    try:
+        for text in decode_chunks(_chunks(context, file), encoding):
+            is_empty = is_empty and (not text or text.isspace())
+            yield text
+    except TextError as error:
+        raise ValueError(f"{error}; {ENCODING_ADVICE}") from None
+    if is_empty:
+        # In `export | import -`, this is the only sign that the first command has failed. A file
+        # may be the export of no keys, and a script has seen the exit status of its writer.
+        if file == STANDARD_INPUT or not Path(file).expanduser().is_file():
+            raise ValueError("it is empty. Check the command that wrote it")
+        context.say(f"Warning: {file} is empty. If you expect keys, check what wrote it.")
+
+
+def _check_sizes(prefix: bytes, key: bytes, value: bytes) -> None:
+    key_bytes = len(prefix) + len(key)
+    if not key_bytes:
+        raise ValueError("the key is empty; remove that entry")
+    if key_bytes > KEY_BYTES_MAXIMUM:
+        which = "the key with its prefix" if prefix else "the key"
+        raise ValueError(f"{which} has {key_bytes:,} bytes; the limit is {KEY_BYTES_MAXIMUM:,}")
+    if len(value) > VALUE_BYTES_MAXIMUM:
+        raise ValueError(
+            f"the value has {len(value):,} bytes; the limit is {VALUE_BYTES_MAXIMUM:,}"
+        )
+
+
+def _check_values_exist(
+    context: CommandContext, source: str, found: KeyFile, plan: ImportPlan
+) -> None:
+    """If the file has no values, warn, or refuse it if it would empty keys."""
+    # A warning alone would come too late for a script with --yes.
+    if not found.lacks_values:
+        return
+    cause = "no key in it has a value, as after `etcdctl get --keys-only`"
+    if plan.emptied.count:
+        raise NotDone(
+            f"nothing was imported from {source}: {cause}. The import would empty"
+            f" {plan.emptied}. Run `etcdctl get` without --keys-only"
+        )
+    context.say(f"Warning: {source}: {cause}. The keys get empty values.")
+
+
+def _steps_that_fit(context: CommandContext, source: str, plan: ImportPlan) -> list[bool | None]:
+    """The groups of changes that must be made one after the other, as `is_growing`. Raises NotDone
+    if the store has too little room for them.
+    """
+    added_bytes, needed = plan.added_bytes, plan.added_bytes - plan.freed_bytes
+    use = _data_use(context) if added_bytes else None
+    if use is not None and added_bytes > min(_room(use), use.data_bytes_maximum // 100):
+        # The figures may be from before the user's previous command. Small imports don't wait.
+        time.sleep(FIGURES_AGE_S)
+        use = _data_use(context)
+    if use is None or added_bytes <= (room := _room(use)):
+        return [None]
+    if needed > room:
+        raise NotDone(
+            f"nothing was imported from {source}: it needs {size_text(needed)}, and the store has"
+            f" room for {size_text(max(room, 0))} ({use.text}). Delete keys that are not needed,"
+            " or give all replicas more memory (--data-bytes-maximum). `raftudp du` shows the"
+            " largest prefixes"
+        )
+    return [False, True]  # values that become shorter make the room for the others
+
+
+def _room(use: DataUse) -> int:
+    return use.data_bytes_maximum - use.data_memory_bytes
+
+
+def _data_use(context: CommandContext) -> DataUse | None:
+    """The figures of the leader, whose limit counts. None if it does not tell them."""
+    try:
+        reports = context.client.status()
+        leaders = [one.server for one in reports if one.answer and one.answer.role == "leader"]
+        answers = context.client.ask_diagnosis(leaders)
+    except ClientError:
+        return None
+    return data_use(next(iter(answers.values()), None))
+
+
+def command_to_check(call: CommandCall) -> str:
+    """The command that shows whether an interrupted one was executed."""
+    given = [each for each in call.command.options if each.keyword in call.options]
+    options = [
+        f"{each.name}={call.options[each.keyword]}" if each.value else each.name for each in given
+    ]
+    return " ".join(map(quoted, ("import", *call.values, *options, "--dry-run")))
+
+
+def failed_fields(failed: FailedCommand) -> JsonObject:
+    """The JSON fields after an error."""
+    return {
+        "operation": "import",
+        "file": failed.argument(0),
+        **dict.fromkeys(_COUNTS),
+        "outcome": failed.outcome,
+    }

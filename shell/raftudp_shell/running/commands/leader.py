@@ -1,0 +1,66 @@
+"""`leader` and `leader transfer`."""
+
+from __future__ import annotations
+
+import time
+
+from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.errors import NotDone, OutcomeUnknown
+from raftudp_shell.printing.command_results import (
+    CommandResult,
+    FailedCommand,
+    failed_action,
+    server_action,
+)
+from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.servers import (
+    NO_LEADER,
+    NO_REQUEST_ID,
+    POLL_INTERVAL_S,
+    CurrentLeader,
+    leader_of,
+    require_answers,
+)
+
+TRANSFER_TIMEOUT_S = 15.0
+"""How long `leader transfer` waits to see the new leader. An election takes several syncs."""
+
+
+def run(context: CommandContext) -> CommandResult:
+    """`leader`."""
+    leader = leader_of(require_answers(context.servers.ask()))
+    if leader is None:
+        raise NotDone(NO_LEADER)
+    text = f"{leader.name} is the leader, at {leader.address}, in term {leader.term}"
+    return CommandResult(text, [leader._asdict()])
+
+
+def transfer(context: CommandContext, letters: str) -> CommandResult:
+    """`leader transfer NAME`."""
+    name = context.servers.resolve(letters)
+    reports = require_answers(context.servers.ask())
+    before = leader_of(reports)
+    if before is not None and before.name == name:
+        return server_action(
+            "leader transfer", name, f"{name} is the leader already, in term {before.term}"
+        )
+    for report in reports:
+        if report.name == name and report.error is not None:
+            raise NotDone(f"{name} can't become the leader: {report.error}")
+    context.client.transfer(name)
+    deadline = time.monotonic() + TRANSFER_TIMEOUT_S
+    # The request was accepted, so a failure from here on means that the outcome is unknown.
+    while (current := leader_of(context.servers.ask())) is None or current.name != name:
+        if time.monotonic() > deadline:
+            raise OutcomeUnknown(
+                f"the leader accepted the request, but {name} is not the leader after "
+                f"{TRANSFER_TIMEOUT_S:.0f} s; 'leader' shows the current one",
+                NO_REQUEST_ID,
+            )
+        time.sleep(POLL_INTERVAL_S)
+    return server_action("leader transfer", name, f"{name} is the leader, in term {current.term}")
+
+
+def failed_fields(failed: FailedCommand) -> JsonObject:
+    """The JSON fields after an error."""
+    return failed_action(failed) if failed.words[1:] else dict.fromkeys(CurrentLeader._fields)

@@ -1,0 +1,169 @@
+"""`lease`: grant, renew, revoke, show and list the leases that keys can share."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Iterable
+from contextlib import ExitStack, suppress
+from itertools import chain
+from typing import Final
+
+from raftudp.client.calls import lease_seconds
+from raftudp.client.inspection.json_fields import (
+    JsonObject,
+    lease_fields,
+    lease_text,
+    text_or_base64,
+)
+from raftudp.client.keys import LeaseInfo
+from raftudp.client.requests import ConditionalChange
+from raftudp.common.clock import boot_us
+from raftudp.common.durations import parse_duration
+from raftudp.errors import ClientError, LeaseNotFound, NotDone
+from raftudp_shell.parsing.arguments import CommandCall, WrongUsage
+from raftudp_shell.parsing.texts import counted, text_of, visible
+from raftudp_shell.printing.command_results import (
+    DONE,
+    CommandResult,
+    FailedCommand,
+    LongResult,
+    TableLayout,
+)
+from raftudp_shell.printing.long_results import joined, json_lines
+from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.lifetimes import naming_lease, time_left_text, typed_lease
+
+PARENT_CHECK_S: Final = 1.0
+LAST_ATTEMPT_S: Final = 1.0
+"""After its confirmed time a lease may still exist, because a change of leader adds time."""
+
+
+def run(context: CommandContext) -> CommandResult:
+    """`lease list`, and `lease` alone."""
+    ids = [*map(lease_text, context.client.leases())]
+
+    def texts(layout: TableLayout) -> Iterable[str]:
+        is_explained = layout.is_terminal and not ids
+        return ["there are no leases\n"] if is_explained else joined(f"{one}\n" for one in ids)
+
+    context.show(LongResult(texts, json_lines({"lease": one} for one in ids)))
+    return CommandResult()
+
+
+def grant(context: CommandContext, duration: str, *, raw: str = "") -> CommandResult:
+    """`lease grant TIME [--raw]`."""
+    try:
+        ttl_s = lease_seconds(parse_duration(duration), duration)
+    except ValueError as error:
+        raise WrongUsage(str(error)) from None
+    lease = context.client.grant_lease(ttl_s)
+    return _done("grant", lease, lease_text(lease.id) if raw else None)
+
+
+def run_program(context: CommandContext, *command: str, ttl: str | None = None) -> CommandResult:
+    """`lease run` inside the shell. The real one is in raftudp/cli/lease_run.py."""
+    words = shlex.join([*(("--ttl", ttl) if ttl else ()), "--", *command])
+    raise WrongUsage(
+        "this shell can't run programs. In a terminal or a script, run:\n"
+        f"{context.in_terminal()} lease run {words}"
+    )
+
+
+def renew(context: CommandContext, lease: str) -> CommandResult:
+    """`lease renew ID`."""
+    with naming_lease(context, lease):
+        return _done("renew", context.client.renew_lease(typed_lease(lease)))
+
+
+def keep_alive(context: CommandContext, lease: str) -> CommandResult:
+    """`lease keep-alive ID`."""
+    from raftudp.client.keys.leases import confirmed_until_us
+
+    parent, client = os.getppid(), context.client
+    with naming_lease(context, lease), ExitStack() as block:
+        kept = block.enter_context(client.keep_lease_alive(typed_lease(lease)))
+        text = f"keeping the lease {lease_text(kept.id)} alive, until Ctrl-C"
+        context.show(_done("keep-alive", LeaseInfo(kept.id, kept.ttl, kept.ttl, (), 0), text))
+        while True:
+            is_lost = kept.lost.wait(PARENT_CHECK_S)
+            if parent and parent != os.getppid():
+                parent = 0
+                _warn_of_ended_parent(kept.id)
+            if not is_lost:
+                continue
+            if boot_us() < confirmed_until_us(kept):  # it was revoked
+                kept.check()
+            block.close()
+            try:
+                kept = block.enter_context(client.keep_lease_alive(kept, timeout=LAST_ATTEMPT_S))
+            except LeaseNotFound:
+                raise
+            except ClientError as error:
+                lost = f"the lease {lease_text(kept.id)} was not renewed in time, and may end: "
+                raise NotDone(lost).because(error) from error
+
+
+def _warn_of_ended_parent(lease: int) -> None:
+    text = (
+        f"Warning: process {os.getpid()} still renews the lease {lease_text(lease)}, although its"
+        " parent has ended. For a lease that ends with a program, use 'raftudp lease run'.\n"
+    )
+    with suppress(OSError):  # the terminal may be gone too, and that must not end the renewals
+        os.write(2, text.encode())
+
+
+def _done(verb: str, lease: LeaseInfo, text: str | None = None) -> CommandResult:
+    usual = f"done: the lease {lease_text(lease.id)} ends in {time_left_text(lease.ttl)}"
+    fields = {"operation": f"lease {verb}", **lease_fields(lease), "outcome": DONE}
+    return CommandResult(text or f"{usual}, unless it is renewed", [fields])
+
+
+def revoke(context: CommandContext, lease: str, *, yes: str = "") -> CommandResult:
+    """`lease revoke ID [--yes]`. Like `del --prefix`, it asks only at a terminal."""
+    lease_id = typed_lease(lease)
+    with naming_lease(context, lease):
+        if context.ask is not None and not yes:
+            _confirm(context, context.client.lease_info(lease_id, keys=True))
+        revision = context.client.revoke_lease(lease_id)
+    name = lease_text(lease_id)
+    text = f"done: the lease {name} is revoked, and its keys are deleted  (revision {revision})"
+    fields = {"operation": "lease revoke", "lease": name, "revision": revision, "outcome": DONE}
+    return CommandResult(text, [fields])
+
+
+def _confirm(context: CommandContext, lease: LeaseInfo) -> None:
+    from raftudp_shell.running.many_changes import summary
+
+    if deletions := [ConditionalChange(key, b"", None) for key in lease.keys]:
+        context.confirm(summary("This will change the cluster:", deletions), None, is_given=False)
+
+
+def show(context: CommandContext, lease: str) -> CommandResult:
+    """`lease show ID`."""
+    with naming_lease(context, lease):
+        info = context.client.lease_info(typed_lease(lease), keys=True)
+    head = (
+        f"lease {lease_text(info.id)}: granted for {time_left_text(info.ttl)}, ends in"
+        f" {time_left_text(int(info.left_s))}, has {counted(len(info.keys))}\n"
+    )
+    lines = joined(chain([head], (f"{visible(text_of(key))}\n" for key in info.keys)))
+    fields = {**lease_fields(info), "keys": [*map(text_or_base64, info.keys)]}
+    context.show(LongResult(lambda _: lines, json_lines([fields])))
+    return CommandResult()
+
+
+def command_to_check(call: CommandCall) -> str:
+    """The command that shows whether an interrupted one was executed."""
+    return "lease list" if call.command.words[1] == "grant" else f"lease show {call.values[0]}"
+
+
+def failed_fields(failed: FailedCommand) -> JsonObject:
+    """The JSON fields after an error."""
+    verb = failed.words[1] if failed.words[1:] else "list"
+    lease = {"lease": None if verb in ("grant", "list") else failed.argument(0)}
+    times = dict.fromkeys(("ttl_s", "left_s"))
+    if verb in ("list", "show"):
+        return lease if verb == "list" else {**lease, **times, "keys": None}
+    others = {"revision": None} if verb == "revoke" else times
+    return {"operation": f"lease {verb}", **lease, **others, "outcome": failed.outcome}

@@ -1,0 +1,90 @@
+"""`level` and `level raise`: which features the cluster may use."""
+
+from __future__ import annotations
+
+from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.client.results import FeatureLevel
+from raftudp.common.sentences import listed
+from raftudp.diagnosis.advice import LEFT_BEHIND
+from raftudp.diagnosis.level_figure import outdated
+from raftudp.errors import NotDone
+from raftudp.feature_level import LASTING_TIMES
+from raftudp_shell.parsing.arguments import CommandCall
+from raftudp_shell.printing.command_results import DONE, CommandResult, FailedCommand
+from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.servers import require_answers
+
+_COUNTERS_CHANGE = (
+    "It breaks programs that use the lease of a counter: a new counter has none, so a key that is"
+    " written with `lease=counter.lease` never expires. See"
+    " raftudp/docs/guides/operate/upgrade.md#what-level-10-changes"
+)
+
+
+def run(context: CommandContext) -> CommandResult:
+    """`level`."""
+    found = _read(context)
+    if found.level is None:
+        lines = ["The feature level is not known: no server has reported it."]
+    elif found.level >= found.newest:
+        lines = [f"The cluster has the feature level {found.level}, which is the newest."]
+    else:
+        lines = [f"The cluster has the feature level {found.level}. The newest is {found.newest}."]
+    if found.level and found.outdated and (names := _left_behind(context, found.level)):
+        lines.append(str(LEFT_BEHIND.found(servers=names)))
+    if found.level is None or found.level < found.newest:
+        lines += _obstacles(found) or [f"To raise it, run:\n{context.to_copy('level raise')}"]
+    return CommandResult("\n".join(lines), [found._asdict()])
+
+
+def raise_level(context: CommandContext, *, yes: str = "") -> CommandResult:
+    """`level raise [--yes]`."""
+    found = _read(context)
+    level = max(found.level or 0, found.newest)
+    fields = [{"operation": "level raise", "level": level, "outcome": DONE}]
+    if found.level == level:
+        return CommandResult(f"the cluster has the feature level {level} already", fields)
+    # Only the leader knows which of the servers are members, so it has the last word.
+    warning = (
+        f"This raises the feature level to {level}, and can't be undone. Afterwards no replica can"
+        " be downgraded to a version without that level."
+    )
+    if (found.level or 0) < LASTING_TIMES <= level:
+        warning += f"\n{_COUNTERS_CHANGE}"
+    context.confirm("\n".join((warning, *_obstacles(found))), "level raise", is_given=bool(yes))
+    context.client.raise_feature_level()
+    return CommandResult(f"done: the cluster has the feature level {level}", fields)
+
+
+def _read(context: CommandContext) -> FeatureLevel:
+    reports = require_answers(context.servers.ask())
+    if not any(report.answer and report.answer.cluster for report in reports):
+        raise NotDone("the servers that answer are empty; 'why' shows more")
+    return context.client.feature_level()
+
+
+def _left_behind(context: CommandContext, level: int) -> list[str]:
+    """The servers that can't read the log as it is now."""
+    names = {one.server: one.name or one.server for one in context.servers.ask() if one.answer}
+    return sorted(names[one] for one in outdated(context.client.ask_diagnosis(names), level))
+
+
+def _obstacles(found: FeatureLevel) -> list[str]:
+    """What must be done before the level can be raised."""
+    return [
+        f"Before the level can be raised, {listed(names, 'and')} must {what}."
+        for what, names in (("get a newer version", found.outdated), ("answer", found.unknown))
+        if names
+    ]
+
+
+def command_to_check(_call: CommandCall) -> str:
+    """The command that shows whether an interrupted one was executed."""
+    return "level"
+
+
+def failed_fields(failed: FailedCommand) -> JsonObject:
+    """The JSON fields after an error."""
+    if failed.words[1:]:
+        return {"operation": "level raise", "level": None, "outcome": failed.outcome}
+    return dict.fromkeys(FeatureLevel._fields)

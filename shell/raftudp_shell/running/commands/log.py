@@ -1,0 +1,121 @@
+"""`log`: the end of a server's log beside those of the others."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from rich.console import Group, RenderableType
+from rich.text import Text
+
+from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.client.results import ServerReport
+from raftudp.errors import NotDone
+from raftudp.formats.wire.admin_messages import HistoryAnswer, LogEntry, SummarisedEntry
+from raftudp.limits import LOG_ENTRIES_MAXIMUM
+from raftudp_shell.parsing.arguments import WrongUsage
+from raftudp_shell.parsing.texts import visible
+from raftudp_shell.printing.command_results import CommandResult, FailedCommand
+from raftudp_shell.printing.rendering import new_table
+from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.servers import named_error
+
+ENTRIES_SHOWN: Final = 12
+NOT_TOLD: Final = "does not tell its log: its version is too old"
+OTHER_ENTRY, ABSENT, IN_SNAPSHOT = "!", "-", "*"
+LOG_MARKS = {
+    OTHER_ENTRY: "another entry than that of {}; it will be replaced on one of them",
+    ABSENT: "not in this log",
+    IN_SNAPSHOT: "part of a snapshot",
+}
+
+
+def run(context: CommandContext, letters: str, *, count: str = str(ENTRIES_SHOWN)) -> CommandResult:
+    """`log NAME [--count N]`."""
+    if not (count.isascii() and count.isdecimal() and 0 < int(count) <= LOG_ENTRIES_MAXIMUM):
+        raise WrongUsage(f"--count needs a whole number from 1 to {LOG_ENTRIES_MAXIMUM}")
+    wanted = int(count)
+    name = context.servers.resolve(letters)
+    reports = sorted(context.servers.ask(), key=lambda report: report.name != name)
+    status = reports[0].answer
+    if status is None:
+        raise NotDone(named_error(reports[0]))
+    ends = [report.answer.last_log_index for report in reports if report.answer is not None]
+    # Other logs may go on, as in figure 7. If they are far ahead, the log of this server counts.
+    last_index = min(max(ends), status.last_log_index + wanted // 2)
+    servers = [report.server for report in reports if report.answer is not None]
+    answers = context.client.ask_history(
+        servers, last_index=last_index, entries_maximum=wanted, with_summaries=True
+    )
+    if reports[0].server not in answers:
+        raise NotDone(f"{name} {NOT_TOLD}")
+    logs = [(r.name or r.server, answers[r.server]) for r in reports if r.server in answers]
+    errors = [
+        named_error(report) if report.answer is None else f"{report.name}: {NOT_TOLD}"
+        for report in reports
+        if report.server not in answers
+    ]
+    objects = [_fields(report, answers.get(report.server)) for report in reports]
+    return CommandResult(_text(logs, last_index - wanted + 1, errors), objects)
+
+
+def _text(
+    logs: Sequence[tuple[str, HistoryAnswer]], first_index: int, errors: Sequence[str]
+) -> RenderableType:
+    """Like figure 7 of the Raft paper, with a column for each server: its terms."""
+    names, known = zip(*logs, strict=True)
+    table = new_table()
+    table.add_column("INDEX", justify="right", no_wrap=True)
+    table.add_column("KIND", no_wrap=True)
+    for name in names:
+        table.add_column(visible(name), justify="right", no_wrap=True)
+    if any(isinstance(one, SummarisedEntry) for log in known for one in log.entries):
+        table.add_column("DOES", overflow="fold")
+    marks: set[str] = set()
+    last = max(log.first_index + len(log.entries) - 1 for log in known)
+    for index in range(max(1, first_index), last + 1):
+        cells = [_entry_at(log, index) for log in known]
+        entries = [cell for cell in cells if not isinstance(cell, str)]
+        # Entries with the same index and term are equal, but an older server tells no summary.
+        same = [entry for entry in entries if entry.term == entries[0].term]
+        kind = same[0].kind if same else ""
+        summaries = [visible(one.summary) for one in same if isinstance(one, SummarisedEntry)]
+        terms = [cell if isinstance(cell, str) else str(cell.term) for cell in cells]
+        if not isinstance(cells[0], str):
+            terms[1:] = [
+                f"{term}{OTHER_ENTRY}" if cell in entries and cell not in same else term
+                for cell, term in zip(cells[1:], terms[1:], strict=True)
+            ]
+        marks.update(mark for mark in LOG_MARKS for term in terms if mark in term)
+        table.add_row(str(index), visible(kind), *terms, *map(Text, summaries[:1]))
+    owner = visible(names[0])
+    notes = [Text(f"{owner} knows that entries up to index {known[0].commit_index} are committed.")]
+    notes += [
+        Text(f"{mark} {text.format(owner)}") for mark, text in LOG_MARKS.items() if mark in marks
+    ]
+    notes += [Text(visible(error)) for error in errors]
+    return Group(table, Text(""), *notes)
+
+
+def _entry_at(log: HistoryAnswer, index: int) -> LogEntry | SummarisedEntry | str:
+    """The entry, or a mark if it is not there."""
+    place = index - log.first_index
+    if place < 0:
+        return IN_SNAPSHOT
+    return log.entries[place] if place < len(log.entries) else ABSENT
+
+
+def _fields(report: ServerReport, log: HistoryAnswer | None) -> JsonObject:
+    if log is None:
+        error = report.error or NOT_TOLD
+        return {"name": report.name, "commit_index": None, "entries": None, "error": error}
+    entries = [
+        {"index": index, **entry._asdict()}
+        for index, entry in enumerate(log.entries, log.first_index)
+    ]
+    return {"name": report.name, "commit_index": log.commit_index, "entries": entries}
+
+
+def failed_fields(failed: FailedCommand) -> JsonObject:
+    """The JSON fields after an error."""
+    return {"name": failed.argument(0), "commit_index": None, "entries": None}

@@ -1,0 +1,70 @@
+"""`ls`: the keys that begin with a prefix, at one revision."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from raftudp.client.inspection.json_fields import JsonObject, text_or_base64
+from raftudp_shell.parsing.arguments import WrongUsage, typed_revision
+from raftudp_shell.parsing.texts import bytes_of, revision_note, text_of
+from raftudp_shell.printing.command_results import (
+    DONE,
+    CommandResult,
+    FailedCommand,
+    LongResult,
+    submit_fields,
+)
+from raftudp_shell.printing.long_results import (
+    KeyPages,
+    full_fields,
+    item_texts,
+    joined,
+    with_items,
+)
+from raftudp_shell.printing.reserved_keys import check_printable
+from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.key_hints import star_hint
+
+
+def run(
+    context: CommandContext,
+    prefix: str = "",
+    *,
+    keys: str = "",
+    values: str = "",
+    count: str = "",
+    revision: str | None = None,
+    details: str = "",
+) -> CommandResult:
+    """`submit list [PREFIX] [--keys|--values|--count|--details] [--revision N]`."""
+    if sum(map(bool, (keys, values, count, details))) > 1:
+        raise WrongUsage("give only one of --keys, --values, --count and --details")
+    start, at = bytes_of(prefix), typed_revision(revision)
+    if not (keys or count):
+        check_printable(start)
+    items = KeyPages(context.client, start, at)
+    star = star_hint(context, start, "list", "ls")
+    fields = submit_fields("list", start, None, items.revision, DONE)
+    outcome = {"outcome": fields.pop("outcome")}
+    result = CommandResult()
+    if count:
+        number = sum(1 for _ in items)
+        result = CommandResult(str(number), [{**fields, "count": number, **outcome}])
+    elif keys or values:
+        column = (item.key if keys else item.value for item in items)
+        lines = joined(f"{text_of(each)}\n" for each in column)
+        objects = ({"key" if keys else "value": text_or_base64(each)} for each in column)
+        context.show(LongResult(lambda _: lines, with_items(fields, objects, outcome), is_raw=True))
+    else:
+        texts = partial(
+            item_texts, start, items, revision=items.revision, has_details=bool(details)
+        )
+        context.show(LongResult(texts, with_items(fields, map(full_fields, items), outcome)))
+    is_named = context.is_terminal and not (keys or values or count)
+    return result._replace(hint=star or (None if is_named else revision_note(items.revision)))
+
+
+def failed_fields(failed: FailedCommand) -> JsonObject:
+    """The JSON fields after an error."""
+    prefix = bytes_of(failed.argument(0) or "")
+    return {**submit_fields("list", prefix, None, None, failed.outcome), "items": None}

@@ -1,0 +1,239 @@
+"""The commands `members` and `member`."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Sequence
+from dataclasses import dataclass
+
+from rich.table import Table
+
+from raftudp.client.inspection.directory import numbers_in_order
+from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.client.results import ServerReport
+from raftudp.core.consensus.vocabulary import Member
+from raftudp.diagnosis.advice import START_WITH_DISK, WOULD_BE_FEW
+from raftudp.diagnosis.commands import (
+    UNKNOWN_ADDRESS,
+    CommandLine,
+    kubectl_command,
+    serve_command,
+    start_command,
+)
+from raftudp.diagnosis.evidence import Evidence
+from raftudp.diagnosis.judgement import SAFE_MEMBERS, tolerated_failures
+from raftudp.errors import NotDone
+from raftudp.formats.wire.client_messages import StatusAnswer
+from raftudp_shell.parsing.texts import visible
+from raftudp_shell.printing.command_results import (
+    CommandResult,
+    FailedCommand,
+    failed_action,
+    server_action,
+)
+from raftudp_shell.printing.rendering import OVERVIEW_WIDTH_MINIMUM, new_table
+from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.servers import is_kubernetes, member_name, require_answers
+
+VACANT = "not running"
+LEARNER = "learner"
+NO_ANSWER = "no answer"
+GONE = "lost its data"
+"""Another instance has this name now. It has its own row."""
+RUNS_TWICE = "runs twice"
+"""Two processes have this name. The leader communicates with the member."""
+
+
+@dataclass(frozen=True, slots=True)
+class MemberEntry:
+    """A member of the cluster, or a learner, which does not vote."""
+
+    name: str
+    instance_id: bytes | None
+    """None if it is not known, or if the member's new instance does not vote yet."""
+    voter: bool
+    address: str | None
+    state: str
+
+
+def run(context: CommandContext) -> CommandResult:
+    """`members`."""
+    reports = require_answers(context.servers.ask())
+    answers = {report.answer.name: report.answer for report in reports if report.answer is not None}
+    best = _best_informed(reports)
+    twice = Evidence(reports).running_twice
+    members = best.membership.members
+    shown = [
+        _of_member(one, answers.get(one.name), runs_twice=one.name in twice) for one in members
+    ]
+    for server, _, answer, _ in reports:
+        if answer is not None and _is_learner(answer, best):
+            shown.append(MemberEntry(answer.name, answer.instance_id, False, server, answer.state))
+    shown += _learners_of_leader(best, {member.name for member in shown})
+    shown.sort(key=lambda member: numbers_in_order(member.name))
+    return CommandResult(_text(shown, context.width()), [*map(_fields, shown)])
+
+
+def _of_member(member: Member, answer: StatusAnswer | None, *, runs_twice: bool) -> MemberEntry:
+    if runs_twice:
+        state = RUNS_TWICE
+    elif member.instance_id is None:
+        state = VACANT
+    elif answer is None:
+        state = NO_ANSWER
+    else:
+        state = answer.state if answer.instance_id == member.instance_id else GONE
+    return MemberEntry(
+        member.name, member.instance_id, voter=True, address=member.address, state=state
+    )
+
+
+def _is_learner(answer: StatusAnswer, best: StatusAnswer) -> bool:
+    """Whether this is a member's new instance, a server that is not added yet, or one above the
+    limit of voters.
+    """
+    member = best.membership.member(answer.name)
+    return (
+        answer.cluster == best.cluster
+        if member is None
+        else answer.instance_id != member.instance_id
+    )
+
+
+def _best_informed(reports: tuple[ServerReport, ...]) -> StatusAnswer:
+    if best := Evidence(reports).best_informed:
+        return best
+    raise NotDone(
+        "the servers that answer are empty, so none knows the members; 'status' shows more"
+    )
+
+
+def _learners_of_leader(leader: StatusAnswer, shown: Container[str]) -> list[MemberEntry]:
+    """Learners that the shell can't ask because it has no address for them. The leader reports
+    their progress.
+    """
+    return [
+        MemberEntry(follower.name, None, voter=False, address=None, state=LEARNER)
+        for follower in leader.followers
+        if follower.name not in shown
+    ]
+
+
+def remove(context: CommandContext, name: str, *, yes: str = "") -> CommandResult:
+    """`member remove NAME [--yes]`. It needs the full name, because the server may be unknown."""
+    reports = require_answers(context.servers.ask())
+    name = member_name(name, reports)
+    best = _best_informed(reports)
+    left = [member.name for member in best.membership.members if member.name != name]
+    is_member = len(left) < len(best.membership.members)
+    if is_member and 0 < len(left) < SAFE_MEMBERS:
+        warning = str(WOULD_BE_FEW.found(servers=left, name=name, count=len(left)))
+        if not yes and not best.leader.name:
+            raise NotDone(
+                f"{name} can't be removed now, because there is no leader; 'why' shows the reason"
+            )
+        context.confirm(warning, f"member remove {name}", is_given=bool(yes))
+    context.client.remove_member(name)
+    text = f"{name} is removed, and can't join again before 'member add {name}'"
+    message = f"{text}. {_tolerated(len(left))}" if is_member else text
+    return server_action("member remove", name, message)
+
+
+def _tolerated(voters: int) -> str:
+    """How many of these members can fail."""
+    failures = tolerated_failures(voters)
+    counted = "1 failure" if failures == 1 else f"{failures or 'no'} failures"
+    left = "member is left, which tolerates" if voters == 1 else "members are left, which tolerate"
+    return f"{voters} {left} {counted}"
+
+
+def add(context: CommandContext, name: str) -> CommandResult:
+    """`member add NAME`. It needs the full name."""
+    reports = require_answers(context.servers.ask())
+    name = member_name(name, reports)
+    best = _best_informed(reports)
+    runs = any(report.answer is not None and report.answer.name == name for report in reports)
+    start = "" if runs else _start_advice(context, best, name)
+    try:
+        context.client.add_member(name)
+    except NotDone as error:
+        if best.membership.member(name) is None and name not in best.membership.dismissed:
+            raise NotDone(
+                f"{name} was never removed, and joins by itself when it runs{start}"
+            ) from error
+        raise
+    when = "" if runs else " when it runs"
+    text = f"{name} may join again, and does so by itself{when}; 'members' shows it then"
+    return server_action("member add", name, text + start)
+
+
+def _start_advice(context: CommandContext, best: StatusAnswer, name: str) -> str:
+    """How to start a server that is not running."""
+    command = _starting(context, best, name)
+    has_directory = best.durability == "disk" and command.program == "raftudp"
+    if has_directory and best.membership.member(name) is not None:
+        return f". {START_WITH_DISK.found(servers=[name])}"
+    is_complete = not command.note
+    where = "" if is_complete else f", with its address in place of {UNKNOWN_ADDRESS}"
+    disk = ", and with a --data-directory of its own like the other servers"
+    return f". To start it{where}{disk if has_directory else ''}:\n{command}"
+
+
+def _starting(context: CommandContext, best: StatusAnswer, name: str) -> CommandLine:
+    """The command that starts this server."""
+    known = context.servers.known()
+    if context.processes is not None and name in known:
+        return start_command([name])
+    if is_kubernetes(next(iter(known.values()), "")):
+        stateful_set, number, _ = numbers_in_order(name)  # pods are numbered from 0
+        words = ("statefulset", stateful_set.rstrip("-"), f"--replicas={number + 1}")
+        return kubectl_command(context.places.namespace, "scale", *words)
+    members = {member.name: member.address for member in best.membership.members}
+    if name in known:
+        members[name] = known[name]
+    return serve_command(list(members.items()), name, context.places)
+
+
+def _text(members: Sequence[MemberEntry], width: int) -> Table:
+    """All columns that fit: an address or an instance ID that is folded can't be copied."""
+    rows: list[tuple[str, ...]] = [("NAME", "INSTANCE", "VOTER", "ADDRESS", "STATE")]
+    rows += [
+        (
+            visible(member.name),
+            _instance_id(member),
+            "yes" if member.voter else "no",
+            visible(member.address or "-"),
+            visible(member.state),
+        )
+        for member in members
+    ]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    if width < OVERVIEW_WIDTH_MINIMUM:
+        rows = [row[::2] for row in rows]
+    elif sum(widths) + 2 * (len(widths) - 1) > width:
+        rows = [(row[0], *row[2:]) for row in rows]
+    table = new_table(*rows[0])
+    for row in rows[1:]:
+        table.add_row(*row)
+    return table
+
+
+def _instance_id(member: MemberEntry) -> str:
+    if member.instance_id is None:
+        return "none" if member.voter else "-"
+    return member.instance_id.hex()
+
+
+def _fields(member: MemberEntry) -> JsonObject:
+    return {
+        "name": member.name,
+        "incarnation": None if member.instance_id is None else member.instance_id.hex(),
+        "voter": member.voter,
+        "address": member.address,
+    }
+
+
+def failed_fields(failed: FailedCommand) -> JsonObject:
+    """The JSON fields after an error."""
+    if failed.words == ("members",):
+        return dict.fromkeys(("name", "incarnation", "voter", "address"))
+    return failed_action(failed)

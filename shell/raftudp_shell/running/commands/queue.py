@@ -1,0 +1,286 @@
+"""`queue`: the numbers of jobs, why jobs have failed, and their retry."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from itertools import chain
+from typing import TYPE_CHECKING, Final
+
+from raftudp.client.inspection.json_fields import JsonObject, text_or_base64
+from raftudp.errors import ClientError, InvalidRequest, NotDone, OutcomeUnknown
+from raftudp.limits import KEY_BYTES_MAXIMUM
+from raftudp_shell.parsing.arguments import CommandCall, WrongUsage, typed_number
+from raftudp_shell.parsing.queue_words import (
+    ALL,
+    QUEUE_KEY,
+    QueueRequest,
+    check_request,
+    request_in,
+)
+from raftudp_shell.parsing.texts import beginning_of, bytes_of, text_of, visible
+from raftudp_shell.printing.command_results import (
+    DONE,
+    CommandResult,
+    FailedCommand,
+    LongResult,
+    TableLayout,
+    Unwrapped,
+)
+from raftudp_shell.printing.long_results import joined, with_items
+from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.servers import NO_REQUEST_ID
+
+if TYPE_CHECKING:
+    from raftudp import JobCounts, JobFailure, JobQueue
+
+FAILURES_SHOWN: Final = 20
+REASON_LINES_SHOWN: Final = 10
+NAMES_AT_A_TIME: Final = 5_000
+RETRIES_AT_A_TIME: Final = 32
+TELL_RETRIES: Final = 5_000
+"""Retries between two lines of progress."""
+_COUNTS: Final = ("waiting", "running", "failed")
+
+
+def run(
+    context: CommandContext, *words: str, count: str | None = None, **flags: str
+) -> CommandResult:
+    """`queue [PREFIX] [--count N|--all]`, and `queue PREFIX retry ID...|all`."""
+    request, has_all = _without_folder(request_in(words)), "all" in flags
+    check_request(request, has_all=has_all)
+    has_all = has_all or ALL in request.jobs
+    if count is not None and (has_all or request.retries or request.prefix is None):
+        raise WrongUsage("--count limits the failed jobs that are shown: queue PREFIX --count N")
+    if request.prefix is None:
+        return _list_queues(context)
+    if request.retries:
+        return _retry(context, request, request.prefix, has_all=has_all)
+    limit = None if has_all else typed_number("--count", count) or FAILURES_SHOWN
+    return _show(context, request, request.prefix, limit)
+
+
+def _without_folder(request: QueueRequest) -> QueueRequest:
+    """Accept `emails/failed/` for the queue, and the key of a failed job for a retry."""
+    if request.prefix is None or not (found := QUEUE_KEY.match(request.prefix)):
+        return request
+    key = request.prefix.removesuffix(b"/")
+    is_job = request.retries and len(key) > found.end()
+    jobs = (text_of(key), *request.jobs) if is_job else request.jobs
+    return request._replace(prefix=found[1], jobs=jobs)
+
+
+def _jobs(number: int) -> str:
+    return "1 job" if number == 1 else f"{number:,} jobs"
+
+
+def _unused_hint(context: CommandContext, prefix: bytes) -> str | None:
+    """The store does not know an empty queue, so a wrong prefix is no error."""
+    if context.client.list_names(prefix, limit=1):
+        return None
+    return (
+        f"No key begins with {visible(text_of(prefix))}. Either the prefix is wrong, or the queue"
+        f" has no jobs and no workers. To list all queues, run:\n{context.to_copy('queue')}"
+    )
+
+
+# ---- all queues
+
+
+def _list_queues(context: CommandContext) -> CommandResult:
+    from raftudp_shell.printing.rendering import new_table
+
+    table = new_table(*map(str.upper, _COUNTS), "QUEUE")
+    for column in table.columns[:-1]:
+        column.justify, column.no_wrap = "right", True
+    objects: list[JsonObject] = []
+    for prefix in dict.fromkeys(_queue_prefixes(context)):
+        try:
+            counts = context.client.queue(prefix, bytes).counts()
+        except InvalidRequest:  # no queue can have this prefix
+            continue
+        table.add_row(*(f"{number:,}" for number in counts), visible(text_of(prefix)))
+        objects.append(_count_fields(prefix, counts))
+    return CommandResult(table if objects else "no queue has jobs or workers", objects)
+
+
+def _queue_prefixes(context: CommandContext) -> Iterator[bytes]:
+    """Read the names of all keys, but skip the rest of each folder of a queue."""
+    after = None
+    while names := context.client.list_names("", after=after, limit=NAMES_AT_A_TIME):
+        yield from (found[1] for name in names if (found := QUEUE_KEY.match(name)))
+        after = names[-1]
+        if found := QUEUE_KEY.match(after):
+            after = max(after, (found[0] + b"\xff")[:KEY_BYTES_MAXIMUM])
+
+
+def _count_fields(prefix: bytes, counts: JobCounts) -> JsonObject:
+    return {"prefix": text_or_base64(prefix), **dict(zip(_COUNTS, counts, strict=True))}
+
+
+# ---- one queue
+
+
+def _show(
+    context: CommandContext, request: QueueRequest, prefix: bytes, limit: int | None
+) -> CommandResult:
+    queue = context.client.queue(prefix, bytes)
+    counts = queue.counts()
+    failures = queue.failures(limit=limit) if counts.failed else []
+    numbers = ", ".join(f"{number:,} {name}" for name, number in zip(_COUNTS, counts, strict=True))
+
+    def texts(layout: TableLayout) -> Iterator[str]:
+        head = layout.head(f"{visible(text_of(prefix))}: {numbers}")
+        return joined(chain([f"{head}\n"], (_failure_text(one, layout) for one in failures)))
+
+    objects = with_items(_count_fields(prefix, counts), map(_failure_fields, failures), {})
+    context.show(LongResult(texts, objects))
+    if not failures:
+        return CommandResult(hint=None if any(counts) else _unused_hint(context, prefix))
+    hints = []
+    if len(failures) == limit and counts.failed > limit:
+        hints += [
+            f"These are the first {limit:,} of {counts.failed:,} failed jobs. To see all, run:",
+            context.to_copy(f"{request.line()} --all"),
+        ]
+    if context.is_terminal:
+        hints += [
+            "To retry them, run this command. For one job, write its ID in place of 'all'.",
+            context.to_copy(request.line(b"retry", b"all")),
+        ]
+    return CommandResult(hint="\n".join(["", *hints]) or None)
+
+
+def _failure_text(failure: JobFailure, layout: TableLayout) -> str:
+    rows = []
+    if failure.time is not None:
+        rows.append(("time", f"{failure.time:%Y-%m-%d %H:%M:%S} UTC"))
+    if failure.worker is not None:
+        rows.append(("worker", visible(failure.worker)))
+    if failure.attempts is not None:
+        rows.append(("attempts", str(failure.attempts)))
+    rows.append(("value", beginning_of(failure.data)))
+    first, *others = _reason_lines(failure.reason)
+    rows += [("reason", first), *(("", line) for line in others)]
+    lines = "".join(f"  {label:8}  {text}".rstrip() + "\n" for label, text in rows)
+    return f"\n{layout.head(visible(failure.id))}\n{lines}"
+
+
+def _reason_lines(reason: str | None) -> list[str]:
+    if reason is None:
+        return ["not recorded; see the log of the worker"]
+    lines = [*map(visible, reason.rstrip("\n").split("\n"))]
+    if len(lines) > REASON_LINES_SHOWN:
+        # A message begins with its subject, and a traceback ends with it.
+        half = REASON_LINES_SHOWN // 2
+        lines[half : 1 - half] = [f"… ({len(lines):,} lines; --json shows all)"]
+    return lines
+
+
+def _failure_fields(failure: JobFailure) -> JsonObject:
+    return {
+        "id": text_or_base64(bytes_of(failure.id)),
+        "value": text_or_base64(failure.data),
+        "reason": failure.reason,
+        "time": None if failure.time is None else failure.time.isoformat(),
+        "worker": failure.worker,
+        "attempts": failure.attempts,
+    }
+
+
+# ---- retries
+
+
+def _retry(
+    context: CommandContext, request: QueueRequest, prefix: bytes, *, has_all: bool
+) -> CommandResult:
+    queue, folder = context.client.queue(prefix, bytes), prefix + b"failed/"
+    # The list is read once, so a job that fails again is not retried again.
+    keys = context.client.list_names(folder) if has_all else _failed_keys(context, request, folder)
+    retried, kept = 0, []
+    try:
+        for key, is_retried in _retries(queue, folder, keys):
+            if is_retried and (retried := retried + 1) % TELL_RETRIES == 0:
+                context.say(f"{retried:,} of {_jobs(len(keys))}")
+            elif not is_retried and context.client.get(key) is not None:
+                kept.append(key.removeprefix(folder))
+    except ClientError as error:
+        if len(keys) == 1:
+            raise
+        # Other retries were under way at the same time, so there may be more than these.
+        raise _incomplete(context, request, retried, len(keys), str(error)) from error
+    if kept:
+        problem = (
+            f"the job {visible(text_of(kept[0]))} stays failed, because a waiting job has the same"
+            " ID, or another client has just changed it. Retry it later"
+        )
+        if retried:
+            raise _incomplete(context, request, retried, len(keys), problem)
+        raise NotDone(f"not done: {problem}")
+    fields = _retry_fields(prefix, retried, DONE)
+    text = Unwrapped(f"done: {_jobs(retried)} of {text_of(prefix)} will run again")
+    if not keys:
+        text = Unwrapped(f"{text_of(prefix)} has no failed jobs")
+    return CommandResult(text, [fields], hint=None if keys else _unused_hint(context, prefix))
+
+
+def _failed_keys(context: CommandContext, request: QueueRequest, folder: bytes) -> list[bytes]:
+    """The keys for the IDs. A worker logs the whole key, so that is accepted too."""
+    keys = [folder + bytes_of(job).removeprefix(folder) for job in request.jobs]
+    for key, job in zip(keys, request.jobs, strict=True):
+        if context.client.get(key) is None:
+            raise NotDone(
+                f"nothing was retried: {visible(text_of(folder))} has no job '{visible(job)}'. To"
+                f" see the failed jobs, run:\n{context.to_copy(request.line())}"
+            )
+    return [*dict.fromkeys(keys)]
+
+
+def _retries(
+    queue: JobQueue[bytes], folder: bytes, keys: Sequence[bytes]
+) -> Iterator[tuple[bytes, bool]]:
+    """Retry several jobs at a time, so that they share the syncs of the disks."""
+    pool = ThreadPoolExecutor(RETRIES_AT_A_TIME)
+    started: deque[tuple[bytes, Future[bool]]] = deque()
+    try:
+        for number, key in enumerate(keys, start=1):
+            started.append((key, pool.submit(queue.retry, text_of(key.removeprefix(folder)))))
+            while started and (len(started) == RETRIES_AT_A_TIME or number == len(keys)):
+                oldest, future = started.popleft()
+                yield oldest, future.result()
+    finally:
+        pool.shutdown(wait=False, cancel_futures=True)  # Ctrl-C does not wait for a timeout
+
+
+def _incomplete(
+    context: CommandContext, request: QueueRequest, retried: int, total: int, problem: str
+) -> OutcomeUnknown:
+    return OutcomeUnknown(
+        f"incomplete: {retried:,} of {total:,} retries are confirmed. One failed: {problem}\nTo see"
+        f" the remaining jobs, run:\n{context.to_copy(request.line())}",
+        NO_REQUEST_ID,
+    )
+
+
+def _retry_fields(prefix: bytes | None, retried: int | None, outcome: str) -> JsonObject:
+    return {
+        "operation": "queue retry",
+        "prefix": text_or_base64(prefix),
+        "retried": retried,
+        "outcome": outcome,
+    }
+
+
+def command_to_check(call: CommandCall) -> str | None:
+    """The command that shows which jobs an interrupted retry has left."""
+    request = _without_folder(request_in(call.values))
+    return request.line() if request.retries else None
+
+
+def failed_fields(failed: FailedCommand) -> JsonObject:
+    """The JSON fields after an error."""
+    request = _without_folder(request_in(failed.values))
+    if request.retries:
+        return _retry_fields(request.prefix, None, failed.outcome)
+    return {"prefix": text_or_base64(request.prefix), **dict.fromkeys([*_COUNTS, "items"])}

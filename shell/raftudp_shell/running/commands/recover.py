@@ -1,0 +1,115 @@
+"""`forget`, `recover` and `init`: the commands of `raftudp up` that lose data, or follow a loss."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from raftudp.client.client_base import begin_anew
+from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.common.sentences import Names
+from raftudp.common.user_text import split_list
+from raftudp.diagnosis import advice, commands
+from raftudp.diagnosis.commands import INIT, Site, Subject
+from raftudp.diagnosis.judgement import judge
+from raftudp.diagnosis.places import Places, Prompt
+from raftudp.diagnosis.plans import Wipe
+from raftudp.errors import NotDone
+from raftudp_shell.parsing.arguments import YES, WrongUsage
+from raftudp_shell.printing.command_results import (
+    DONE,
+    CommandResult,
+    FailedCommand,
+    failed_action,
+    server_action,
+)
+from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.findings import evidence_of, stopped_servers, urgent_advice
+
+_QUESTION = "type the cluster ID to continue: "
+_INIT: Final = ("cluster_id", "epoch", "is_new")
+"""As `raftudp init --json`."""
+
+
+def forget(context: CommandContext, *letters: str, yes: str = "") -> CommandResult:
+    """`forget NAME [NAME...] [--yes]`."""
+    names = Names(dict.fromkeys(context.servers.resolve(each) for each in letters))
+    assert context.processes is not None, "only a shell that manages processes has this command"
+    where = "in memory and on disk" if context.processes.has_disks else "in memory"
+    risk = judge(evidence_of(context), Wipe(names))
+    if risk is not None:
+        warning = f"'forget' deletes the data of {names} {where}. {risk}"
+        context.confirm(warning, f"forget {' '.join(names)}", is_given=bool(yes))
+    context.processes.forget(names)
+    text = f"{names} {names:was|were} wiped ({where}) and restarted empty"
+    lost = urgent_advice(context, names)
+    message = f"{text}.\n{lost}" if lost else f"{text}; 'status' shows the resync"
+    objects = [{"operation": "forget", "name": name, "outcome": DONE} for name in names]
+    return CommandResult(message, objects)
+
+
+def recover(
+    context: CommandContext, letters: str, *, gone: str | None = None, yes: str | None = None
+) -> CommandResult:
+    """`recover NAME [--gone NAME...] [--yes CLUSTER-ID]`."""
+    name = context.servers.resolve(letters)
+    lost = [context.servers.resolve(each) for each in split_list(gone or "")]
+    assert context.processes is not None, "only a shell that manages processes has this command"
+
+    def confirm(cluster_id: bytes, lines: Sequence[str]) -> None:
+        for line in lines:
+            context.say(line)
+        wanted = cluster_id.hex()
+        if yes is None and context.ask is None:
+            here = Site((), Places(prompt=Prompt.SHELL_OF_UP))
+            command = commands.recover(Subject(here, lost, name))
+            raise WrongUsage(
+                "nothing was changed: the cluster's ID can't be typed here. To confirm with the"
+                f" command:\n{command} {YES} {wanted}"
+            )
+        if yes is None:
+            context.say(f"To confirm, copy this cluster ID: {wanted}")
+        given = yes if context.ask is None or yes is not None else context.ask(_QUESTION)
+        if not given:
+            raise NotDone("no ID was given; nothing was changed")
+        if given.strip().lower() != wanted:
+            raise NotDone("that is not the cluster's ID; nothing was changed")
+
+    recovered = context.processes.recover(name, confirm, context.say, gone=lost)
+    for notice in recovered.notices:
+        context.say(notice)
+    return server_action("recover", name, f"{recovered.text}{_after_recovery(context, name)}")
+
+
+def _after_recovery(context: CommandContext, survivor: str) -> str:
+    """How to start the servers that are stopped."""
+    stopped = stopped_servers(context)
+    if not stopped:
+        return ""
+    is_alone = len(stopped) == len(context.servers.known()) - 1
+    case = advice.RECOVERED_ALONE_HERE if is_alone else advice.START_OTHERS
+    return f".\n{case.found(servers=stopped, survivor=survivor)}"
+
+
+def init(context: CommandContext, *, yes: str = "") -> CommandResult:
+    """`init [--yes]`."""
+    assert context.processes is not None, "only a shell that manages processes has this command"
+    stopped = stopped_servers(context)
+    if stopped:
+        raise NotDone(str(advice.INIT_STOPPED.found(servers=stopped)))
+
+    def confirm(_cluster_id: bytes, lines: Sequence[str]) -> None:
+        context.confirm("\n".join(lines), INIT, is_given=bool(yes))
+
+    created = context.processes.init(confirm, context.say)
+    if created.is_new:
+        begin_anew(context.client)
+    for notice in created.notices:
+        context.say(notice)
+    values = (created.cluster.cluster_id.hex(), created.cluster.epoch, created.is_new)
+    return CommandResult(created.text, [dict(zip(_INIT, values, strict=True))])
+
+
+def failed_fields(failed: FailedCommand) -> JsonObject:
+    """The JSON fields after an error."""
+    return dict.fromkeys(_INIT) if failed.words == ("init",) else failed_action(failed)

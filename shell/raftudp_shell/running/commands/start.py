@@ -1,0 +1,69 @@
+"""`start`: start the stopped servers of `raftudp up`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from raftudp.client.results import ServerReport
+from raftudp.diagnosis.evidence import Evidence
+from raftudp.errors import NotDone
+from raftudp_shell.printing.command_results import CommandResult, failed_action, server_action
+from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.findings import urgent_advice
+
+failed_fields = failed_action
+
+
+def run(context: CommandContext, *letters: str) -> CommandResult:
+    """`start NAME [NAME...]`."""
+    assert context.processes is not None
+    names = tuple(dict.fromkeys(context.servers.resolve(each) for each in letters))
+    context.servers.refuse_paused(names)
+    has_disks = context.processes.has_disks
+    known = Evidence(context.servers.ask()).best_informed if has_disks else None
+    before = (
+        {member.name: member.instance_id for member in known.membership.members} if known else {}
+    )
+    earlier = {name: context.processes.failure(name) for name in names}
+    for name in names:
+        context.processes.start(name)
+    reports = context.servers.ask()
+    for name in names:
+        if (failure := context.processes.failure(name)) is not None:
+            raise NotDone(f"{name} was started, and {failure.text}")
+        if (failure := earlier[name]) is not None:
+            context.say(f"{name} had failed before: it {failure.text}")
+    best = Evidence(reports).best_informed
+    removed = best.membership.dismissed if best else ()
+    kept = [name for name in names if has_disks and _has_its_data(name, reports, before.get(name))]
+    empty = tuple(name for name in names if name not in {*removed, *kept})
+    lost = urgent_advice(context, empty)
+    for name in names:
+        if name in removed:
+            text = (
+                f"{name} is started, but it was removed from the cluster; 'member add {name}' lets"
+            )
+            text += " it join again"
+        elif name in kept:
+            text = f"{name} is started with the data on its disk"
+        elif lost is not None:
+            text = f"{name} is started, but {'its disk' if has_disks else 'it'} is empty"
+        else:
+            why = ", because its disk is empty" if has_disks else ""
+            text = f"{name} is started, and gets its data from the others{why}"
+        if name != names[-1]:
+            context.show(server_action("start", name, text))
+    after = f".\n{lost}" if lost else "; 'status' shows when it is ready"
+    return server_action("start", names[-1], text if names[-1] in removed else text + after)
+
+
+def _has_its_data(name: str, reports: Iterable[ServerReport], before: bytes | None) -> bool:
+    """Whether a server that was just started has data from its disk.
+
+    `before` is the instance that the others knew. An empty server starts another instance, and may
+    have got all data from the others already.
+    """
+    answers = [report.answer for report in reports if report.answer and report.name == name]
+    if not answers:
+        return True  # it was asked a moment ago, so this is not known
+    return answers[0].instance_id == before if before else answers[0].cluster is not None

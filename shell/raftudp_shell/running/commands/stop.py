@@ -1,0 +1,95 @@
+"""`stop`: end servers, after a question if data would be lost."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from raftudp.common.sentences import listed
+from raftudp.diagnosis.advice import WOULD_STOP
+from raftudp.diagnosis.commands import start_command
+from raftudp.diagnosis.evidence import Evidence
+from raftudp.diagnosis.judgement import judge
+from raftudp.diagnosis.plans import Wipe
+from raftudp.errors import OutcomeUnknown
+from raftudp_shell.printing.command_results import CommandResult, failed_action, server_action
+from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.findings import evidence_of, urgent_advice
+from raftudp_shell.running.servers import NO_REQUEST_ID, is_kubernetes
+
+END_TIMEOUT_S = 10.0
+"""How long `stop` waits until a process on this machine has ended."""
+_MEMORY = "memory"
+
+failed_fields = failed_action
+
+
+def run(context: CommandContext, *letters: str, yes: str = "") -> CommandResult:
+    """`stop NAME [NAME...] [--yes]`."""
+    names = tuple(dict.fromkeys(context.servers.resolve(each) for each in letters))
+    in_memory = [
+        name
+        for name in names
+        if context.servers.require_answer(name).durability == _MEMORY
+        and not _is_restarted_by_kubernetes(context, name)  # a pod waits until others have its data
+    ]
+    confirm_stop(context, names, in_memory, is_given=bool(yes))
+    *others, last = names
+    for name in others:
+        context.show(server_action("stop", name, _stop(context, name)))
+    text = _stop(context, last)
+    after = "" if context.processes is None else after_stop(context, names)
+    return server_action("stop", last, text + after)
+
+
+def _is_restarted_by_kubernetes(context: CommandContext, name: str) -> bool:
+    return context.processes is None and is_kubernetes(context.servers.address(name))
+
+
+def confirm_stop(
+    context: CommandContext, names: Sequence[str], in_memory: Sequence[str], *, is_given: bool
+) -> None:
+    """Ask first if data would be lost, or if only these servers have it."""
+    command = " ".join((*context.words, *names))
+    if in_memory:
+        risk = judge(evidence_of(context), Wipe(in_memory))
+        if risk is not None:
+            they = f"{in_memory[0]} stops" if len(in_memory) == 1 else "they stop"
+            warning = f"The data of {listed(in_memory)} is in memory, and is lost if {they}. {risk}"
+            context.confirm(warning, command, is_given=is_given)
+    elif (name := _only_member(context)) is not None and name in names:
+        context.confirm(str(WOULD_STOP.found(servers=[name])), command, is_given=is_given)
+
+
+def _stop(context: CommandContext, name: str) -> str:
+    """Stop a server. Returns what was done."""
+    context.client.stop(context.servers.address(name))
+    if context.processes is None:
+        after = (
+            "It starts again at once, in the same container. 'status' shows when it is back"
+            if _is_restarted_by_kubernetes(context, name)
+            else "If a service manager runs it, it starts again, and 'status' shows it"
+        )
+        return f"{name} is stopping. {after}"
+    if not context.processes.wait_until_ended(name, END_TIMEOUT_S):
+        raise OutcomeUnknown(
+            f"{name} accepted 'stop', but still runs after {END_TIMEOUT_S:.0f} s; 'status'"
+            " shows whether it has stopped",
+            NO_REQUEST_ID,
+        )
+    return f"{name} is stopped"
+
+
+def _only_member(context: CommandContext) -> str | None:
+    """The only member, if there are other servers: the cluster was recovered from it, and the
+    others have not started again.
+    """
+    reports = context.servers.ask()
+    members = [*Evidence(reports).members]
+    return members[0] if len(members) == 1 and len(reports) > 1 else None
+
+
+def after_stop(context: CommandContext, names: Sequence[str]) -> str:
+    """What the stop means for the cluster, and what to do."""
+    if advice := urgent_advice(context):
+        return f".\n{advice}"
+    return f"; '{start_command(names)}' starts {'it' if len(names) == 1 else 'them'} again"

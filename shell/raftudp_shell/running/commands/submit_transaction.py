@@ -1,0 +1,117 @@
+"""`submit transaction`. Each of its parts is one word of the line."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from itertools import chain
+from typing import Final, NamedTuple
+
+from raftudp.client.inspection.json_fields import JsonObject
+from raftudp_shell.parsing.arguments import CommandCall, WrongUsage
+from raftudp_shell.parsing.texts import bytes_of, counted, read_command
+from raftudp_shell.parsing.words import quoted, split
+from raftudp_shell.printing.command_results import (
+    DONE,
+    NOT_DONE,
+    CommandResult,
+    ExitStatus,
+    FailedCommand,
+    submit_fields,
+)
+from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.lifetimes import expiry_hint
+
+WORDS: Final = {"is": 2, "absent": 1, "write": 2, "delete": 1}
+"""What a part can begin with, and how many words follow."""
+_FORMS: Final = '"is KEY VALUE", "absent KEY", "write KEY VALUE" or "delete KEY"'
+
+
+class TransactionParts(NamedTuple):
+    """The arguments of `transact`."""
+
+    expect: dict[bytes, bytes | None]
+    put: dict[bytes, bytes]
+    delete: list[bytes]
+
+    @property
+    def changes(self) -> int:
+        """How many keys it changes."""
+        return len(self.put) + len(self.delete)
+
+
+def run(context: CommandContext, *texts: str) -> CommandResult:
+    """`submit transaction PART...`."""
+    parts = parse(texts)
+    hint = expiry_hint(context, *parts.put)
+    transacted = context.client.transact(parts.expect, parts.put, parts.delete)
+    if not transacted.done:
+        text = "not done: a condition is not met, and nothing was changed"
+        return CommandResult(text, [_fields(None, NOT_DONE)], ExitStatus.FAILED)
+    text = f"done: {counted(parts.changes)} changed  (revision {transacted.revision})"
+    return CommandResult(text, [_fields(transacted.revision, DONE)], hint=hint)
+
+
+def command_to_check(call: CommandCall) -> str:
+    """Reads a key that shows whether the transaction was executed: one that it changes, if any."""
+    parts = parse(call.values)
+    return read_command(next(chain(parts.put, parts.delete, parts.expect)))
+
+
+def failed_fields(failed: FailedCommand) -> JsonObject:
+    """The JSON fields after an error."""
+    return _fields(None, failed.outcome)
+
+
+def _fields(revision: int | None, outcome: str) -> JsonObject:
+    return submit_fields("transaction", None, None, revision, outcome)
+
+
+def parse(texts: Iterable[str]) -> TransactionParts:
+    """Read the parts, in any order. Raises `WrongUsage`."""
+    parts = TransactionParts({}, {}, [])
+    for text in texts:
+        words, problem = split(text)
+        word, *values = [each.text for each in words] or [""]
+        if problem is not None or len(values) != WORDS.get(word):
+            raise WrongUsage(
+                f"'{text}' is not a part of a transaction. A part is {_FORMS}, in quotes"
+            )
+        key, value = bytes_of(values[0]), bytes_of(values[-1])
+        is_condition = word in ("is", "absent")
+        if key in parts.expect if is_condition else (key in parts.put or key in parts.delete):
+            what = "condition" if is_condition else "change"
+            raise WrongUsage(f"'{text}' is the second {what} for this key; only one is possible")
+        match word:
+            case "is":
+                parts.expect[key] = value
+            case "absent":
+                parts.expect[key] = None
+            case "write":
+                parts.put[key] = value
+            case _:
+                parts.delete.append(key)
+    return parts
+
+
+class Unfinished(str):
+    """A part to which more must be added, so its quote stays open."""
+
+    __slots__ = ()
+
+
+def complete(text: str, keys: Callable[[str], Iterable[str]]) -> list[str]:
+    """What an unfinished part can become: its first word, or its key."""
+    words = split(text).words
+    if len(words) <= 1 and not text.endswith(" "):
+        return [Unfinished(f"{word} ") for word in WORDS if word.startswith(text)]
+    word, letters = words[0].text, "" if len(words) == 1 else words[1].text
+    if word not in WORDS or len(words) > 2 or (len(words) == 2 and text.endswith(" ")):
+        return []
+    return [_with_key(word, key) for key in keys(letters) if key.startswith(letters)]
+
+
+def _with_key(word: str, key: str) -> str:
+    part = f"{word} {quoted(key)}"
+    if key.endswith("/"):
+        return Unfinished(part)
+    return Unfinished(f"{part} ") if WORDS[word] > 1 else part

@@ -1,0 +1,98 @@
+"""`watch`: keys, and then each change of them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from itertools import chain
+
+from raftudp.client.inspection.json_fields import JsonObject, change_fields
+from raftudp.client.keys.watches import Position
+from raftudp.client.requests import START_AGAIN
+from raftudp.client.results import Change, Listing
+from raftudp.errors import ChangesLost
+from raftudp_shell.parsing.arguments import WrongUsage
+from raftudp_shell.parsing.texts import bytes_of, revision_note, shown_value, text_of, visible
+from raftudp_shell.printing.command_results import CommandResult, FailedCommand, LongResult
+from raftudp_shell.printing.long_results import joined, json_lines
+from raftudp_shell.printing.reserved_keys import check_printable, is_hidden
+from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.key_hints import star_hint
+
+
+def run(
+    context: CommandContext, prefix: str = "", *, count: str | None = None, changes: str = ""
+) -> CommandResult:
+    """`watch [PREFIX] [--count N] [--changes]`."""
+    if count is not None and not (count.isascii() and count.isdecimal() and int(count)):
+        raise WrongUsage(f"--count needs an integer of at least 1, not '{count}'")
+    left = None if count is None else int(count)
+    start, after = bytes_of(prefix), None
+    check_printable(start)
+    hint = star_hint(context, start, "watch", "watch")
+    if changes:
+        page = context.client.read_page(start, limit=1)
+        after = watch_position(page, page.revision)
+    with _advice_for_the_shell(), context.client.watch(start, after=after) as watched:
+        while watched.is_starting:
+            watched.read()
+        contents, revision = watched.take_all(), watched.revision
+        assert revision is not None, "the contents were taken"
+        context.show(CommandResult())  # the wait for an answer is over
+        context.say(
+            f"waiting for changes after revision {revision}" if changes else revision_note(revision)
+        )
+        if hint:
+            context.say(hint)
+        # Printing each of many changes alone would be slower than writing them.
+        for some in chain([contents], ([change, *watched.take_all()] for change in watched)):
+            shown = _without_hidden(some, start)[:left]
+            context.show(_result(shown))
+            if left is not None and not (left := left - len(shown)):
+                break
+    return CommandResult()
+
+
+@contextmanager
+def _advice_for_the_shell() -> Iterator[None]:
+    """In this block, `ChangesLost` gets advice for the shell."""
+    # The client's advice names the parameter `after`, which the shell does not have.
+    try:
+        yield
+    except ChangesLost as error:
+        advice = "Run 'watch' again. Without --changes, it begins with the current keys"
+        raise ChangesLost(str(error).replace(START_AGAIN, advice)) from error
+
+
+def watch_position(page: Listing, revision: int) -> str:
+    """The position after a revision of the cluster that sent this page."""
+    assert page.cluster is not None, "only a member of a cluster answers"
+    return str(Position(page.cluster, revision))
+
+
+def _without_hidden(changes: Iterable[Change], prefix: bytes) -> list[Change]:
+    """Leave out the keys of the system. The last change of each group still has no `more`."""
+    shown: list[Change] = []
+    for change in changes:
+        if not is_hidden(change.key, prefix):
+            shown.append(change)
+        elif shown and not change.more:
+            shown[-1] = shown[-1]._replace(more=False)
+    return shown
+
+
+def _result(changes: Sequence[Change]) -> LongResult:
+    lines = (
+        f"{visible(text_of(key))} {'is deleted' if value is None else f'= {shown_value(value)}'}"
+        f"  (revision {revision})\n"
+        for key, value, revision, _ in changes
+    )
+    objects = map(change_fields, changes)
+    return LongResult(lambda _: joined(lines), json_lines(objects), is_paged=False)
+
+
+def failed_fields(_failed: FailedCommand) -> JsonObject:
+    """The JSON fields after an error."""
+    return dict.fromkeys(
+        ("key", "value", "revision", "more", "create_revision", "version", "lease")
+    )

@@ -1,0 +1,69 @@
+"""The command `why`, and the reason that a waiting command shows."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.client.inspection.explanation import investigate
+from raftudp.client.inspection.json_fields import JsonObject, why_fields
+from raftudp.diagnosis.advice import SAVE_COPY
+from raftudp.diagnosis.commands import ANOTHER_TERMINAL
+from raftudp.diagnosis.finding import for_prompt
+from raftudp.diagnosis.judgement import judge
+from raftudp.diagnosis.reports import Explanation
+from raftudp.diagnosis.server_lines import explanation_of
+from raftudp.errors import NoAnswer, NotDone, RaftudpError
+from raftudp_shell.printing.command_results import CommandResult, ExitStatus, FailedCommand
+from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.findings import evidence_of, stopped_servers, urgent_advice
+
+WORKS: Final = {"none", "catching-up", "removed", "store-full", "file-refused"}
+"""Causes that keep no command waiting."""
+STATUS_TIMEOUT_S: Final = 0.5
+"""A waiting command shows its reason after a second."""
+
+
+def run(context: CommandContext, *, check: str = "") -> CommandResult:
+    """`why`. Without `--check` it succeeds for each cause, because scripts read its answer."""
+    evidence, found = investigate(lambda: evidence_of(context, votes=True))
+    explanation = explanation_of(evidence, found)
+    servers = [f"  {each.name}: {each.text}" for each in explanation.servers]
+    steps = []
+    if found.advises_recovery and evidence.newest:
+        steps.append(str(SAVE_COPY.found(evidence.site, survivor=evidence.newest[0].name)))
+    if (remedy := found.remedy) is not None:
+        where = f" {ANOTHER_TERMINAL}" if remedy.needs_terminal else ""
+        steps += [f"Next, run{where}:", remedy.command, remedy.note]
+    steps.append(found.footnote)
+    # People look for the command first. Scripts take it from the end.
+    is_command_first = context.is_terminal and remedy is not None and servers
+    details = [*steps, "\nServers:", *servers] if is_command_first else [*servers, *steps]
+    lines = [explanation.text, *details]
+    status = ExitStatus.failed_if(bool(check) and found.cause != "none")
+    return CommandResult("\n".join(filter(None, lines)), [why_fields(explanation)], status)
+
+
+def failed_fields(_failed: FailedCommand) -> JsonObject:
+    """The JSON fields after an error."""
+    return dict.fromkeys(Explanation._fields)
+
+
+def reason_to_wait(context: CommandContext) -> str | None:
+    """Why a command may have to wait, if the servers show a reason. For the progress line."""
+    try:
+        evidence = evidence_of(context, context.client.status(timeout=STATUS_TIMEOUT_S))
+    except RaftudpError:
+        return None  # the client was closed
+    found = judge(evidence)
+    return None if found.cause in WORKS else found.problem
+
+
+def error_text(context: CommandContext, error: RaftudpError) -> str:
+    """An error with advice that can be typed here. A shell that started the servers knows more."""
+    stopped = stopped_servers(context)
+    if error.finding is not None:
+        advice = urgent_advice(context, is_brief=True) if context.processes else None
+        return error.outcome + (advice or for_prompt(error.finding, context.places))
+    are_all_stopped = stopped and len(stopped) == len(context.servers.known())
+    is_about_them = are_all_stopped and isinstance(error, NotDone | NoAnswer)
+    return (urgent_advice(context) if is_about_them else None) or str(error)

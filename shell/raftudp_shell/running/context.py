@@ -1,0 +1,117 @@
+"""What every command gets to work with."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext
+from typing import TYPE_CHECKING, NamedTuple
+
+from raftudp.client.calls import TIMEOUT_S
+from raftudp.diagnosis.places import NOWHERE, Places
+from raftudp.errors import NotDone
+from raftudp_shell.parsing.arguments import YES, Node, WrongUsage
+from raftudp_shell.parsing.words import split
+from raftudp_shell.printing.command_results import CommandResult, LongResult
+from raftudp_shell.printing.output import PIPE_WIDTH
+from raftudp_shell.running.lookups import Lookups
+from raftudp_shell.running.servers import Servers
+from raftudp_shell.running.value_files import ReadInput, ReleaseTerminal
+
+if TYPE_CHECKING:
+    from raftudp.client.blocking_client import Client
+    from raftudp.operations.local.controls import Controls
+    from raftudp.operations.local.process_manager import ProcessManager
+    from raftudp_shell.printing.screen import Screen
+
+_CONFIRMATION = "type yes to continue: "
+_WHOLE_WORD = "type the whole word yes, or press Enter to cancel: "
+
+
+def _say_nothing(_line: object) -> None:
+    """Does nothing."""
+
+
+class CommandContext(NamedTuple):
+    """The context of all commands: the cluster, and the way to talk to the user."""
+
+    command_tree: Node
+    client: Client
+    servers: Servers
+    lookups: Lookups
+    processes: ProcessManager | None = None
+    """Only under `raftudp up`."""
+    places: Places = NOWHERE
+    say: Callable[[str], None] = _say_nothing
+    """Prints a note before the result."""
+    ask: Callable[[str], str] | None = None
+    """Asks the user a question. None if there is no terminal."""
+    read_input: ReadInput | None = None
+    """Reads a value from standard input. None if standard input has the commands."""
+    show: Callable[[CommandResult | LongResult], None] = _say_nothing
+    """Prints a result while the command continues."""
+    take_screen: Callable[[], AbstractContextManager[Screen]] | None = None
+    """Takes over the terminal in a block. None if there is no terminal."""
+    width: Callable[[], int] = lambda: PIPE_WIDTH
+    """The number of columns for tables."""
+    is_terminal: bool = False
+    """Whether results are printed at a terminal."""
+    timeout_s: float = TIMEOUT_S
+    """How long to wait for each answer."""
+    program: Sequence[str] = ()
+    """`raftudp` and its options for the cluster, if the command was typed after them."""
+    words: tuple[str, ...] = ()
+    """The name of the running command as the user chose it: `get` or `submit read`."""
+    controls: Controls | None = None
+    """Only under `raftudp up`. The live page uses the same object."""
+
+    def in_terminal(self) -> str:
+        """`raftudp` and its options, as they reach this cluster from another terminal."""
+        from raftudp.diagnosis.commands import kubectl_command
+
+        places = self.places
+        if places.known_in_pod is not None:
+            return kubectl_command(places.namespace, "exec", "-i", places.pod, "--", "raftudp")
+        words = ["raftudp" if places.programs is None else f"{places.programs}/raftudp"]
+        if places.servers_option:
+            words += ["--servers", places.servers_option]
+            words += [] if places.key_file is None else ["--key-file", places.key_file]
+        return shlex.join(words)
+
+    release_terminal: ReleaseTerminal = nullcontext
+
+    def to_copy(self, line: str) -> str:
+        """A line of the shell, for the place where the user typed the running command."""
+        if not self.program:
+            return line
+        return shlex.join([*self.program, *(word.text for word in split(line).words)])
+
+    def confirm(self, warning: str, command: str | None, *, is_given: bool) -> None:
+        """Ask the user whether to run `command` in spite of the warning. Raises an error if not.
+
+        `is_given`: the user gave --yes, as scripts do. Without `command`, the error says to add it.
+        """
+        if not is_given:
+            require_confirmation(warning, self.say, self.ask, command and self.to_copy(command))
+
+
+def require_confirmation(
+    warning: str,
+    say: Callable[[str], None],
+    ask: Callable[[str], str] | None,
+    command: str | None = None,
+) -> None:
+    """Show the warning, and raise an error unless the user types yes."""
+    if ask is None:
+        how = f" with the command:\n{command} {YES}" if command else f", add {YES} to the command"
+        raise WrongUsage(
+            f"{warning}\nNothing was changed: no confirmation can be typed here. To confirm it{how}"
+        )
+    say(warning)
+    answer = ask(_CONFIRMATION).strip().lower()
+    if answer in ("y", "ye"):
+        answer = ask(_WHOLE_WORD).strip().lower()
+    if answer in ("", "n", "no"):
+        raise NotDone("nothing was changed")
+    if answer != "yes":
+        raise NotDone("nothing was changed: only the answer 'yes' confirms it")

@@ -1,0 +1,93 @@
+"""Asks the servers for a diagnosis, and adds what only the shell knows."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Sequence
+from pathlib import Path
+
+from raftudp.client.inspection.explanation import gather
+from raftudp.diagnosis.evidence import Evidence
+from raftudp.diagnosis.judgement import Voters, judge
+from raftudp.diagnosis.places import Places, Prompt
+from raftudp.diagnosis.reports import ServerReport
+from raftudp.errors import RaftudpError
+from raftudp.operations.local.process_evidence import process_evidence
+from raftudp.system.marker.file_marker import FileMarker
+from raftudp.system.marker.search import markers_nearby
+from raftudp_shell.running.context import CommandContext
+
+LOSS_TIMEOUT_S = 5.0
+"""How long the shell waits until the replicas have detected a lost quorum."""
+PAUSE_S = 0.1
+
+
+def evidence_of(
+    context: CommandContext, reports: Sequence[ServerReport] | None = None, *, votes: bool = False
+) -> Evidence:
+    """One round of questions. `reports`: the status, if it was asked already. See `gather`."""
+    reports = context.servers.ask() if reports is None else reports
+    processes = context.processes
+    if processes is None:
+        return gather(context.client, reports, _with_marker(context.places, reports), votes=votes)
+    stopped = stopped_servers(context)
+    here = process_evidence(
+        stopped, processes.failure, processes.set_aside(), has_disks=processes.has_disks
+    )
+    if context.controls is not None:
+        faults = context.controls.faults()
+        here = here._replace(paused=faults.paused, cut_off=faults.cut_off)
+    places = context.places._replace(prompt=Prompt.SHELL_OF_UP)
+    return gather(context.client, reports, places, here, votes=votes)
+
+
+def stopped_servers(context: CommandContext) -> list[str]:
+    """Servers whose processes, started by this shell, have ended."""
+    if context.processes is None:
+        return []
+    return [name for name in context.servers.known() if not context.processes.is_running(name)]
+
+
+def urgent_advice(
+    context: CommandContext, emptied: Collection[str] = (), *, is_brief: bool = False
+) -> str | None:
+    """What `status` advises, unless a majority answers with its data and is not cut apart.
+
+    `emptied` were just started empty: the replicas get some time to find out what that means.
+    `is_brief`: leave out what `recover` explains before it asks. For the error of each command.
+    """
+    deadline = time.monotonic() + (LOSS_TIMEOUT_S if emptied else 0)
+    while not Voters(evidence := evidence_of(context)).have_majority():
+        found = judge(evidence)
+        is_clear = found.is_urgent and evidence.answers.keys() >= {*emptied}
+        if is_clear or time.monotonic() >= deadline:
+            if is_brief and found.cause == "quorum-lost" and found.survivor and found.command:
+                return f"{found.problem} Next, run:\n{found.command}"
+            return str(found) if found.is_urgent else None
+        time.sleep(PAUSE_S)
+    if evidence.leader is None and evidence.processes and evidence.processes.cut_off:
+        found = judge(evidence)
+        return str(found) if found.is_urgent else None
+    return None
+
+
+def _with_marker(places: Places, reports: Sequence[ServerReport]) -> Places:
+    """If the user named no marker file, look in the working directory and beside the key file."""
+    for path in markers_nearby(places.key_file):
+        if places.marker is None and _is_marker_of(path, reports):
+            return places._replace(marker=str(path))
+    return places
+
+
+def _is_marker_of(path: Path, reports: Sequence[ServerReport]) -> bool:
+    """Whether it has the cluster ID of the servers. If all are empty: whether it names them."""
+    try:
+        content = FileMarker(path).read()
+    except (RaftudpError, OSError):
+        return False
+    answers = {report.server: report.answer for report in reports if report.answer is not None}
+    if content is None or not answers:
+        return False
+    if clusters := {each.cluster.cluster_id for each in answers.values() if each.cluster}:
+        return clusters == {content.cluster.cluster_id}
+    return {(answer.name, address) for address, answer in answers.items()} <= {*content.servers}

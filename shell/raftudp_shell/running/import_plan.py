@@ -1,0 +1,158 @@
+"""Compares the keys of an import with the cluster, and finds those that must be written.
+
+Imported keys stay, so one with a lease or a time to live is written also if its value is equal.
+Locks and sign-ins keep their time: they must end.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+from raftudp.client import many_keys
+from raftudp.core.store.keys.items import Item
+from raftudp.limits import (
+    KEY_BYTES_MAXIMUM,
+    KEY_MEMORY_BYTES,
+    KIB,
+    LOCK_PREFIX,
+    LONG_PAGE_BYTES,
+    LONG_PAGE_ITEMS,
+)
+from raftudp.operations.administration.change_counts import ChangeCount
+from raftudp_shell.parsing.texts import counted, text_of
+from raftudp_shell.printing.reserved_keys import is_protected
+from raftudp_shell.running.key_files.file_warnings import shown_name
+
+if TYPE_CHECKING:
+    from raftudp.client.blocking_client import Client
+    from raftudp_shell.running.staged_keys import StagedKeys
+
+_BATCH_BYTES: Final = 512 * KIB
+_Batch: TypeAlias = list[tuple[bytes, bytes, int, Item | None]]
+"""Rows of `StagedKeys.wanted`, each with the cluster's item."""
+
+
+@dataclass(slots=True)
+class SomeKeys:
+    """A number of keys, and the first of them."""
+
+    count: int = 0
+    first: bytes = b""
+
+    def add(self, key: bytes) -> None:
+        """Count the next key."""
+        self.count += 1
+        self.first = self.first or key
+
+    def __str__(self) -> str:
+        return f"{counted(self.count)}, such as {shown_name(text_of(self.first))}"
+
+
+class ImportPlan:
+    """What an import will change."""
+
+    def __init__(self, client: Client, staged: StagedKeys) -> None:
+        self._client, self._staged = client, staged
+        self.keys = 0
+        """Those of the file that are not left out."""
+        self.left_out = 0
+        self.added, self.changed = ChangeCount("add"), ChangeCount("change")
+        self.expiring = SomeKeys()
+        """Those that lose a lease or a time to live."""
+        self.locks = SomeKeys()
+        """The locks that are written."""
+        self.emptied = SomeKeys()
+        self.added_bytes = self.freed_bytes = 0
+        """Of the keys that grow and of the others, as the leader counts them for its limit."""
+
+    def compare(self, *, has_system: bool, dry_run: bool, yes: bool) -> None:
+        """Count the changes. Unless this is a dry run, also note them in the staged keys."""
+        for batch in self._batches(has_system=has_system):
+            # A key that changes is written anyway. Its time matters only to someone who decides.
+            asked = [
+                key
+                for key, value, _, item in batch
+                if item is not None
+                and not item.lease
+                and (dry_run or not yes or item.value == value)
+                and not is_protected(key, b"")
+            ]
+            changes = self._changes_in(batch, many_keys.keys_with_ttl(self._client, asked))
+            if not dry_run:
+                self._staged.add_changes(changes)
+
+    def _batches(self, *, has_system: bool) -> Iterator[_Batch]:
+        present, size_bytes = _PresentItems(self._client), 0
+        batch: _Batch = []
+        for key, value, row in self._staged.wanted():
+            if not has_system and is_protected(key, b""):
+                self.left_out += 1
+                continue
+            if (item := present.get(key)) is not None:
+                size_bytes += len(item.value)
+            batch.append((key, value, row, item))
+            size_bytes += len(key) + len(value) + KEY_MEMORY_BYTES
+            if size_bytes >= _BATCH_BYTES:
+                yield batch
+                batch, size_bytes = [], 0
+        yield batch
+
+    def _changes_in(
+        self, batch: _Batch, with_ttl: set[bytes]
+    ) -> list[tuple[int, int, bytes | None]]:
+        self.keys += len(batch)
+        changes = []
+        for key, value, row, item in batch:
+            if item is None:
+                self.added.add(key)
+                present, growth = None, len(key) + len(value) + KEY_MEMORY_BYTES
+            elif self._is_held_claim(item):
+                continue  # without its lease, a second worker would get the job
+            else:
+                present, growth = item.value, len(value) - len(item.value)
+                if item.lease or key in with_ttl:
+                    self.expiring.add(key)
+                elif present == value:
+                    continue
+                self.changed.add(key)
+                if present and not value:
+                    self.emptied.add(key)
+            if key.startswith(LOCK_PREFIX):
+                self.locks.add(key)
+            if growth > 0:
+                self.added_bytes += growth
+            else:
+                self.freed_bytes -= growth
+            changes.append((row, growth, present))
+        return changes
+
+    def _is_held_claim(self, item: Item) -> bool:
+        """Whether this is the claim of a worker on a running job."""
+        queue, _, job_id = item.key.partition(b"/claims/")
+        if not (item.lease and job_id) or len(item.key) == KEY_BYTES_MAXIMUM:
+            return False
+        return self._client.get(queue + b"/running/" + job_id) is not None
+
+
+class _PresentItems:
+    """Reads the cluster's items for keys that come sorted. Pages between them are skipped."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._items: dict[bytes, Item] = {}
+        self._last, self._has_more, self._wanted_count = b"", True, 0
+
+    def get(self, key: bytes) -> Item | None:
+        while self._has_more and (key > self._last or not self._items):
+            # If most keys of a page were wanted, those after it probably are too.
+            size_bytes = LONG_PAGE_BYTES if 2 * self._wanted_count > len(self._items) > 0 else 0
+            after, self._wanted_count = max(self._last, key[:-1]) or None, 0
+            self._items.clear()
+            page = self._client.read_page(b"", after, limit=LONG_PAGE_ITEMS, size_bytes=size_bytes)
+            self._items = {item.key: item for item in page.items}
+            self._last, self._has_more = max(self._items, default=self._last), page.more
+        item = self._items.get(key)
+        self._wanted_count += item is not None
+        return item

@@ -1,0 +1,77 @@
+"""Writes `.env` files that shells, systemd, Compose, python-dotenv and Node read in the same way.
+
+Where no spelling works for all of them, the one for shells and for `import` is used, with a
+warning. A shell that reads the file never expands or runs a part of a value.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from raftudp_shell.parsing.texts import text_of, visible
+from raftudp_shell.running.key_files.file_warnings import FileWarnings
+
+_VARIABLE_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_PLAIN = re.compile(r"[\w./:@%+,-]+", re.ASCII)
+_SPECIAL = re.compile(r'["\\$`]')
+"""Characters that need a backslash in double quotes."""
+_NOT_TEXT = re.compile("[\0\r\udc80-\udcff]")
+"""No variable can hold NUL, readers change CR to LF, and the others are bytes that are not UTF-8.
+"""
+
+_NO_NAME: Final = (
+    "other programs skip or refuse a name unless it has only letters, digits and _, and begins"
+    " with no digit. If the keys have a prefix, run `export PREFIX --strip-prefix`."
+)
+_ESCAPED_BYTES: Final = (
+    "the value has a carriage return or binary data, which other programs may not read from a .env"
+    " file. `import` reads it."
+)
+_ESCAPED_CHARACTERS: Final = (
+    "the value needs backslashes before special characters, which Node, python-dotenv and"
+    " Compose may keep. Shells, systemd and `import` read it."
+)
+_DOUBLE_BACKSLASH: Final = "python-dotenv reads \\\\ in the value as one backslash."
+_VARIABLE: Final = "python-dotenv replaces ${...} in the value, unless you give interpolate=False."
+_AFTER_BACKSLASH: Final = '# The value above ends in "\\".\n'
+"""Node's dotenv takes the end of `"a\\\\"` for an escaped quote, and would read the next keys as a
+part of this value. A quote in the middle of a line stops that.
+"""
+
+
+def line_of(key: bytes, value: bytes, warnings: FileWarnings) -> str:
+    """`NAME=VALUE` with its line end. A value with line ends takes several lines."""
+    name = text_of(key)
+    if not _VARIABLE_NAME.fullmatch(name):
+        warnings.add(_NO_NAME, name)
+    written, problem = _written(text_of(value))
+    if problem:
+        warnings.add(problem, name)
+    comment = _AFTER_BACKSLASH if value.endswith(b"\\") else ""
+    return f"{_written_name(name)}={written}\n{comment}"
+
+
+def _written_name(name: str) -> str:
+    """A name as it is written."""
+    # A name stays on one line, because no other program knows quotes around it.
+    return _written(name)[0] if name.isprintable() else _escaped(name)
+
+
+def _written(text: str) -> tuple[str, str]:
+    """The best spelling, and why some programs misread it ('' if none does)."""
+    if _PLAIN.fullmatch(text):
+        return text, ""
+    if _NOT_TEXT.search(text):
+        return _escaped(text), _ESCAPED_BYTES
+    # For python-dotenv and Compose, \' does not end the value: they would read on in the next keys.
+    if "'" not in text and not text.endswith("\\"):
+        problem = _DOUBLE_BACKSLASH if "\\\\" in text else _VARIABLE if "${" in text else ""
+        return f"'{text}'", problem
+    inner, escapes = _SPECIAL.subn(r"\\\g<0>", text)
+    return f'"{inner}"', _ESCAPED_CHARACTERS if escapes else ""
+
+
+def _escaped(text: str) -> str:
+    """In double quotes, with the escape sequences of `--escapes`."""
+    return '"' + visible(_SPECIAL.sub(r"\\\g<0>", text)) + '"'

@@ -1,0 +1,45 @@
+"""Collects the warnings of an import or export, so that a large file gives only a few lines."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Final
+
+from raftudp_shell.parsing.texts import visible
+
+EXAMPLES: Final = 3
+"""How many places one warning names."""
+NAME_CHARACTERS_SHOWN: Final = 60
+
+
+class FileWarnings:
+    """One line for each reason, with its first places."""
+
+    def __init__(self) -> None:
+        self._counts: Counter[str] = Counter()
+        self._places: dict[str, list[str]] = {}
+
+    def add(self, reason: str, name: str | None = None) -> None:
+        """Add a warning. `name`: the key or field that it is about. None if it is about the whole
+        file.
+        """
+        places = self._places.setdefault(reason, [])
+        if name is not None:
+            self._counts[reason] += 1
+            if len(places) < EXAMPLES:
+                places.append(shown_name(name))
+
+    def lines(self) -> list[str]:
+        """The warnings, in the order in which they first occurred."""
+        lines = []
+        for reason, places in self._places.items():
+            others = self._counts[reason] - len(places)
+            names = ", ".join(places) + (f" and {others:,} more" if others else "")
+            lines.append(f"Warning: {names}: {reason}" if names else f"Warning: {reason}")
+        return lines
+
+
+def shown_name(name: str) -> str:
+    """A key or field for a message: in quotes, and shortened if it is long."""
+    rest = "…" if len(name) > NAME_CHARACTERS_SHOWN else ""
+    return f"'{visible(name[:NAME_CHARACTERS_SHOWN])}{rest}'"

@@ -1,0 +1,142 @@
+"""The file formats of `export` and `import`. Each of them can hold any bytes."""
+
+from __future__ import annotations
+
+import json
+import re
+from base64 import b64encode
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain, islice
+from pathlib import PurePath
+from typing import Final, NamedTuple, Protocol
+
+from raftudp.client.inspection.json_fields import text_or_base64
+from raftudp.core.store.keys.items import Item
+from raftudp_shell.parsing.arguments import WrongUsage
+from raftudp_shell.parsing.texts import text_of
+from raftudp_shell.running.key_files import env_writer
+from raftudp_shell.running.key_files.env_reader import read_env
+from raftudp_shell.running.key_files.file_warnings import FileWarnings
+from raftudp_shell.running.key_files.json_reader import ESCAPED_KEY, read_json
+from raftudp_shell.running.key_files.other_formats import is_section
+from raftudp_shell.running.key_files.text_window import TextWindow
+
+FORMATS: Final = ("jsonl", "json", "env", "consul", "etcd")
+_NOT_WRITTEN: Final = ("yaml", "yml", "csv", "tsv", "ini", "toml", "xml", "properties")
+"""Endings of file names that promise another format."""
+_TWICE: Final = "the file has different values for the key. The last one counts."
+
+
+class Values(Protocol):
+    """Where the keys of a file are put, like in a dictionary."""
+
+    def get(self, key: bytes, /) -> bytes | None:
+        """The value of a key."""
+
+    def __setitem__(self, key: bytes, value: bytes, /) -> None: ...
+
+
+class KeyFile(NamedTuple):
+    """What is known about a file beside its keys."""
+
+    warnings: list[str]
+    lacks_values: bool
+    """Whether it may be the output of `etcdctl get --keys-only`. All values are empty then."""
+
+
+def check_format(name: str | None) -> None:
+    """Raise `WrongUsage` if this is no value of `--format`."""
+    if name is not None and name not in FORMATS:
+        raise WrongUsage(f"--format is one of {', '.join(FORMATS)}, not '{name}'")
+
+
+def format_for(file: str, warnings: FileWarnings) -> str:
+    """The format that a file's name asks for: `keys.json`, `.env`, `.env.local`."""
+    parts = PurePath(file).name.lower().split(".")
+    if parts[-1] in _NOT_WRITTEN:
+        warnings.add(f"the file has JSON lines. --format is one of {', '.join(FORMATS)}.", file)
+        return "jsonl"
+    return next((part for part in reversed(parts) if part in FORMATS), "jsonl")
+
+
+def lines_in(
+    name: str, items: Iterable[Item], warnings: FileWarnings | None = None, revision: int = 0
+) -> Iterator[str]:
+    """The lines of a file in the format `name`, with their ends. Only `etcd` has the revision."""
+    dumps = json.dumps
+    match name:
+        case "env":
+            found = warnings or FileWarnings()
+            return (env_writer.line_of(one.key, one.value, found) for one in items)
+        case "json":
+            return _enclosed("{", _json_fields(iter(items)), "}")
+        case "consul":
+            pairs = (
+                {"key": text_of(one.key), "flags": 0, "value": _base64(one.value)} for one in items
+            )
+            return _enclosed("[", map(dumps, pairs), "]")
+        case "etcd":
+            pairs = ({"key": _base64(one.key), "value": _base64(one.value)} for one in items)
+            header = dumps({"revision": revision} if revision else {})
+            return _enclosed(f'{{"header": {header}, "kvs": [', map(dumps, pairs), "]}")
+        case _:
+            pairs = (
+                {"key": text_or_base64(one.key), "value": text_or_base64(one.value)}
+                for one in items
+            )
+            return (f"{dumps(pair)}\n" for pair in pairs)
+
+
+def _json_fields(items: Iterator[Item]) -> Iterator[str]:
+    first = [*islice(items, 3)]
+    looks_like_entry = {item.key for item in first} == {b"key", b"value"}
+    for item in chain(first, items):
+        is_escaped = looks_like_entry and item.key == b"key"
+        name = ESCAPED_KEY if is_escaped else json.dumps(text_of(item.key))
+        yield f"{name}: {json.dumps(text_or_base64(item.value))}"
+
+
+def _base64(data: bytes) -> str:
+    return b64encode(data).decode()
+
+
+def _enclosed(opening: str, members: Iterable[str], closing: str) -> Iterator[str]:
+    """A JSON object or array with one member on each line."""
+    line, comma = opening, ""
+    for member in members:
+        yield f"{line}{comma}\n"
+        line, comma = f"  {member}", ","
+    yield f"{line}\n{closing}\n"
+
+
+def read_keys(
+    pieces: Iterable[str],
+    values: Values,
+    name: str | None = None,
+    check: Callable[[bytes, bytes], None] | None = None,
+) -> KeyFile:
+    """Put the keys of a text into `values`. Its lines end with LF. Without a `name`, its beginning
+    shows the format.
+
+    Raises ValueError, which names the line and the key. `check` can raise it for a key and value.
+    """
+    window, warnings = TextWindow(pieces), FileWarnings()
+
+    def add(key: bytes, value: bytes) -> None:
+        if check is not None:
+            check(key, value)
+        if values.get(key) not in (None, value):
+            warnings.add(_TWICE, text_of(key))
+        values[key] = value
+
+    lacks_values = False
+    if name == "env" or (name is None and not _begins_as_json(window.text)):
+        read_env(window, add, lambda key: values.get(key) is not None, warnings)
+    else:
+        lacks_values = read_json(window, name, add, warnings)
+    return KeyFile(warnings.lines(), lacks_values)
+
+
+def _begins_as_json(text: str) -> bool:
+    first = re.match(r"[\s\ufeff]*([{\[].*)", text)
+    return first is not None and not is_section(first[1])

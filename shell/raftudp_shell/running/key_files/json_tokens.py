@@ -1,0 +1,134 @@
+"""Walks through JSON of any size: outer objects and lists member by member, the rest at once."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from copy import copy
+from typing import Any, Final
+
+from raftudp_shell.running.key_files.text_window import TextWindow
+
+_SPACE = re.compile(r"[ \t\n]*")
+_BETWEEN_DOCUMENTS = re.compile(r"[\s\ufeff]*")  # joined files can each have a byte-order mark
+_COMMA = re.compile(r'[ \t\n]*,[ \t\n]*(?=["{])')
+_PLAIN_NAME = re.compile(r'"([^"\\\x00-\x1f]*)": ?(?=\S)')
+"""This and `_COMMA` pass the usual text between two values in one step."""
+_TOKEN_CHARACTERS: Final = len(r"\ud83d\ude00")
+"""The decoder reports a token that was cut off at its beginning. This is the longest one."""
+
+
+class Number(str):
+    """A JSON number as it was written, so that 1.10 stays 1.10."""
+
+    __slots__ = ()
+
+
+_DECODER: Final = json.JSONDecoder(parse_int=Number, parse_float=Number)
+
+
+def has_document(window: TextWindow) -> bool:
+    """Go to the next JSON value of the file, if there is one."""
+    return bool(next_character(window, _BETWEEN_DOCUMENTS))
+
+
+def documents(window: TextWindow) -> Iterator[str]:
+    """Stop at each JSON value of the file, with its first character. The caller reads it."""
+    first = next_character(window, _BETWEEN_DOCUMENTS)
+    while first:
+        yield first
+        if window.text.startswith("\n{", window.position):
+            first, window.position = "{", window.position + 1
+            window.fill()
+        elif (first := next_character(window, _BETWEEN_DOCUMENTS)) not in '{["-0123456789tfn':
+            raise _not_json(window, f"unexpected {first!r} after the end of the data")
+
+
+def next_character(window: TextWindow, space: re.Pattern[str] = _SPACE) -> str:
+    """Go to the next token, and return its first character; '' at the end of the file."""
+    while True:
+        window.fill()
+        found = space.match(window.text, window.position)
+        if found is None or found.end() == window.position:
+            return window.text[window.position : window.position + 1]
+        window.position = found.end()
+
+
+def read_value(window: TextWindow) -> Any:
+    """The whole value that begins here. Raises ValueError with the line, or RecursionError."""
+    try:
+        value, window.position = _DECODER.raw_decode(window.text, window.position)
+    except json.JSONDecodeError as error:
+        is_cut = error.pos + _TOKEN_CHARACTERS >= len(window.text) or "Unterminated" in error.msg
+        if is_cut and not window.has_end:
+            raise window.too_long() from None
+        raise _decoding_error(window, error) from None
+    return value
+
+
+def elements(window: TextWindow, closing: str = "]") -> Iterator[None]:
+    """Stop at each element of the list that begins here. The caller reads it."""
+    window.position += 1
+    has_more = next_character(window) != closing
+    while has_more:
+        yield
+        if comma := _COMMA.match(window.text, window.position):
+            window.position = comma.end()
+            del comma  # a match keeps the whole text in memory
+            window.fill()
+        elif has_more := next_character(window) != closing:
+            _skip_comma(window, closing)
+    window.position += 1
+
+
+def field_names(window: TextWindow) -> Iterator[str]:
+    """Stop at each value of the object that begins here, with its name. The caller reads it."""
+    for _ in elements(window, "}"):
+        if plain := _PLAIN_NAME.match(window.text, window.position):
+            name, window.position = plain[1], plain.end()
+            del plain  # a match keeps the whole text in memory
+            window.fill()
+        elif window.text.startswith('"', window.position):
+            name = read_value(window)
+            _skip(window, ":")
+        else:
+            raise _not_json(window, "Expecting property name enclosed in double quotes")
+        yield name
+
+
+def _skip(window: TextWindow, delimiter: str) -> None:
+    if next_character(window) != delimiter:
+        raise _not_json(window, f"Expecting '{delimiter}' delimiter")
+    window.position += 1
+    next_character(window)
+
+
+def _skip_comma(window: TextWindow, closing: str) -> None:
+    at_comma = copy(window)  # the spaces after it may be longer than the window
+    _skip(window, ",")
+    if window.text.startswith(closing, window.position):
+        raise _last_comma(at_comma, closing)
+
+
+def _decoding_error(window: TextWindow, error: json.JSONDecodeError) -> ValueError:
+    """The error for invalid JSON."""
+    # Only Python 3.13 and later name a last comma. Earlier ones report the bracket after it.
+    start, window.position = window.position, error.pos
+    if "trailing comma" in error.msg:
+        return _last_comma(window, "}" if "object" in error.msg else "]")
+    closing = "]" if error.msg == "Expecting value" else "}"
+    before = window.text[start : error.pos].rstrip()
+    if before.endswith(",") and window.text.startswith(closing, error.pos):
+        window.position = start + len(before) - 1
+        return _last_comma(window, closing)
+    return _not_json(window, error.msg)
+
+
+def _last_comma(window: TextWindow, closing: str) -> ValueError:
+    return _not_json(window, f"remove this comma before '{closing}'")
+
+
+def _not_json(window: TextWindow, reason: str) -> ValueError:
+    where = f"line {window.line()}, column {window.column()}"
+    return ValueError(f"{where}: this is not JSON ({reason})")

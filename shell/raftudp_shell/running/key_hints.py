@@ -1,0 +1,47 @@
+"""Hints for a user who names a folder or a pattern, where a key or a prefix is expected."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from raftudp.errors import ClientError
+from raftudp_shell.parsing.texts import text_of, typed_key, visible
+from raftudp_shell.printing.reserved_keys import is_protected
+from raftudp_shell.running.context import CommandContext
+
+HINT_TIMEOUT_S = 2.0
+"""A hint is left out if the cluster is slower."""
+
+
+def looks_like_folder(key: bytes) -> bool:
+    """Whether it is `app/` or `app/*`."""
+    return key.endswith((b"/", b"*"))
+
+
+def prefix_hint(context: CommandContext, absent: bytes, purpose: str, command: str) -> str | None:
+    """If the user typed `app`, `app/` or `app/*`, and keys begin with `app/`: the command for all
+    of them. `purpose`: what it does, such as "delete".
+    """
+    prefix = absent.rstrip(b"*") if looks_like_folder(absent) else absent + b"/"
+    try:
+        items = context.client.list(prefix, limit=1, timeout=HINT_TIMEOUT_S)
+    except ClientError:  # the command itself has succeeded
+        return None
+    if not items or is_protected(items[0].key, prefix):
+        return None
+    star = "* is no wildcard here. " if absent.endswith(b"*") else ""
+    which = f"all keys that begin with {visible(text_of(prefix))}" if prefix else "all keys"
+    to_run = context.to_copy(f"{command} {typed_key(prefix)}")
+    return f"{star}To {purpose} {which}, run:\n{to_run}"
+
+
+def star_hint(context: CommandContext, prefix: bytes, purpose: str, command: str) -> str | None:
+    """Like `prefix_hint`, for a command that takes a prefix, if no key begins with `app/*`
+    itself.
+    """
+    if not prefix.endswith(b"*"):
+        return None
+    with suppress(ClientError):
+        if not context.client.list(prefix, limit=1, timeout=HINT_TIMEOUT_S):
+            return prefix_hint(context, prefix, purpose, command)
+    return None

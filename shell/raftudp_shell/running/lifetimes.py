@@ -1,0 +1,79 @@
+"""How long keys, locks and leases stay, if nobody renews them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from math import ceil
+from typing import Final
+
+from raftudp.client.inspection.json_fields import lease_text, parse_lease
+from raftudp.core.store.keys.items import Item
+from raftudp.errors import ClientError, LeaseNotFound
+from raftudp_shell.parsing.arguments import WrongUsage
+from raftudp_shell.parsing.texts import text_of, visible
+from raftudp_shell.running.context import CommandContext
+
+_UNITS_S: Final = (("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1))
+MARGIN_NOTE: Final = "the cluster adds 20% to 'put --ttl', because clocks differ"
+"""Without it, 1h12m after `--ttl 1h` looks wrong. Leases and counters have no such margin."""
+_STAYS: Final = (
+    "The key had a lease or a time to live, and now never expires. To prevent that, use"
+    " 'put --keep-lease --must-exist'."
+)
+EXPIRY_HINT_TIMEOUT_S: Final = 0.3
+"""The hint delays a write, so it is left out if the cluster is slower."""
+
+
+def time_left_text(seconds: float) -> str:
+    """The time in at most two units, as `--ttl` reads them: `45s`, `1h12m`. It is rounded up."""
+    smallest_s = 3_600 if seconds > 86_400 else 60 if seconds > 3_600 else 1
+    rest = ceil(seconds / smallest_s) * smallest_s
+    text = ""
+    for unit, unit_s in _UNITS_S:
+        count, rest = divmod(rest, unit_s)
+        text += f"{count}{unit}" if count else ""
+    return text or "0s"
+
+
+def expiry_text(item: Item, left_s: float) -> str:
+    """When a key expires, and why. The time of a lease is in whole seconds, as in `etcdctl`."""
+    if item.lease:
+        return f"expires in {time_left_text(int(left_s))}, with its lease {lease_text(item.lease)}"
+    return f"expires in {time_left_text(left_s)}; {MARGIN_NOTE}"
+
+
+def expiry_hint(context: CommandContext, *keys: bytes) -> str | None:
+    """The hint that a write ends a key's expiry. Call this before an ordinary write. If that ends a
+    key's lease or time to live, it returns a note for afterwards. Scripts don't pay for the
+    question.
+    """
+    if not context.is_terminal:
+        return None
+    with suppress(ClientError):
+        lifetimes = context.client.lifetimes(keys, timeout=EXPIRY_HINT_TIMEOUT_S)
+        if names := [f"'{visible(text_of(key))}'" for key, left in lifetimes if left is not None]:
+            several = "These keys had a lease or a time to live, and now never expire: "
+            return _STAYS if len(keys) == 1 else several + ", ".join(names)
+    return None
+
+
+def typed_lease(text: str) -> int:
+    """The ID of a lease, as the user has typed it. Raises `WrongUsage`."""
+    try:
+        return parse_lease(text)
+    except ValueError as error:
+        advice = ". For the time of a key without a lease, use 'get KEY --ttl'"
+        raise WrongUsage(f"{error}{advice if text in ('0', 'null') else ''}") from None
+
+
+@contextmanager
+def naming_lease(context: CommandContext, typed: str | None) -> Iterator[None]:
+    """If this lease does not exist, the error names it, and the command that lists the others."""
+    try:
+        yield
+    except LeaseNotFound:
+        raise LeaseNotFound(
+            f"there is no lease {typed}: it may have expired, or was revoked. To see the leases,"
+            f" run:\n{context.to_copy('lease list')}"
+        ) from None

@@ -1,0 +1,86 @@
+"""Gets names and keys from the cluster for completion. It is quick and never raises an error."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from raftudp.client.inspection.json_fields import lease_text
+from raftudp.limits import KEY_BYTES_MAXIMUM, SYSTEM_PREFIX
+from raftudp_shell.parsing.texts import bytes_of, text_of
+from raftudp_shell.running.servers import Servers
+
+if TYPE_CHECKING:
+    from raftudp.client.blocking_client import Client
+
+TIMEOUT_S = 1.0
+KEYS_MAXIMUM = 50
+"""The greatest number of keys and folders to choose from."""
+
+
+class Lookups:
+    """Names and keys for completion and help. Late answers are left out."""
+
+    def __init__(self, client: Client, servers: Servers, timeout_s: float = TIMEOUT_S) -> None:
+        self._client = client
+        self._servers = servers
+        self._timeout_s = timeout_s
+        self._asking: threading.Thread | None = None
+
+    def names(self) -> list[str]:
+        """The names of the servers."""
+        return self._in_time(self._servers.known)
+
+    def keys(self, letters: str) -> list[str]:
+        """The keys that begin with `letters` and can be typed, each only up to its next `/`.
+
+        If there are more, the list also has `letters` with an ellipsis. Otherwise the shell would
+        complete the part that only these few keys have in common.
+        """
+        return self._in_time(lambda: self._segments(letters))
+
+    def _segments(self, letters: str) -> list[str]:
+        """Each request skips the rest of a folder, so the size of a folder costs nothing."""
+        from raftudp_shell.printing.reserved_keys import is_hidden
+
+        prefix, after = bytes_of(letters), None
+        found: dict[str, None] = {}
+        end_s = time.monotonic() + self._timeout_s / 2  # some choices in time are better than none
+        while True:
+            keys = self._client.list_names(prefix, after=after, limit=KEYS_MAXIMUM, stale=True)
+            for key in keys:
+                name, slash, _ = key[len(prefix) :].partition(b"/")
+                segment = prefix + name + slash
+                if is_hidden(key, prefix):
+                    segment = SYSTEM_PREFIX
+                elif (text := text_of(segment)).isprintable():
+                    found[text] = None
+                after = max(key, (segment + b"\xff")[:KEY_BYTES_MAXIMUM]) if slash else key
+            if len(keys) < KEYS_MAXIMUM and len(found) <= KEYS_MAXIMUM:
+                return [*found]
+            if len(found) > KEYS_MAXIMUM or time.monotonic() > end_s:
+                return [*[*found][:KEYS_MAXIMUM], f"{letters}…"]
+
+    def leases(self) -> list[str]:
+        """The IDs of the leases."""
+        return self._in_time(lambda: map(lease_text, self._client.leases()))
+
+    def _in_time(self, ask: Callable[[], Iterable[str]]) -> list[str]:
+        """Return the result of `ask`, or nothing if it takes too long. Only one call runs at a
+        time.
+        """
+        if self._asking is not None and self._asking.is_alive():
+            return []
+        found: list[str] = []
+
+        def run() -> None:
+            with suppress(Exception):  # a command shows errors, completion does not
+                found.extend(ask())
+
+        self._asking = threading.Thread(target=run, daemon=True, name="shell-lookup")
+        self._asking.start()
+        self._asking.join(self._timeout_s)
+        return list(found)

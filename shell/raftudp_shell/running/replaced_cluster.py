@@ -1,0 +1,82 @@
+"""Detects that another cluster has replaced the one that the shell used."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+from raftudp.client.client_base import begin_anew, follow_up, is_unrelated_up
+from raftudp.client.results import ServerReport
+from raftudp.common.connection import up_at
+from raftudp.diagnosis.places import Places, Prompt
+from raftudp.errors import NotDone
+from raftudp_shell.printing.command_results import CommandResult, ExitStatus, FailedCommand
+
+if TYPE_CHECKING:
+    from raftudp.client.blocking_client import Client
+
+
+def places_after_restart(client: Client, places: Places) -> Places:
+    """Continue with the present run of `raftudp up`, if the shell has found an earlier one.
+
+    At a prompt, raises NotDone if none runs. A script waits, because the cluster may come back.
+    """
+    if not places.is_found_up:
+        return places
+    if (up := up_at(places.servers_option)) is not None:
+        if is_unrelated_up(client, up):
+            raise NotDone(
+                "`raftudp up` now runs another cluster, because its --data-directory has changed."
+                " Start it as before, or open a new shell for that cluster"
+            )
+        follow_up(client)
+        return places._replace(servers_option=up.servers, key_file=up.key_file, marker=up.marker)
+    if places.prompt is Prompt.SHELL:
+        raise NotDone(
+            "`raftudp up` has ended. Start it with the same options, and this shell continues"
+            " with it"
+        )
+    return places
+
+
+def replacement(client: Client, result: CommandResult | FailedCommand) -> str | None:
+    """The text for the user if all servers that answer belong to another cluster, else None. The
+    client then continues with that cluster.
+
+    This is known from the result, or from the status of the servers after a command failed.
+    """
+    ours = client.cluster_id
+    if ours is None:
+        return None
+    message = _message(_reports(client, result), ours)
+    if message is None:
+        return None
+    begin_anew(client)
+    return f"{message}; run the command again" if isinstance(result, FailedCommand) else message
+
+
+def _reports(client: Client, result: CommandResult | FailedCommand) -> Iterable[ServerReport]:
+    """The status of the servers, if the result has it, or may be about another cluster."""
+    if isinstance(result, CommandResult):
+        return result.reports
+    try:
+        return () if result.status is ExitStatus.WRONG_USAGE else client.status()
+    except NotDone:  # the application key does not allow it
+        return ()
+
+
+def _message(reports: Iterable[ServerReport], ours: bytes) -> str | None:
+    bound = {
+        answer.name: answer.cluster.cluster_id
+        for report in reports
+        if (answer := report.answer) is not None and answer.cluster is not None
+    }
+    if not bound or ours in bound.values():
+        return None
+    names, others = ", ".join(bound), " and ".join(sorted({each.hex() for each in bound.values()}))
+    belong = "belongs" if len(bound) == 1 else "belong"
+    return (
+        f"the cluster was replaced: {names} now {belong} to the cluster {others}, not to"
+        f" {ours.hex()}. It has the old data only if a backup was restored. This shell"
+        " continues with the new cluster"
+    )

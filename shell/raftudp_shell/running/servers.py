@@ -1,0 +1,247 @@
+"""The names and addresses of the servers, from the command line and from their own answers."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Iterable, Mapping
+from typing import TYPE_CHECKING, NamedTuple
+
+from raftudp.client.calls import STATUS_TIMEOUT_S
+from raftudp.client.inspection.directory import numbers_in_order
+from raftudp.client.results import ServerReport
+from raftudp.common.user_text import unusual_characters
+from raftudp.diagnosis.failed_request import NO_KEY
+from raftudp.diagnosis.reports import failure_report
+from raftudp.errors import ClientError, NotDone, RaftudpError
+from raftudp.formats.wire.client_messages import StatusAnswer
+from raftudp_shell.parsing.arguments import LEADER, candidates
+
+if TYPE_CHECKING:
+    from raftudp.client.blocking_client import Client
+    from raftudp.operations.local.controls import Controls
+    from raftudp.operations.local.process_manager import ProcessManager
+
+_STOPPED, _OUTSIDE = "stopped", "no-member"
+"""Causes that the shell finds itself. Their errors begin with the name of the server."""
+NO_LEADER = "there is no leader now; 'why' shows the reason"
+POLL_INTERVAL_S = 0.05
+NO_REQUEST_ID = ""
+"""For a request that was accepted but has no visible effect yet."""
+
+
+def require_answers(reports: tuple[ServerReport, ...]) -> tuple[ServerReport, ...]:
+    """Return the reports. Raises NotDone if no server answered."""
+    if all(report.answer is None for report in reports):
+        from raftudp.diagnosis.advice import ERROR_NO_STATUS
+
+        has_no_key = any(report.cause == "wrong-key" for report in reports)
+        raise NotDone(str(ERROR_NO_STATUS.found(no_key=NO_KEY if has_no_key else "")))
+    return reports
+
+
+def named_error(report: ServerReport) -> str:
+    """The error in a report of `Servers.ask`, with the name of its server.
+
+    An error of the client has only the address.
+    """
+    is_named = report.name == report.server or report.cause in (_STOPPED, _OUTSIDE)
+    return f"{report.error}" if is_named else f"{report.name}: {report.error}"
+
+
+def is_kubernetes(address: str) -> bool:
+    """Whether this runs in a pod, or the address is the DNS name of a service."""
+    from raftudp.system.kubernetes.api import HOST_VARIABLE
+
+    host = address.rpartition(":")[0]
+    return HOST_VARIABLE in os.environ or ".svc" in host or host.endswith(".cluster.local")
+
+
+def _members(reports: Iterable[ServerReport]) -> set[str]:
+    """The members by the latest leader. Empty if no leader answers."""
+    answers = [report.answer for report in reports if report.answer is not None]
+    leaders = [answer for answer in answers if answer.role == "leader"]
+    latest = max(leaders, key=lambda answer: answer.term, default=None)
+    return set() if latest is None else {member.name for member in latest.membership.members}
+
+
+class CurrentLeader(NamedTuple):
+    """The JSON fields of `leader`."""
+
+    name: str
+    address: str
+    term: int
+
+
+def leader_of(reports: tuple[ServerReport, ...]) -> CurrentLeader | None:
+    """The leader, according to the servers with the highest term. Empty servers don't count."""
+    answers = [report.answer for report in reports if report.answer and report.answer.cluster]
+    term = max((answer.term for answer in answers), default=0)
+    for answer in answers:
+        if answer.term == term and answer.leader.name:
+            return CurrentLeader(answer.leader.name, answer.leader.address, term)
+    return None
+
+
+def _name_of_leader(reports: tuple[ServerReport, ...]) -> str:
+    leader = leader_of(require_answers(reports))
+    if leader is None:
+        raise NotDone(f"'{LEADER}' names no server, because {NO_LEADER}")
+    return leader.name
+
+
+def member_name(typed: str, reports: tuple[ServerReport, ...]) -> str:
+    """The server that a full name or `leader` means. A removed server with this name counts too."""
+    names = {report.name for report in reports}
+    for answer in filter(None, (report.answer for report in reports)):
+        names |= {*answer.membership.dismissed, *(one.name for one in answer.membership.members)}
+    return _name_of_leader(reports) if typed == LEADER and typed not in names else typed
+
+
+class UnknownServer(RaftudpError):
+    """A name is unknown, or matches several servers."""
+
+
+class Servers:
+    """All known servers, from the command line and from answers."""
+
+    def __init__(
+        self,
+        client: Client,
+        named: Mapping[str, str],
+        processes: ProcessManager | None = None,
+        controls: Controls | None = None,
+    ) -> None:
+        """`named` has the given addresses by name. `processes` knows which processes have ended,
+        and `controls` which are paused.
+        """
+        self._controls = controls
+        self._client = client
+        self._processes = processes
+        self._addresses = dict(named)
+        self._unnamed: set[str] = set()
+        """Addresses of silent servers without a known name. `status` shows the address instead."""
+
+    def ask(self) -> tuple[ServerReport, ...]:
+        """The status of each server, by name, or by address if no name is known."""
+        reports = tuple(self._client.status())
+        for report in reports:
+            self._learn(report)
+        names = {address: name for name, address in self._addresses.items()}
+        members = _members(reports)
+        named = [
+            self._told(report, report.name or names.get(report.server, report.server), members)
+            for report in reports
+        ]
+        self._unnamed = {report.server for report in named if report.name == report.server}
+        for report in named:
+            if report.name is not None and report.name != report.server:
+                self._addresses.setdefault(report.name, report.server)
+        return tuple(sorted(named, key=lambda report: numbers_in_order(report.name or "")))
+
+    def _told(self, report: ServerReport, name: str, members: Collection[str]) -> ServerReport:
+        """Add the server's name to the report, and the reason for its silence if the shell knows
+        it. `members` are those of today, if a leader named them.
+        """
+        if report.answer is None and self._is_stopped(name):
+            return failure_report(report.server, name, self._why_stopped(name), _STOPPED)
+        if report.answer is None and members and name != report.server and name not in members:
+            from raftudp.diagnosis.advice import HINT_NO_MEMBER
+
+            return failure_report(report.server, name, f"{name} {HINT_NO_MEMBER}", _OUTSIDE)
+        if report.cause == "no-answer" and self._processes is None and is_kubernetes(report.server):
+            from raftudp.diagnosis.advice import HINT_SILENT_POD
+
+            text = f"{report.server} {HINT_SILENT_POD}"
+            return failure_report(report.server, name, text, report.cause)
+        return report._replace(name=name)
+
+    def refuse_paused(self, names: Iterable[str]) -> None:
+        """Raise NotDone if one of these servers is paused."""
+        if paused := next(filter(self._is_paused, names), None):
+            raise NotDone(self._why_stopped(paused))
+
+    def _is_paused(self, name: str) -> bool:
+        return self._controls is not None and name in self._controls.faults().paused
+
+    def _is_stopped(self, name: str) -> bool:
+        """Whether this shell started the server's process, and it has ended or is paused."""
+        has_ended = self._processes is not None and not self._processes.is_running(name)
+        return has_ended or self._is_paused(name)
+
+    def _why_stopped(self, name: str) -> str:
+        """Why the server's process does not run, and what to do."""
+        from raftudp.diagnosis.advice import HINT_PAUSED, HINT_STOPPED
+
+        if self._is_paused(name):
+            return f"{name} {HINT_PAUSED.format(name=name)}"
+        assert self._processes is not None, "only a process manager knows that a process has ended"
+        failure = self._processes.failure(name)
+        how = "is stopped" if failure is None else failure.text
+        if failure is not None and failure.is_permanent:
+            return f"{name} {how}"
+        return f"{name} {HINT_STOPPED.format(how=how, name=name)}"
+
+    def _learn(self, report: ServerReport) -> None:
+        if report.answer is None:
+            return
+        self._addresses[report.answer.name] = report.server
+        for member in report.answer.membership.members:
+            self._addresses.setdefault(member.name, member.address)
+
+    def known(self) -> dict[str, str]:
+        """The addresses by name. The servers are asked if no name is known yet."""
+        if not self._addresses:
+            self.ask()
+        names = sorted(self._addresses, key=numbers_in_order)
+        return {name: self._addresses[name] for name in names}
+
+    def resolve(self, letters: str) -> str:
+        """The server whose name is or begins with `letters`. Raises `UnknownServer` with the known
+        names. If no name begins with it, `leader` is the current leader.
+
+        The servers are asked unless `letters` are a complete known name, because others may have
+        joined.
+        """
+        if letters in self.known():
+            return letters
+        reports = self.ask()
+        known = self.known()
+        found = candidates([*known, *sorted(self._unnamed)], letters)
+        if len(found) == 1:
+            return found[0]
+        if found:
+            raise UnknownServer(f"'{letters}' is ambiguous: {', '.join(found)}")
+        if letters == LEADER:
+            return _name_of_leader(reports)
+        if known:
+            raise UnknownServer(
+                f"there is no server '{letters}'{unusual_characters(letters)}; known are"
+                f" {', '.join(known)}"
+            )
+        raise UnknownServer(f"no server answered, so the name '{letters}' can't be looked up")
+
+    def has_name(self, letters: str) -> bool:
+        """Whether the name of a server is or begins with `letters`."""
+        return bool(candidates(self.known(), letters))
+
+    def full_name(self, letters: str) -> str:
+        """The full name for `letters`, if it is known without asking a server."""
+        found = candidates(self._addresses, letters)
+        return found[0] if len(found) == 1 else letters
+
+    def require_answer(self, name: str) -> StatusAnswer:
+        """The status of a server that `resolve` returned. Raises `ClientError` soon if it does not
+        answer.
+        """
+        if self._is_stopped(name):
+            raise NotDone(self._why_stopped(name))
+        address = self.address(name)
+        outcome = self._client.ask_status([address], timeout=STATUS_TIMEOUT_S)[address]
+        if isinstance(outcome, ClientError):
+            report = self._told(failure_report(address, name, outcome), name, ())
+            raise NotDone(f"{name}: {report.error}")
+        return outcome.answer
+
+    def address(self, name: str) -> str:
+        """The address `host:port` of a server that `resolve` returned."""
+        return self._addresses.get(name, name)
