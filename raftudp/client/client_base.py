@@ -26,6 +26,7 @@ from raftudp.common.clock import monotonic_s
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.environment import places_of
+from raftudp.diagnosis.places import Places
 from raftudp.errors import ClientError
 
 if TYPE_CHECKING:
@@ -232,6 +233,12 @@ class ClientBase(NotCopied):
 def keyspace_of(client: ClientBase) -> Keyspace:
     """The calls of etcd's model, for other parts of raftudp."""
     return client._raftudp_keys
+
+
+def settings_of(client: ClientBase) -> tuple[Places, float]:
+    """The files and servers of the client's cluster, and its timeout, for a shell."""
+    servers = ",".join(client._directory.servers)
+    return client._places._replace(servers_option=servers), client._timeout_s
 
 
 def begin_anew(client: ClientBase) -> None:

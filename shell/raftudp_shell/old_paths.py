@@ -7,10 +7,10 @@ _SAME_NAMES: Final = {
         launcher offline_export program_arguments shell_program
     """,
     ("", "reading."): """
-        command_lines line_completion
+        line_completion
     """,
     ("", "parsing."): """
-        arguments command_table operators other_tools queue_words quoting texts words
+        arguments command_lines command_table operators other_tools queue_words quoting texts words
     """,
     ("", "running."): """
         context findings import_plan key_hints lifetimes line_runner lookups many_changes

@@ -40,9 +40,9 @@ from raftudp_shell.printing.command_results import ExitStatus
 from raftudp_shell.printing.output import Output
 from raftudp_shell.program.session import run_shell
 from raftudp_shell.running.context import CommandContext
-from raftudp_shell.running.line_runner import Runner
 from raftudp_shell.running.lookups import Lookups
 from raftudp_shell.running.servers import Servers
+from raftudp_shell.shell import Shell
 
 Captured = pytest.CaptureFixture[str]
 ADDRESSES = {f"ss-{number}": f"127.0.0.1:{6000 + number}" for number in range(3)}
@@ -456,9 +456,9 @@ def run(
     """Run lines as if they came from a pipe. The test captures the output."""
     output = Output(as_json=as_json)
     context = context_for(cluster, processes, places=places, ask=ask, output=output)
-    runner = Runner(context, output)
-    runner.run_all(lines, "line")
-    return runner.status
+    shell = Shell.with_context(context, output)
+    shell.run_all(lines, "line")
+    return shell.exit_status
 
 
 def printed(capsys: Captured, cluster: FakeCluster, *lines: str, **options: Any) -> str:

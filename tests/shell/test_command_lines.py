@@ -6,8 +6,8 @@ from functools import partial
 
 import pytest
 
+from raftudp_shell.parsing import command_lines
 from raftudp_shell.printing.command_results import ExitStatus
-from raftudp_shell.reading import command_lines
 from tests.shell import fakes
 from tests.shell.fakes import Captured
 

@@ -15,7 +15,7 @@ from raftudp.diagnosis.places import Places
 from raftudp.operations.administration.quorum_recovery import Recovered
 from raftudp_shell.printing.command_results import CommandResult, ExitStatus
 from raftudp_shell.printing.output import Output
-from raftudp_shell.running.line_runner import Runner
+from raftudp_shell.shell import Shell
 from tests.shell.fakes import (
     CLUSTER,
     Captured,
@@ -235,8 +235,8 @@ def test_the_command_after_a_recovery_comes_last() -> None:
             return super().recover(*words, **options)
 
     cluster = FakeCluster(epoch=1)
-    runner = Runner(context_for(cluster, Processes()), Recorder())
-    runner.run_all(["get a", f"recover ss-0 --yes {ID}", "get a"], "line")
+    shell = Shell.with_context(context_for(cluster, Processes()), Recorder())
+    shell.run_all(["get a", f"recover ss-0 --yes {ID}", "get a"], "line")
     assert told[-2:] == ["CommandResult", "CommandResult"]
     assert not [text for text in told if "recovered" in text]
 

@@ -161,7 +161,7 @@ def test_help_lists_every_command(capsys: Captured) -> None:
 
 def test_help_has_room_for_new_commands(capsys: Captured, monkeypatch: pytest.MonkeyPatch) -> None:
     """The line "More:" wraps, also in a pipe."""
-    added = [ShellCommand((f"new-command-{n}",), (), "is new", "leader") for n in range(3)]
+    added = [ShellCommand((f"new-command-{n}",), (), "is new") for n in range(3)]
     monkeypatch.setattr(command_table, "_MORE", (*command_table._MORE, *added))
     text = printed(capsys, FakeCluster(), "help", processes=FakeProcessManager())
     assert "new-command-2." in text

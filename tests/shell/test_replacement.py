@@ -9,7 +9,7 @@ import pytest
 from raftudp.errors import NotDone
 from raftudp_shell.printing.command_results import ExitStatus
 from raftudp_shell.printing.output import Output
-from raftudp_shell.running.line_runner import Runner
+from raftudp_shell.shell import Shell
 from tests.shell.fakes import CLUSTER, Captured, FakeCluster, context_for, run
 
 OTHER = CLUSTER._replace(cluster_id=b"\xee" * 16)
@@ -18,16 +18,16 @@ OTHER = CLUSTER._replace(cluster_id=b"\xee" * 16)
 def test_the_command_after_the_failed_one_works(capsys: Captured) -> None:
     """The error is followed by both cluster IDs. They are not shown again."""
     cluster = FakeCluster()
-    runner = Runner(context_for(cluster), Output())
-    runner.run("submit write a 1")
+    shell = Shell.with_context(context_for(cluster), Output())
+    shell.onecmd("submit write a 1")
     cluster.cluster = OTHER
-    runner.run("submit write a 2")
+    shell.onecmd("submit write a 2")
     _, err = capsys.readouterr()
     assert "was replaced: ss-0, ss-1, ss-2 now belong to" in err
     assert OTHER.cluster_id.hex() in err
     assert CLUSTER.cluster_id.hex() in err
     assert err.endswith("run the command again\n")
-    runner.run("submit write a 2")
+    shell.onecmd("submit write a 2")
     out, err = capsys.readouterr()
     assert out.startswith("done: a = 2")
     assert err == ""
@@ -62,12 +62,12 @@ def test_empty_servers_are_no_other_cluster(capsys: Captured) -> None:
 def test_the_epochs_of_the_new_cluster_start_again(capsys: Captured) -> None:
     """Its first recovery is reported, although the old cluster was recovered more often."""
     cluster = FakeCluster(epoch=3)
-    runner = Runner(context_for(cluster), Output())
-    runner.run("submit read a")
+    shell = Shell.with_context(context_for(cluster), Output())
+    shell.onecmd("submit read a")
     cluster.cluster, cluster.epoch = OTHER, 1
-    runner.run("status")
-    runner.run("submit read a")
+    shell.onecmd("status")
+    shell.onecmd("submit read a")
     assert "recovered" not in capsys.readouterr().err
     cluster.epoch = 2
-    runner.run("submit read a")
+    shell.onecmd("submit read a")
     assert "the cluster was recovered: epoch 2" in capsys.readouterr().err

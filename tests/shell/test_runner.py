@@ -12,9 +12,9 @@ from raftudp.errors import InvalidRequest, NoAnswer, NotDone, OutcomeUnknown
 from raftudp_shell.printing.command_results import ExitStatus
 from raftudp_shell.printing.output import Output
 from raftudp_shell.running.commands import leader
-from raftudp_shell.running.line_runner import Runner
 from raftudp_shell.running.servers import Servers
 from raftudp_shell.running.signals import Ended
+from raftudp_shell.shell import Shell
 from tests.shell.fakes import (
     ADDRESSES,
     Captured,
@@ -126,9 +126,9 @@ def test_an_interruption_between_two_lines_is_an_end_of_input(
         yield "servers"
         raise interruption
 
-    runner = Runner(context_for(FakeCluster()), Output())
-    runner.run_all(lines(), "line")
-    assert runner.status is ExitStatus.DONE
+    shell = Shell.with_context(context_for(FakeCluster()), Output())
+    shell.run_all(lines(), "line")
+    assert shell.exit_status is ExitStatus.DONE
     assert capsys.readouterr().err == ""
 
 
@@ -146,16 +146,16 @@ def test_commands_that_were_never_run_are_no_success(
     """Those after the interrupted one, and one that was still being read."""
     # Another test in this process may have left its own handler.
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    runner = Runner(context_for(FakeCluster()), Output())
-    runner.run_all(Interrupted(["servers", "submit write a 1"]), "command")
-    assert runner.status is ExitStatus.FAILED
+    shell = Shell.with_context(context_for(FakeCluster()), Output())
+    shell.run_all(Interrupted(["servers", "submit write a 1"]), "command")
+    assert shell.exit_status is ExitStatus.FAILED
     assert "nothing was run from command 2 on" in capsys.readouterr().err
-    runner = Runner(context_for(FakeCluster()), Output())
+    shell = Shell.with_context(context_for(FakeCluster()), Output())
     monkeypatch.setattr(
         "raftudp_shell.running.line_runner.parse", lambda *_: signal.raise_signal(signal.SIGINT)
     )
-    runner.run_all(iter(["submit write a 1", "servers"]), "line")
-    assert runner.status is ExitStatus.FAILED
+    shell.run_all(iter(["submit write a 1", "servers"]), "line")
+    assert shell.exit_status is ExitStatus.FAILED
     assert "line 1: interrupted before it was run" in capsys.readouterr().err
 
 

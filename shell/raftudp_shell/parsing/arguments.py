@@ -111,13 +111,11 @@ COMMON_OPTIONS: Final = (HELP, JSON, ESCAPES)
 
 
 class ShellCommand(NamedTuple):
-    """One command: its words, its arguments, and the function that runs it."""
+    """The grammar of one command. The `do_*` method of its first word runs it."""
 
     words: tuple[str, ...]
     arguments: tuple[Argument, ...]
     help: str
-    code: str
-    """`FILE:FUNCTION` in `commands/`, or `FILE` if the function is `run`."""
     options: tuple[CommandOption, ...] = ()
     changes_state: bool = False
     """Whether it changes something, so that its outcome is unknown if it is interrupted."""
@@ -135,6 +133,8 @@ class ShellCommand(NamedTuple):
     """The words of the full command, if this is a shorter name for it."""
     other_names: tuple[str, ...] = ()
     """For help: `get` for `submit read`, and `submit read` for `get`."""
+    is_added: bool = False
+    """Whether it has only a method, which reads the rest of the line itself."""
 
     @property
     def description(self) -> str:
@@ -175,6 +175,10 @@ class Node:
         """Words that are commands elsewhere, and the end of a sentence that says where."""
         self.synonyms: dict[str, str] = {}
         """Words that are accepted in place of a child's name. They can't be abbreviated."""
+
+    @property
+    def is_added(self) -> bool:
+        return self.command is not None and self.command.is_added
 
     def commands(self) -> list[ShellCommand]:
         """All commands below this node, in the order of the table."""
@@ -310,7 +314,7 @@ def _refuse_unknown_option(command: ShellCommand, text: str, values: Sequence[st
     arguments = command.arguments[len(values) :]
     argument = arguments[0] if arguments else None
     kind = None if argument is None else argument.kind
-    if kind in (ArgumentKind.VALUE, ArgumentKind.PART) or not text.startswith("--"):
+    if kind in (ArgumentKind.VALUE, ArgumentKind.PART) or command.is_added or text[:2] != "--":
         return
     names = ", ".join(option.name for option in (*command.options, *COMMON_OPTIONS))
     message = f"'{text}' is not an option of '{' '.join(command.words)}', which has {names}"
@@ -331,8 +335,12 @@ def _option(command: ShellCommand, text: str) -> CommandOption | None:
 
 def _child(root: Node, node: Node, letters: str, *, has_more_words: bool) -> Node:
     """The word after `node` that `letters` mean."""
+    if letters in node.children:
+        return node.children[letters]
     found = candidates(node.children, node.synonyms.get(letters.lower(), letters.lower()))
     children = [node.children[word] for word in found]
+    # An added command takes no abbreviation away from the others.
+    children = [child for child in children if not child.is_added] or children
     preferred = [
         child for child in children if child.command is None or not child.command.has_low_priority
     ] or [child for child in children if child.command and child.command.alias_of]  # `d` is `del`
@@ -348,6 +356,46 @@ def _fitting(children: list[Node], *, has_more_words: bool) -> list[Node]:
     if len(words) < 2 or not all(word.startswith(words[0]) for word in words):
         return children
     return [child for child in children if bool(child.children) is has_more_words]
+
+
+def first_word(root: Node, line: str) -> tuple[str | None, str]:
+    """The whole name of a line's command, or None, and the text of its arguments.
+
+    A line that asks for help, such as `stop ?`, is for the command `help`.
+    """
+    line = line.lstrip()
+    if line.startswith("!") and "shell" in root.children:  # as `cmd` has it
+        return "shell", line[1:].strip()
+    if line.startswith("?"):
+        return "help", line[1:].strip()
+    words = split(line).words
+    _, texts = _without_common_options([word.text for word in words])
+    try:
+        node = locate(root, texts[:1], has_more_words=len(texts) > 1).node
+    except WrongUsage:
+        node = root
+    arguments = ""
+    if node is not root:
+        at = [word.text for word in words].index(texts[0])
+        rest = (
+            line[words[at + 1].start : words[-1].start] + words[-1].raw if words[at + 1 :] else ""
+        )
+        # An option such as --json may stand before the command.
+        arguments = " ".join(filter(None, [*(word.raw for word in words[:at]), rest]))
+    is_for_help = arguments in ("?", HELP.name) if node.is_added else _asks_for_help(root, words)
+    if is_for_help:
+        return "help", " ".join(node.path)
+    return (node.path[0] if node.path else None), arguments
+
+
+def _asks_for_help(root: Node, words: tuple[Word, ...]) -> bool:
+    if not any(word.raw.endswith("?") or word.text == HELP.name for word in words):
+        return False
+    try:
+        parsed = parse(root, Words(words, None))
+    except WrongUsage:
+        return False
+    return not isinstance(parsed, CommandCall) or parsed.command.words == ("help",)
 
 
 def parse(root: Node, line: str | Words) -> CommandCall | HelpWanted | None:

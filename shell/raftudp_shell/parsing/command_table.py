@@ -1,20 +1,6 @@
-"""The table of all commands. Parsing, help, `?` and completion use it.
+"""The grammar of all commands. Parsing, help, `?` and completion use it.
 
-To add a command:
-
-1. Write a file in `commands/`; `known_servers.py` is a short example. Its function `run` gets the
-   `CommandContext`, the arguments, and the given options as keywords (an option without a value has
-   its name as value). It returns a `CommandResult`, or raises `RaftudpError` or `WrongUsage`. An
-   optional function `failed_fields` returns the JSON fields after an error. `command_to_check`
-   returns the command that shows the outcome of an interrupted change; the default is `status`.
-   It returns None if this call changes nothing.
-2. Add a row to `_MORE`. Its commands change no abbreviation, and `help` names them after "More:".
-   Set `changes_state` if the command changes something: then its outcome is unknown after Ctrl-C.
-   The file is loaded when the command is used.
-3. Add a step with its line and its result to tests/suites/features/test_shell.py.
-4. Describe its JSON fields in raftudp/docs/reference/json-output.md. Add its first word to
-   `SECTIONS` in tests/suites/repository/generated/shell_commands.py, and update the manual's table:
-   `python -m tests.suites.repository.generated shell_commands`.
+shell/README.md has the steps for a new one.
 """
 
 from __future__ import annotations
@@ -65,21 +51,18 @@ _STATUS = ShellCommand(
     ("status",),
     (_NAME._replace(optional=True),),
     "state of all servers, or details of one",
-    "status",
     options=(CommandOption("--live", "update it every second, with the latest events"),),
 )
 _WHY = ShellCommand(
     ("why",),
     (),
     "why the cluster fails, and what to do",
-    "why",
     options=(CommandOption("--check", "fail if there is any problem"),),
 )
 _START = ShellCommand(
     ("start",),
-    (_NAME._replace(repeated=True),),
-    "start stopped servers",
-    "start",
+    (_NAME._replace(repeated=True, optional=True),),
+    "start stopped servers; without NAME, all",
     starts_or_stops=True,
     changes_state=True,
     has_low_priority=True,
@@ -89,7 +72,6 @@ _FORGET = ShellCommand(
     ("forget",),
     (_NAME._replace(repeated=True),),
     "wipe servers and restart them empty",
-    "recover:forget",
     starts_or_stops=True,
     options=(_YES,),
     changes_state=True,
@@ -99,7 +81,6 @@ _RECOVER = ShellCommand(
     ("recover",),
     (_NAME,),
     "after quorum loss, continue with NAME's data",
-    "recover:recover",
     options=(
         CommandOption(
             "--gone",
@@ -116,7 +97,6 @@ _INIT = ShellCommand(
     ("init",),
     (),
     "after total loss, create a new, empty cluster",
-    "recover:init",
     options=(_YES,),
     changes_state=True,
     is_in_overview=False,
@@ -129,7 +109,6 @@ def _fault(word: str, help_text: str, *options: CommandOption, ends: bool = Fals
         (word,),
         (_NAME._replace(repeated=True, optional=ends),),
         help_text,
-        f"faults:{word}",
         options,
         changes_state=True,
         starts_or_stops=True,
@@ -154,7 +133,6 @@ _READ = ShellCommand(
     ("submit", "read"),
     (_KEY,),
     "read a key",
-    "submit:read",
     options=(
         CommandOption("--raw", "print the value only, byte for byte"),
         _detail("--ttl", "also show when it expires, by its time to live or lease"),
@@ -166,7 +144,6 @@ _WRITE = ShellCommand(
     ("submit", "write"),
     (_KEY, _value("VALUE", "the new value")),
     "write a key",
-    "submit:write",
     options=(
         _file("VALUE"),
         _EXACT,
@@ -181,7 +158,6 @@ _DELETE = ShellCommand(
     ("submit", "delete"),
     (_KEY,),
     "delete a key",
-    "submit:delete",
     options=(
         CommandOption("--prefix", "delete all keys that begin with KEY", argument_name="PREFIX"),
         _YES._replace(is_in_usage=False),
@@ -192,7 +168,6 @@ _LIST = ShellCommand(
     ("submit", "list"),
     (_PREFIX,),
     "list keys in order",
-    "ls",
     options=(
         _detail("--keys", "print only the keys, one on each line"),
         _detail("--values", "print only the values, each with a line end"),
@@ -205,12 +180,11 @@ _FORMAT = _detail("--format", "jsonl, json, env, consul or etcd", "FORMAT")
 _FOR_MACHINE = (_EXACT, CommandOption("--raw", "print the result only, byte for byte"))
 _LEASE = Argument("ID", ArgumentKind.LEASE, "a lease, in hexadecimal, as 'lease list' shows it")
 _LEASES = (
-    ShellCommand(("lease",), (), "the same as 'lease list'", "lease"),
+    ShellCommand(("lease",), (), "the same as 'lease list'"),
     ShellCommand(
         ("lease", "grant"),
         (Argument("TIME", ArgumentKind.NUMBER, "its time to live: 30 (seconds), 10m, 2h"),),
         "create a lease for 'put --lease'",
-        "lease:grant",
         options=(CommandOption("--raw", "print only the ID"),),
         changes_state=True,
     ),
@@ -218,27 +192,24 @@ _LEASES = (
         ("lease", "run"),
         (Argument("COMMAND", ArgumentKind.FILE, "see 'raftudp lease run --help'", repeated=True),),
         "run a program with a new lease",
-        "lease:run_program",
         options=(_detail("--ttl", "the time to live of the lease", "TIME"),),
     ),
-    ShellCommand(("lease", "renew"), (_LEASE,), "restart its timer", "lease:renew"),
+    ShellCommand(("lease", "renew"), (_LEASE,), "restart its timer"),
     ShellCommand(
         ("lease", "keep-alive"),
         (_LEASE,),
         "renew it until Ctrl-C",
-        "lease:keep_alive",
         is_endless=True,
     ),
     ShellCommand(
         ("lease", "revoke"),
         (_LEASE,),
         "end it, and delete its keys",
-        "lease:revoke",
         options=(_YES,),
         changes_state=True,
     ),
-    ShellCommand(("lease", "show"), (_LEASE,), "its time left, and its keys", "lease:show"),
-    ShellCommand(("lease", "list"), (), "the IDs of all leases", "lease"),
+    ShellCommand(("lease", "show"), (_LEASE,), "its time left, and its keys"),
+    ShellCommand(("lease", "list"), (), "the IDs of all leases"),
 )
 _IN_QUEUE = Argument("ID", ArgumentKind.QUEUE, "", optional=True)
 _MORE = (
@@ -246,7 +217,6 @@ _MORE = (
         ("export",),
         (_PREFIX,),
         "print keys and values as a file",
-        "export",
         options=(
             _FORMAT,
             CommandOption("--file", "write to this file", "FILE"),
@@ -264,7 +234,6 @@ _MORE = (
             ),
         ),
         "write the keys of a file",
-        "import_",
         options=(
             _YES,
             _detail("--dry-run", "only show what would change"),
@@ -279,7 +248,6 @@ _MORE = (
         ("du",),
         (_PREFIX,),
         "which prefixes use the most space",
-        "du",
         options=(
             CommandOption("--count", "show N prefixes; the default is 20", "N"),
             _detail("--separators", "each of them ends a prefix; the default is /:", "CHARACTERS"),
@@ -293,7 +261,6 @@ _MORE = (
             Argument("BY", ArgumentKind.NUMBER, "such as 5 or -1; the default is 1", optional=True),
         ),
         "add to a counter; an absent key counts as 0",
-        "submit:increment",
         options=(
             CommandOption(
                 "--ttl", "if it has no expiry, delete it after TIME: 30, 10m, 2h", "TIME"
@@ -302,19 +269,17 @@ _MORE = (
         ),
         changes_state=True,
     ),
-    ShellCommand(("history",), (_KEY,), "the latest values of a key", "history"),
+    ShellCommand(("history",), (_KEY,), "the latest values of a key"),
     ShellCommand(
         ("revert",),
         (_KEY, Argument("REVISION", ArgumentKind.NUMBER, "as 'history KEY' shows it")),
         "give a key an earlier value again",
-        "history:revert",
         changes_state=True,
     ),
     ShellCommand(
         ("unlock",),
         (Argument("NAME", ArgumentKind.LOCK, "a lock, as 'locks' shows it"),),
         "free a lock that another client holds",
-        "locks:unlock",
         options=(_YES,),
         changes_state=True,
     ),
@@ -326,7 +291,6 @@ _MORE = (
             _IN_QUEUE._replace(help="a failed job to retry, or 'all'", repeated=True),
         ),
         "count jobs, show why they failed, or retry them",
-        "queue",
         options=(
             _detail("--count", "show N failed jobs; the default is 20", "N"),
             _detail("--all", "show or retry all failed jobs"),
@@ -337,7 +301,6 @@ _MORE = (
         ("call",),
         (_value("COMMAND", "what the state machine applies"),),
         "run a command of your own state machine",
-        "call:call",
         options=(_file("COMMAND"), *_FOR_MACHINE),
         changes_state=True,
     ),
@@ -345,44 +308,39 @@ _MORE = (
         ("ask",),
         (_value("QUERY", "what the state machine answers"),),
         "query your own state machine",
-        "call:ask",
         options=(_file("QUERY"), *_FOR_MACHINE, _detail("--stale", "any server may answer")),
     ),
     *_LEASES,
-    ShellCommand(("level",), (), "the feature level of the cluster", "level"),
+    ShellCommand(("level",), (), "the feature level of the cluster"),
     ShellCommand(
         ("level", "raise"),
         (),
         "allow the newest features; this prevents a downgrade",
-        "level:raise_level",
         options=(_YES,),
         changes_state=True,
     ),
 )
 """`help` only names these, and abbreviations mean the other commands first."""
-_EXIT = ShellCommand(("exit",), (), "leave the shell, like Ctrl-D", "exit")
+_EXIT = ShellCommand(("exit",), (), "leave the shell, like Ctrl-D")
 _REST = (
     ShellCommand(
         ("store",),
         (_NAME._replace(optional=True), _PREFIX),
         "data on each server, which may be behind",
-        "store",
     ),
     ShellCommand(
         ("log",),
-        (_NAME,),
-        "latest log entries of NAME and the others",
-        "log",
+        (_NAME._replace(optional=True),),
+        "latest log entries of NAME or the leader, and the others",
         options=(CommandOption("--count", "how many entries, up to 64; the default is 12", "N"),),
         is_in_overview=False,
         has_low_priority=True,
     ),
-    ShellCommand(("compare",), (), "check that all servers hold the same data", "compare"),
+    ShellCommand(("compare",), (), "check that all servers hold the same data"),
     ShellCommand(
         ("stop",),
         (_NAME._replace(repeated=True),),
         "stop servers",
-        "stop",
         starts_or_stops=True,
         options=(_YES,),
         changes_state=True,
@@ -394,7 +352,6 @@ _REST = (
         ("submit", "compare"),
         (_KEY, _value("OLD", "the expected value"), _value("NEW", "the new value")),
         "write NEW if the value is OLD",
-        "submit:compare",
         options=_FOR_LEASES,
         changes_state=True,
     ),
@@ -409,18 +366,14 @@ _REST = (
             ),
         ),
         "change several keys at once, or none",
-        "submit_transaction",
         changes_state=True,
     ),
     _LIST,
-    ShellCommand(
-        ("locks",), (), "who holds which lock, and until when", "locks", has_low_priority=True
-    ),
+    ShellCommand(("locks",), (), "who holds which lock, and until when", has_low_priority=True),
     ShellCommand(
         ("watch",),
         (_PREFIX,),
         "keys and their changes, until Ctrl-C",
-        "watch",
         options=(
             CommandOption("--count", "end after N lines", "N"),
             _detail("--changes", "leave out the keys at the beginning"),
@@ -431,23 +384,20 @@ _REST = (
         ("servers",),
         (),
         "known servers and their addresses",
-        "servers",
         is_in_overview=False,
     ),
-    ShellCommand(("leader",), (), "the current leader", "leader", is_in_overview=False),
+    ShellCommand(("leader",), (), "the current leader", is_in_overview=False),
     ShellCommand(
         ("leader", "transfer"),
         (_NAME,),
         "change the leader; 'leader' shows it",
-        "leader:transfer",
         changes_state=True,
     ),
-    ShellCommand(("members",), (), "members, and who votes; see also 'servers'", "members"),
+    ShellCommand(("members",), (), "members, and who votes; see also 'servers'"),
     ShellCommand(
         ("member", "remove"),
         (_MEMBER,),
         "remove a server until 'member add NAME'",
-        "members:remove",
         options=(_YES,),
         changes_state=True,
     ),
@@ -455,7 +405,6 @@ _REST = (
         ("member", "add"),
         (_MEMBER,),
         "let a removed server join again",
-        "members:add",
         changes_state=True,
         is_in_overview=False,
     ),
@@ -463,7 +412,6 @@ _REST = (
         ("help",),
         (Argument("WORD", ArgumentKind.TOPIC, "words of a command", optional=True, repeated=True),),
         "this list, or details of a command",
-        "help",
     ),
     _EXIT,
 )
@@ -527,3 +475,9 @@ def command_tree(*, with_start: bool) -> Node:
         )
         root.elsewhere["recover"] = f"{place}; 'status' shows the command that works here"
     return root
+
+
+def add_command(root: Node, name: str, docstring: str) -> None:
+    """Let help, completion and abbreviations know a `do_*` method that has no row."""
+    node = root.children[name] = Node((name,))
+    node.command = ShellCommand((name,), (), docstring.partition("\n")[0], is_added=True)

@@ -5,11 +5,11 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager
 from functools import cached_property
 from itertools import chain
 from threading import Timer
-from typing import TYPE_CHECKING, TextIO
+from typing import IO, TYPE_CHECKING
 
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.errors import RaftudpError
@@ -26,6 +26,8 @@ if TYPE_CHECKING:
     from rich.console import Console
     from rich.status import Status
 
+    from raftudp_shell.printing.screen import Screen
+
 PIPE_WIDTH = 80
 """Columns of tables are aligned for this width if there is no terminal. Longer cells stand out."""
 PROGRESS_DELAY_S = 1.0
@@ -35,7 +37,7 @@ REASON_DELAY_S = 0.2
 class _Stream:
     """Standard output or standard error. Plain lines are printed without loading `rich`."""
 
-    def __init__(self, file: TextIO) -> None:
+    def __init__(self, file: IO[str]) -> None:
         self.file = file
         is_forced = "FORCE_COLOR" in os.environ or "TTY_COMPATIBLE" in os.environ
         self.is_terminal = self.console.is_terminal if is_forced else file.isatty()
@@ -50,21 +52,53 @@ class _Stream:
         self.file.write(text)
         self.file.flush()
 
+    def write_bytes(self, data: bytes) -> None:
+        if (buffer := getattr(self.file, "buffer", None)) is None:  # such as a StringIO
+            self.write(text_of(data))
+            return
+        self.file.flush()
+        buffer.write(data)
+        buffer.flush()
+
 
 class Output:
     """Standard output and standard error, in the form that the options choose."""
 
-    def __init__(self, *, as_json: bool = False, has_pager: bool = False) -> None:
-        """`has_pager`: show long results in a pager, if the terminal has too few lines for them."""
+    def __init__(self, *, as_json: bool = False) -> None:
         self._as_json = as_json
-        self._has_pager = has_pager
-        self.release_terminal: Callable[[], AbstractContextManager[None]] = nullcontext
-        """Gives the terminal its usual settings in a block, for the pager."""
-        self._out = _Stream(sys.stdout)
+        self._release_terminal: Callable[[], AbstractContextManager[None]] | None = None
+        """Only while there is a pager. It gives the terminal its usual settings in a block."""
+        self._results = _Stream(sys.stdout)
+        self.results_file: Callable[[], IO[str]] = lambda: self._results.file
+        """A program can replace the `stdout` of its shell at any time."""
         self._errors = _Stream(sys.stderr)
         self._waiting: _Spinner | None = None
         self._is_line_open = False
         """Whether a long result ended within its `items`, because it could not all be read."""
+
+    @property
+    def _out(self) -> _Stream:
+        if (file := self.results_file()) is not self._results.file:
+            self._results = _Stream(file)
+        return self._results
+
+    @contextmanager
+    def with_pager(
+        self, release_terminal: Callable[[], AbstractContextManager[None]]
+    ) -> Iterator[None]:
+        """In this block, show a result in a pager if the terminal has too few lines for it."""
+        self._release_terminal = release_terminal
+        try:
+            yield
+        finally:
+            self._release_terminal = None
+
+    def whole_screen(self) -> AbstractContextManager[Screen]:
+        """Take over the terminal in a block."""
+        from raftudp_shell.printing.screen import whole_screen
+
+        self.end_progress()
+        return whole_screen()
 
     @contextmanager
     def as_json(self, wanted: bool) -> Iterator[None]:
@@ -114,8 +148,7 @@ class Output:
 
     def _print(self, part: TextPart) -> None:
         if isinstance(part, bytes) and not self.is_terminal:
-            self._out.file.buffer.write(part)
-            self._out.file.buffer.flush()
+            self._out.write_bytes(part)
         elif isinstance(part, bytes):
             self._out.write(visible_lines(text_of(part).removesuffix("\n")) + "\n")
         elif isinstance(part, Unwrapped):
@@ -136,13 +169,13 @@ class Output:
         texts = iter(result.json_texts if self._as_json else result.texts(layout))
         if result.is_raw and self.is_terminal:
             texts = map(visible_lines, texts)
-        has_pager = self._has_pager and self.is_terminal and result.is_paged
+        release_terminal = self._release_terminal if self.is_terminal and result.is_paged else None
         first: list[str] = []
-        while has_pager and (text := next(texts, None)) is not None:
+        while release_terminal and (text := next(texts, None)) is not None:
             first.append(text)
             if sum(text.count("\n") for text in first) >= self._out.console.height:
                 self.end_progress()
-                with self.release_terminal():
+                with release_terminal():
                     _show_in_pager(chain(first, texts))
                 return
         for text in filter(None, chain(first, texts)):

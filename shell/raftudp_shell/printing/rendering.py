@@ -7,7 +7,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterable
-from typing import TextIO
+from typing import IO
 
 from rich.console import Console, RenderableType
 from rich.table import Table
@@ -69,7 +69,7 @@ def print_text(text: str, console: Console, head: str = "") -> None:
             console.print(line[start:], soft_wrap=True)
 
 
-def console(stream: TextIO) -> Console:
+def console(stream: IO[str]) -> Console:
     """A console without markup. If it is no terminal, nothing is wrapped, unless COLUMNS is set.
 
     A terminal has the size that it says itself. LINES and COLUMNS may have an older one: programs
@@ -91,7 +91,7 @@ def console(stream: TextIO) -> Console:
     )
 
 
-def _has_size(terminal: TextIO) -> bool:
+def _has_size(terminal: IO[str]) -> bool:
     """Whether a terminal knows its size. Serial lines and some containers do not."""
     try:
         return all(os.get_terminal_size(terminal.fileno()))

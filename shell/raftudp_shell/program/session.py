@@ -5,7 +5,7 @@ from __future__ import annotations
 import io
 import sys
 from collections.abc import Mapping, Sequence
-from contextlib import AbstractContextManager
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
@@ -19,22 +19,19 @@ from raftudp.diagnosis.places import NOWHERE, Places, Prompt
 from raftudp.errors import TextError
 from raftudp.system.kubernetes.config_map_names import namespace_of
 from raftudp.system.network.addresses import parse_named_servers
-from raftudp_shell.parsing.command_table import command_tree
+from raftudp_shell.parsing.command_lines import joined_lines
 from raftudp_shell.parsing.words import Words
 from raftudp_shell.printing.command_results import ExitStatus
 from raftudp_shell.printing.output import Output
-from raftudp_shell.reading.command_lines import joined_lines
-from raftudp_shell.running.context import CommandContext
-from raftudp_shell.running.line_runner import Runner
-from raftudp_shell.running.lookups import Lookups
+from raftudp_shell.running.context import context_of
 from raftudp_shell.running.servers import Servers
-from raftudp_shell.running.signals import ending_by_signals
+from raftudp_shell.running.signals import Ended, ending_by_signals
 from raftudp_shell.running.value_files import ENCODING_ADVICE, input_once
+from raftudp_shell.shell import Shell
 
 if TYPE_CHECKING:
     from raftudp.operations.local.controls import Controls
     from raftudp.operations.local.process_manager import ProcessManager
-    from raftudp_shell.printing.screen import Screen
 
 
 def connect(connection: ConnectionSettings, timeout_s: float) -> Client:
@@ -94,56 +91,43 @@ def run_shell(
     commands of `raftudp up`. `places` and `program`: for recommended commands.
     """
     start_collecting()
-    servers = Servers(client, named, processes, controls)
-    lookups = Lookups(client, servers)
     if processes is not None:
         places = places._replace(prompt=Prompt.SHELL_OF_UP, programs=programs_directory())
     has_screen = sys.stdin.isatty() and sys.stdout.isatty() and not as_json
-    is_typed = has_screen and not commands
-    output = Output(as_json=as_json, has_pager=is_typed)
-
-    if is_typed and processes is None:
-        places = places._replace(prompt=Prompt.SHELL, programs=programs_directory())
-
     can_ask = has_screen and all(isinstance(command, Words) for command in commands)  # no -c
-    context = CommandContext(
-        command_tree(with_start=processes is not None),
-        client,
-        servers,
-        lookups,
-        processes,
-        places,
-        output.note,
-        partial(ask_user, output) if can_ask else None,
-        input_once() if commands else None,
-        output.show,
-        partial(_take_screen, output) if has_screen else None,
-        output.width,
-        output.is_terminal,
-        timeout_s,
-        program,
+    output, servers = Output(as_json=as_json), Servers(client, named, processes, controls)
+    context = context_of(client, output, servers, with_start=processes is not None)._replace(
+        processes=processes,
         controls=controls,
+        places=places,
+        ask=partial(ask_user, output) if can_ask else None,
+        read_input=input_once() if commands else None,
+        take_screen=output.whole_screen if has_screen else None,
+        timeout_s=timeout_s,
+        program=program,
     )
-    if is_typed:
-        from raftudp_shell.reading.prompt.session import Console
-
-        return Console(context, output).interact()
-    runner = Runner(context, output)
+    shell = Shell.with_context(context, output)
+    if has_screen and not commands:
+        with suppress(Ended):
+            names = ", ".join(context.lookups.names())
+            where = f" on {names}" if names else ""
+            shell.cmdloop(f"raftudp shell{where}. 'help' or '?' lists the commands.")
+        return shell.exit_status
     if isinstance(sys.stdin, io.TextIOWrapper):
         sys.stdin.reconfigure(encoding="utf-8", errors="surrogateescape")
     if commands:
-        runner.run_all(commands, "command" if len(commands) > 1 else "")
-    else:
-        try:
-            lines = read_lines(cast("Chunks", sys.stdin.buffer), encoding)
-            runner.run_all(joined_lines(lines), "line")
-        except TextError as error:
-            output.error(f"standard input can't be read ({error}); {ENCODING_ADVICE}")
-            return max(runner.status, ExitStatus.WRONG_USAGE)
-        except OSError as error:
-            output.error(f"standard input can't be read ({error.strerror})")
-            return max(runner.status, ExitStatus.FAILED)
-    return runner.status
+        shell.run_all(commands, "command" if len(commands) > 1 else "")
+        return shell.exit_status
+    try:
+        lines = read_lines(cast("Chunks", sys.stdin.buffer), encoding)
+        shell.run_all(joined_lines(lines), "line")
+    except TextError as error:
+        output.error(f"standard input can't be read ({error}); {ENCODING_ADVICE}")
+        return max(shell.exit_status, ExitStatus.WRONG_USAGE)
+    except OSError as error:
+        output.error(f"standard input can't be read ({error.strerror})")
+        return max(shell.exit_status, ExitStatus.FAILED)
+    return shell.exit_status
 
 
 def ask_user(output: Output, question: str) -> str:
@@ -156,10 +140,3 @@ def ask_user(output: Output, question: str) -> str:
     except (EOFError, KeyboardInterrupt):
         output.new_line()
         return ""
-
-
-def _take_screen(output: Output) -> AbstractContextManager[Screen]:
-    from raftudp_shell.printing.screen import whole_screen
-
-    output.end_progress()
-    return whole_screen()

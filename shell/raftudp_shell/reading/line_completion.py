@@ -26,7 +26,7 @@ def complete(
     """
     before, word = last_word(line)
     return word.start, [
-        _typed(text, word.raw)
+        as_typed(text, word.raw)
         for text in next_words(root, before, word.text, names, keys, leases=leases)
     ]
 
@@ -89,7 +89,7 @@ def next_words(
     return found
 
 
-def _typed(text: str, raw: str) -> str:
+def as_typed(text: str, raw: str) -> str:
     """Quote `text` in the same way as `raw`, and add a space."""
     if isinstance(text, submit_transaction.Unfinished):
         return in_double_quotes(text)[:-1]

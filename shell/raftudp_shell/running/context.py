@@ -11,9 +11,10 @@ from raftudp.client.calls import TIMEOUT_S
 from raftudp.diagnosis.places import NOWHERE, Places
 from raftudp.errors import NotDone
 from raftudp_shell.parsing.arguments import YES, Node, WrongUsage
+from raftudp_shell.parsing.command_table import command_tree
 from raftudp_shell.parsing.words import split
 from raftudp_shell.printing.command_results import CommandResult, LongResult
-from raftudp_shell.printing.output import PIPE_WIDTH
+from raftudp_shell.printing.output import PIPE_WIDTH, Output
 from raftudp_shell.running.lookups import Lookups
 from raftudp_shell.running.servers import Servers
 from raftudp_shell.running.value_files import ReadInput, ReleaseTerminal
@@ -93,6 +94,22 @@ class CommandContext(NamedTuple):
         """
         if not is_given:
             require_confirmation(warning, self.say, self.ask, command and self.to_copy(command))
+
+
+def context_of(
+    client: Client, output: Output, servers: Servers | None = None, *, with_start: bool = False
+) -> CommandContext:
+    """The context for a client, without a terminal. `with_start`: under `raftudp up`."""
+    servers = servers or Servers(client, {}, None)
+    return CommandContext(
+        command_tree(with_start=with_start),
+        client,
+        servers,
+        Lookups(client, servers),
+        say=output.note,
+        show=output.show,
+        width=output.width,
+    )
 
 
 def require_confirmation(

@@ -44,7 +44,14 @@ LATER_FILES = {
     }
 }
 """By release: its files that the previous release lacks."""
-MOVED: dict[str, dict[str, str]] = {}
+_RUNNER_TO_SHELL = {
+    "raftudp_shell.line_runner import Runner": "raftudp_shell.shell import Shell",
+    "Runner(context": "Shell.with_context(context",
+    'runner.run("': 'runner.onecmd("',
+    "runner.status": "runner.exit_status",
+    '"is new", "leader")': '"is new")',
+}
+MOVED = {"0.10.0": _RUNNER_TO_SHELL, "0.11.0": _RUNNER_TO_SHELL}
 """By release: replacements in the old tests, for internal names that were moved or deleted."""
 EXCEPTIONS: dict[str, dict[str, str]] = {
     "0.10.0": {

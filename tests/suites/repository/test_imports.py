@@ -26,7 +26,6 @@ LOADED_BY_NAME = {
     "raftudp.common.start": "the program that its caller names",
     "raftudp.core.state_machines.loading": "a user's state machine",
     "raftudp.native": "the module in C",
-    "raftudp_shell.running.line_runner": "a command of the shell",
 }
 """The modules that use `import_module`, and what they load with it."""
 

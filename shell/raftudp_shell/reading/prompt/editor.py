@@ -35,7 +35,7 @@ from prompt_toolkit.keys import Keys
 from prompt_toolkit.layout import BufferControl, Layout, Window
 from prompt_toolkit.output import DummyOutput
 
-from raftudp_shell.reading.command_lines import CommandLines
+from raftudp_shell.parsing.command_lines import CommandLines
 from raftudp_shell.reading.prompt.display import PromptDisplay, PromptView
 from raftudp_shell.reading.prompt.editing_mode import editing_mode
 from raftudp_shell.reading.prompt.history_search import HistorySearch

@@ -1,26 +1,24 @@
-"""An interactive session: reads commands at the prompt and runs them."""
+"""Reads commands and answers at a terminal, with the line editor and its history."""
 
 from __future__ import annotations
 
-import cmd
 import signal
-from contextlib import closing, suppress
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
 
 import click
 
-from raftudp_shell.printing.command_results import ExitStatus
-from raftudp_shell.printing.output import Output
+from raftudp.diagnosis.environment import programs_directory
+from raftudp.diagnosis.places import Prompt
+from raftudp_shell.parsing.command_lines import END_OF_INPUT, InputLine
 from raftudp_shell.reading.prompt.editor import LineCancelled, LineEditor
 from raftudp_shell.reading.prompt.history import SharedHistory
 from raftudp_shell.reading.prompt.keyboard import Keyboard
-from raftudp_shell.reading.prompt.suggestions import Suggestions
+from raftudp_shell.reading.prompt.suggestions import Suggestions, WordChoices
 from raftudp_shell.reading.prompt.terminal import PromptTerminal
-from raftudp_shell.running.context import CommandContext
 from raftudp_shell.running.line_runner import Runner
 from raftudp_shell.running.signals import Ended
 
-_END_OF_INPUT = "EOF"
-"""The line that means Ctrl-D for a `cmd.Cmd`."""
 _BEFORE_LOSS = (
     "That deletes all keys, because they are only in memory. To save them first:\n"
     "export --file keys.jsonl"
@@ -28,90 +26,84 @@ _BEFORE_LOSS = (
 _AFTER_LOSS = "The keys were only in memory. Next time, --data-directory DIR keeps them."
 
 
-class Console(cmd.Cmd):
-    """An interactive session at a terminal."""
+class TerminalSession:
+    """The terminal of standard input and standard output, while the shell's loop runs."""
 
-    prompt = "raftudp> "
-
-    def __init__(self, context: CommandContext, output: Output) -> None:
-        super().__init__()
-        self._context = context
-        self._output = output
+    def __init__(self, runner: Runner, choices: WordChoices) -> None:
+        context = runner.context
+        self._runner = runner
+        self._output = runner.output
         self._terminal = PromptTerminal()
-        self._runner = Runner(
-            context._replace(ask=self._ask, release_terminal=self._terminal.released), output
-        )
         self._keyboard = Keyboard(self._terminal.descriptor)
-        self._history = SharedHistory(output.note)
+        self._history = SharedHistory(self._output.note)
         self._loses_keys = context.processes is not None and not context.processes.has_disks
         suggestions = Suggestions(
-            context.command_tree, context.lookups, loses_keys=self._loses_keys
+            context.command_tree, context.lookups, choices, loses_keys=self._loses_keys
         )
         self._editor = LineEditor(self._terminal, self._keyboard, self._history, suggestions)
         self._is_leaving = False
         """Whether the last key was Ctrl-C on an empty line."""
-        output.release_terminal = self._terminal.released
 
-    def interact(self) -> ExitStatus:
-        """Run the session. Returns the highest exit status of its commands."""
+    @contextmanager
+    def opened(self) -> Iterator[None]:
+        """In this block, commands can ask questions, and use a pager or the whole screen."""
+        context = self._runner.context
+        places = context.places
+        if context.processes is None:
+            places = places._replace(prompt=Prompt.SHELL, programs=programs_directory())
+        self._runner.context = context._replace(
+            places=places,
+            ask=self._ask,
+            take_screen=self._output.whole_screen,
+            release_terminal=self._terminal.released,
+        )
         before = signal.signal(signal.SIGINT, signal.default_int_handler)
         try:
-            with suppress(Ended), closing(self._editor), self._terminal.taken():
-                servers = ", ".join(self._context.lookups.names())
-                where = f" on {servers}" if servers else ""
-                self.cmdloop(f"raftudp shell{where}. 'help' or '?' lists the commands.")
+            with (
+                suppress(Ended),
+                closing(self._editor),
+                self._terminal.taken(),
+                self._output.with_pager(self._terminal.released),
+            ):
+                yield
                 if self._loses_keys:
                     self._output.note(_AFTER_LOSS)
         finally:
             signal.signal(signal.SIGINT, before)
-        return self._runner.status
+            self._runner.context = context
 
-    def cmdloop(self, intro: object = None) -> None:
-        """Run commands until `exit`, Ctrl-D, or Ctrl-C twice on an empty line."""
-        if intro:
-            self._terminal.write(f"{intro}\n")
+    def read(self, prompt: str) -> InputLine:
+        """The next command. Ctrl-D ends the input, and so does Ctrl-C twice on an empty line."""
+        if self._runner.was_interrupted:
+            self._runner.was_interrupted = False
+            self._keyboard.discard()
         while True:
             try:
-                if self.onecmd(self._read()):
-                    return
+                text = self._editor.read(prompt)
+            except EOFError:
+                return END_OF_INPUT
             except LineCancelled as cancelled:
                 if self._is_leaving and cancelled.was_empty:
-                    return
+                    return END_OF_INPUT
                 self._is_leaving = cancelled.was_empty
                 if self._is_leaving:
                     loss = f".\n{_BEFORE_LOSS}" if self._loses_keys else ""
                     self._output.note(f"Ctrl-C again, Ctrl-D or 'exit' leaves the shell{loss}")
-            except KeyboardInterrupt:
-                self._keyboard.discard()
-                self._output.new_line()
-                if self._is_leaving:
-                    return
+            else:
+                text = text.removeprefix("\N{BYTE ORDER MARK}").removesuffix("\n")
+                self._is_leaving = False
+                self._history.add(text)
+                return InputLine(text)
 
-    def onecmd(self, line: str) -> bool:
-        """Run a command. Returns True if the session ends."""
-        self._is_leaving = False
-        if line == _END_OF_INPUT:
-            return True
-        if line.strip() == "clear":
-            if not self._terminal.is_dumb:
-                click.clear()
-            return False
-        goes_on = self._runner.run(line)
-        if self._runner.was_interrupted:
-            self._keyboard.discard()
-        return not goes_on
+    def interrupt(self) -> bool:
+        """Called for Ctrl-C outside of the editor and of commands. True ends the session."""
+        self._keyboard.discard()
+        self._output.new_line()
+        return self._is_leaving
 
-    def _read(self) -> str:
-        try:
-            line = (
-                self._editor.read(self.prompt)
-                .removeprefix("\N{BYTE ORDER MARK}")
-                .removesuffix("\n")
-            )
-        except EOFError:
-            return _END_OF_INPUT
-        self._history.add(line)
-        return line
+    def clear(self) -> None:
+        if not self._terminal.is_dumb:
+            click.clear()
 
     def _ask(self, question: str) -> str:
         """Read the answer to a question. Empty after Ctrl-C or Ctrl-D."""

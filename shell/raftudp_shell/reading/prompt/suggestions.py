@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from prompt_toolkit.completion import Completion
@@ -16,9 +17,11 @@ from raftudp_shell.parsing.arguments import (
     locate,
 )
 from raftudp_shell.parsing.words import split
-from raftudp_shell.reading.line_completion import complete, last_word
+from raftudp_shell.reading.line_completion import as_typed, complete, last_word
 from raftudp_shell.running.lookups import Lookups
 
+WordChoices = Callable[[str], list[str] | None]
+"""What the `complete_*` methods offer for a line. None if its command has none."""
 _HINTED_CHARACTERS_MAXIMUM: Final = 10_000
 """A longer line is not parsed after each key."""
 
@@ -26,11 +29,19 @@ _HINTED_CHARACTERS_MAXIMUM: Final = 10_000
 class Suggestions:
     """Hints and completions for the prompt. Each method takes the line up to the cursor."""
 
-    def __init__(self, root: Node, lookups: Lookups, *, loses_keys: bool = False) -> None:
+    def __init__(
+        self,
+        root: Node,
+        lookups: Lookups,
+        choices: WordChoices = lambda _: None,
+        *,
+        loses_keys: bool = False,
+    ) -> None:
         """`loses_keys`: the data of the cluster ends with this shell."""
         self._loses_keys = loses_keys
         self._root = root
         self._lookups = lookups
+        self._choices = choices
 
     def hint(self, line: str) -> str:
         """The words that can still follow. It does not ask the cluster."""
@@ -69,8 +80,11 @@ class Suggestions:
     def completions(self, line: str) -> list[Completion]:
         """The choices for the last word, with their help. It may wait a second for the cluster."""
         lookups = self._lookups
-        start, texts = complete(self._root, line, lookups.names, lookups.keys, lookups.leases)
         before, word = last_word(line)
+        if (choices := self._choices(line)) is None:
+            start, texts = complete(self._root, line, lookups.names, lookups.keys, lookups.leases)
+        else:
+            start, texts = word.start, [as_typed(text, word.raw) for text in choices]
         position = self._locate(before)
         if position is None:
             return []
@@ -82,7 +96,8 @@ class Suggestions:
         for option in (*position.further_options, *COMMON_OPTIONS):
             labels[option.name] = option.usage, option.help
         # As in a command, an abbreviation means the command's own option first.
-        if word.raw == OPTIONS_END or (word.raw.startswith("--") and not texts):
+        is_for_option = word.raw == OPTIONS_END or (word.raw.startswith("--") and not texts)
+        if is_for_option and not position.node.is_added:
             unused = [option.name for option in COMMON_OPTIONS if option.name not in before]
             texts += [f"{name} " for name in unused if name.startswith(word.raw)]
         return [

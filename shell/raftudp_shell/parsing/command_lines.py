@@ -1,19 +1,45 @@
-"""Joins the lines of a command whose value in quotes has several."""
+"""A command as it was read. A value in quotes can have several lines, which are joined."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.common.user_text import Undecodable
 from raftudp.limits import MIB
-from raftudp_shell.parsing.words import open_quote
+from raftudp_shell.parsing.words import Words, open_quote
 
 CHARACTERS_MAXIMUM: Final = 16 * MIB
 """A longer command has an unclosed quote. The largest value has a quarter of that with each byte as
 an escape sequence.
 """
 _REMARK: Final = "#"
+
+
+class InputLine(NamedTuple):
+    """The text of a command, and where it comes from."""
+
+    text: str
+    place: str = ""
+    """For errors, such as `line 3`."""
+    is_from_script: bool = False
+    words: Words | None = None
+    """The arguments of the program, which the user's own shell has split."""
+    problem: str = ""
+    """Why the line can't be decoded."""
+
+
+END_OF_INPUT: Final = InputLine("EOF")
+
+
+def script_line(given: str | Words | Undecodable, place: str) -> InputLine:
+    if isinstance(given, Words):
+        text = " ".join(word.raw for word in given.words)
+        return InputLine(text, place, is_from_script=True, words=given)
+    if isinstance(given, Undecodable):
+        problem = "" if is_remark(given.text) else given.cause
+        return InputLine(given.text, place, is_from_script=True, problem=problem)
+    return InputLine(given, place, is_from_script=True)
 
 
 class CommandLines:

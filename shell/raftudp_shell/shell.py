@@ -1,0 +1,487 @@
+"""The shell as a `cmd.Cmd`. Each command is a method, and a subclass can add or override one.
+
+A method imports its code when it runs, because imports take most of the time of a single command.
+The arguments, options and help texts are declared in `parsing.command_table`.
+"""
+
+from __future__ import annotations
+
+import cmd
+import inspect
+import sys
+import threading
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import nullcontext
+from typing import IO, TYPE_CHECKING, Any, Self
+
+from raftudp.client.blocking_client import Client
+from raftudp.client.client_base import settings_of
+from raftudp.common.user_text import Undecodable
+from raftudp_shell.parsing.arguments import first_word
+from raftudp_shell.parsing.command_lines import (
+    END_OF_INPUT,
+    InputLine,
+    is_remark,
+    joined_lines,
+    script_line,
+)
+from raftudp_shell.parsing.command_table import add_command
+from raftudp_shell.parsing.words import Words
+from raftudp_shell.printing.command_results import ExitStatus
+from raftudp_shell.printing.output import Output
+from raftudp_shell.running.context import CommandContext, context_of
+from raftudp_shell.running.line_runner import CommandCode, Runner
+from raftudp_shell.running.signals import Ended
+
+if TYPE_CHECKING:
+    from raftudp_shell.reading.prompt.session import TerminalSession
+
+
+class Shell(cmd.Cmd):
+    """The commands for one cluster: `Shell(Client()).cmdloop()`.
+
+    Results go to `stdout`, and errors to `sys.stderr`. The caller closes the client.
+    """
+
+    prompt = "raftudp> "
+
+    def do_status(self, arguments: str) -> None:
+        """Show the state of all servers, or the details of one."""
+        from raftudp_shell.running.commands import status
+
+        self._runner.run("status", arguments, status.run)
+
+    def do_store(self, arguments: str) -> None:
+        """Show the keys that each server itself holds."""
+        from raftudp_shell.running.commands import store
+
+        self._runner.run("store", arguments, store.run)
+
+    def do_stop(self, arguments: str) -> None:
+        """Stop servers."""
+        from raftudp_shell.running.commands import stop
+
+        self._runner.run("stop", arguments, stop.run)
+
+    def do_submit(self, arguments: str) -> None:
+        """Submit a read or a write to the cluster."""
+        from raftudp_shell.running.commands import ls, submit, submit_transaction
+
+        by_next_word: CommandCode = {
+            "read": submit.read,
+            "write": submit.write,
+            "delete": submit.delete,
+            "compare": submit.compare,
+            "transaction": submit_transaction.run,
+            "list": ls.run,
+        }
+        self._runner.run("submit", arguments, by_next_word)
+
+    # ---- keys, leases, locks and queues
+
+    def do_get(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import submit
+
+        self._runner.run("get", arguments, submit.read)
+
+    def do_put(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import submit
+
+        self._runner.run("put", arguments, submit.write)
+
+    def do_set(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import submit
+
+        self._runner.run("set", arguments, submit.write)
+
+    def do_del(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import submit
+
+        self._runner.run("del", arguments, submit.delete)
+
+    def do_increment(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import submit
+
+        self._runner.run("increment", arguments, submit.increment)
+
+    def do_ls(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import ls
+
+        self._runner.run("ls", arguments, ls.run)
+
+    def do_du(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import du
+
+        self._runner.run("du", arguments, du.run)
+
+    def do_watch(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import watch
+
+        self._runner.run("watch", arguments, watch.run)
+
+    def do_history(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import history
+
+        self._runner.run("history", arguments, history.run)
+
+    def do_revert(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import history
+
+        self._runner.run("revert", arguments, history.revert)
+
+    def do_export(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import export
+
+        self._runner.run("export", arguments, export.run)
+
+    def do_import(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import import_
+
+        self._runner.run("import", arguments, import_.run)
+
+    def do_lease(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import lease
+
+        by_next_word: CommandCode = {
+            "": lease.run,
+            "list": lease.run,
+            "show": lease.show,
+            "grant": lease.grant,
+            "renew": lease.renew,
+            "keep-alive": lease.keep_alive,
+            "revoke": lease.revoke,
+            "run": lease.run_program,
+        }
+        self._runner.run("lease", arguments, by_next_word)
+
+    def do_locks(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import locks
+
+        self._runner.run("locks", arguments, locks.run)
+
+    def do_unlock(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import locks
+
+        self._runner.run("unlock", arguments, locks.unlock)
+
+    def do_queue(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import queue
+
+        self._runner.run("queue", arguments, queue.run)
+
+    def do_call(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import call
+
+        self._runner.run("call", arguments, call.call)
+
+    def do_ask(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import call
+
+        self._runner.run("ask", arguments, call.ask)
+
+    # ---- the cluster
+
+    def do_why(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import why
+
+        self._runner.run("why", arguments, why.run)
+
+    def do_log(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import log
+
+        self._runner.run("log", arguments, log.run)
+
+    def do_compare(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import compare
+
+        self._runner.run("compare", arguments, compare.run)
+
+    def do_servers(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import servers
+
+        self._runner.run("servers", arguments, servers.run)
+
+    def do_leader(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import leader
+
+        self._runner.run("leader", arguments, {"": leader.run, "transfer": leader.transfer})
+
+    def do_members(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import members
+
+        self._runner.run("members", arguments, members.run)
+
+    def do_member(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import members
+
+        self._runner.run("member", arguments, {"add": members.add, "remove": members.remove})
+
+    def do_level(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import level
+
+        self._runner.run("level", arguments, {"": level.run, "raise": level.raise_level})
+
+    # ---- only in the shell of `raftudp up`
+
+    def do_start(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import start
+
+        self._runner.run("start", arguments, start.run)
+
+    def do_kill(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import faults
+
+        self._runner.run("kill", arguments, faults.kill)
+
+    def do_pause(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import faults
+
+        self._runner.run("pause", arguments, faults.pause)
+
+    def do_resume(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import faults
+
+        self._runner.run("resume", arguments, faults.resume)
+
+    def do_cut(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import faults
+
+        self._runner.run("cut", arguments, faults.cut)
+
+    def do_heal(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import faults
+
+        self._runner.run("heal", arguments, faults.heal)
+
+    def do_forget(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import recover
+
+        self._runner.run("forget", arguments, recover.forget)
+
+    def do_recover(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import recover
+
+        self._runner.run("recover", arguments, recover.recover)
+
+    def do_init(self, arguments: str) -> None:
+        from raftudp_shell.running.commands import recover
+
+        self._runner.run("init", arguments, recover.init)
+
+    # ---- the session
+
+    def do_help(self, arg: str) -> None:
+        """List the commands, or explain one: by its `help_*` method, docstring or declaration."""
+        from raftudp_shell.running.commands.help import run
+
+        if arg in self._added or hasattr(self, f"help_{arg}"):
+            super().do_help(arg)
+        else:
+            self._runner.run("help", arg, run)
+
+    def do_clear(self, arguments: str) -> None:
+        if self._session is None or arguments:
+            self._runner.run("clear", arguments, {})  # the parser says why it is refused
+        else:
+            self._session.clear()
+
+    def do_exit(self, arguments: str) -> bool:
+        from raftudp_shell.running.commands.exit import run
+
+        return self._runner.run("exit", arguments, run)
+
+    def do_quit(self, arguments: str) -> bool:
+        return self.do_exit(arguments)
+
+    def do_EOF(self, _arguments: str) -> bool:  # noqa: N802  # `cmd` has chosen the name
+        return True
+
+    def __init__(
+        self,
+        client: Client,
+        completekey: str | None = "tab",
+        stdin: IO[str] | None = None,
+        stdout: IO[str] | None = None,
+        *,
+        runner: Runner | None = None,
+    ) -> None:
+        """`runner` is for raftudp's own programs, which have options such as `--json`."""
+        super().__init__(completekey or "", stdin, stdout)
+        self.client = client
+        if runner is None:
+            output = Output()
+            places, timeout_s = settings_of(client)
+            context = context_of(client, output)._replace(places=places, timeout_s=timeout_s)
+            runner = Runner(context, output)
+        self._runner = runner
+        runner.output.results_file = lambda: self.stdout
+        self._tree = runner.context.command_tree
+        self._session: TerminalSession | None = None
+        names = (name.removeprefix("do_") for name in self.get_names() if name.startswith("do_"))
+        self._added = [name for name in names if self._is_added(name)]
+        """The commands that have a method, and no row in the table."""
+        for name in self._added:
+            add_command(self._tree, name, inspect.getdoc(getattr(self, f"do_{name}")) or "")
+
+    @classmethod
+    def with_context(cls, context: CommandContext, output: Output) -> Self:
+        return cls(context.client, runner=Runner(context, output))
+
+    @property
+    def exit_status(self) -> ExitStatus:
+        """The highest exit status of the commands so far."""
+        return self._runner.status
+
+    def _is_added(self, name: str) -> bool:
+        if name in self._tree.children or name == "EOF":
+            return False
+        # `do_kill` exists in each shell, but is a command only under `raftudp up`.
+        return name not in self._tree.elsewhere or self._is_overridden(name)
+
+    def _is_overridden(self, name: str) -> bool:
+        return getattr(type(self), f"do_{name}", None) is not getattr(Shell, f"do_{name}", None)
+
+    # ---- from a line to its method
+
+    def parseline(self, line: str) -> tuple[str | None, str | None, str]:
+        """The command's whole name, its arguments and the line: `sta ss-0` is for `do_status`."""
+        source = self._runner.line
+        if not line.strip(" \t\r\n") or is_remark(line):
+            return None, None, ""
+        # `precmd` may have changed the case. In a script, the word is a mistake.
+        is_end = line.upper() == "EOF" if source is END_OF_INPUT else line == "EOF"
+        if is_end and not source.is_from_script:
+            return "EOF", "", "EOF"
+        if line.strip() == "clear":
+            return "clear", "", line
+        name, arguments = first_word(self._tree, line)
+        return name, arguments, line
+
+    def onecmd(self, line: str) -> bool:
+        """Run a line. Errors of raftudp and Ctrl-C are reported, and not raised."""
+        name, arguments, _ = self.parseline(line)
+        is_users = name is not None and (name in self._added or self._is_overridden(name))
+        # A user's method may call `input`, or start a program.
+        terminal = self._runner.context.release_terminal() if is_users else nullcontext()
+        stop = False
+        with self._runner.running(line, name, arguments, is_users=is_users), terminal:
+            stop = super().onecmd(line)
+        return stop or self._runner.is_ended
+
+    def emptyline(self) -> bool:
+        """Do nothing. `cmd` would repeat the last command, which may be a write."""
+        return False
+
+    def default(self, line: str) -> None:
+        """Say why the line is no command."""
+        self._runner.refuse(line)
+
+    def completenames(self, text: str, *_ignored: Any) -> list[str]:
+        return [name for name in self._tree.children if name.lower().startswith(text.lower())]
+
+    def complete_help(self, *arguments: Any) -> list[str]:
+        from raftudp_shell.reading.line_completion import last_word, next_words
+
+        text, line, _start, end = arguments
+        words = next_words(
+            self._tree, last_word(line[:end])[0], text, tuple, lambda _: (), leases=tuple
+        )
+        topics = (name for name in self.get_names() if name.startswith(f"help_{text}"))
+        return [*dict.fromkeys([*words, *(name.removeprefix("help_") for name in topics)])]
+
+    def _choices(self, line: str) -> list[str] | None:
+        """For the line editor, what `complete` does for `readline`. None: the grammar decides."""
+        from raftudp_shell.reading.line_completion import last_word
+
+        if not self.completekey:
+            return []
+        before, word = last_word(line)
+        name = self.parseline(line[: word.start])[0]
+        fallback = self.completedefault if name in self._added else None
+        complete = getattr(self, f"complete_{name}", fallback) if before else self.completenames
+        if complete is None:
+            return None
+        return complete(word.text, line, word.start, len(line)) or []
+
+    # ---- where the lines come from
+
+    def cmdloop(self, intro: object = None) -> None:
+        """As in `cmd`, but a terminal gets raftudp's line editor in place of `readline`."""
+        self.preloop()
+        if intro is not None:
+            self.intro = intro
+        if self._can_edit_lines():
+            self._run_at_terminal()
+        else:
+            self._show_intro()
+            self.run_all(joined_lines(self._prompted_lines()), "line")
+        self.postloop()
+
+    def run_all(self, lines: Iterable[str | Words | Undecodable], place: str = "") -> None:
+        """Run the lines of a pipe or of `-c`, until `exit` or Ctrl-C.
+
+        `place`: the word for a line, which errors name with its number. Ctrl-C between two lines is
+        a normal end, unless more lines are known to follow.
+        """
+        number = 0
+        try:
+            if self._run_queued():
+                return
+            for number, given in enumerate(lines, start=1):
+                line = script_line(given, f"{place} {number}" if place else "")
+                if self._run_line(line) or self._runner.was_interrupted or self._run_queued():
+                    return
+            self._run_line(END_OF_INPUT)
+        except (KeyboardInterrupt, Ended):
+            if isinstance(lines, Sequence) and number < len(lines):
+                self._runner.skip_rest(f" from {place} {number + 1} on" if place else "")
+
+    def _run_at_terminal(self) -> None:
+        from raftudp_shell.reading.prompt.session import TerminalSession
+
+        session = self._session = TerminalSession(self._runner, self._choices)
+        try:
+            with session.opened():
+                self._show_intro()
+                stop = False
+                while not stop:
+                    try:
+                        stop = self._run_queued() or self._run_line(session.read(self.prompt))
+                    except KeyboardInterrupt:
+                        stop = session.interrupt()
+        finally:
+            self._session = None
+
+    def _run_line(self, line: InputLine) -> bool:
+        with self._runner.reading(line):
+            if line.problem:  # a method would get damaged text
+                self._runner.refuse(line.text)
+                return False
+            text = self.precmd(line.text)
+            stop = self.postcmd(self.onecmd(text), text)
+        self.stdout.flush()
+        return stop
+
+    def _run_queued(self) -> bool:
+        while self.cmdqueue:
+            if self._run_line(InputLine(self.cmdqueue.pop(0))):
+                return True
+        return False
+
+    def _can_edit_lines(self) -> bool:
+        if not self.use_rawinput or (self.stdin, self.stdout) != (sys.stdin, sys.stdout):
+            return False
+        # The editor handles signals, which only the main thread can do.
+        is_main_thread = threading.current_thread() is threading.main_thread()
+        return is_main_thread and self.stdin.isatty() and self.stdout.isatty()
+
+    def _show_intro(self) -> None:
+        if self.intro:
+            print(self.intro, file=self.stdout, flush=True)
+
+    def _prompted_lines(self) -> Iterator[str]:
+        while True:
+            print(self.prompt, end="", file=self.stdout, flush=True)
+            if not (line := self.stdin.readline()):
+                return
+            yield line.removeprefix("\N{BYTE ORDER MARK}").rstrip("\r\n")

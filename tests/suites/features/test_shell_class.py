@@ -1,0 +1,153 @@
+"""What Python's manual says about `cmd.Cmd` holds for `Shell`."""
+
+from __future__ import annotations
+
+import io
+import sys
+from importlib import import_module
+from pathlib import Path
+
+import pexpect
+import pytest
+
+from raftudp import Client
+from raftudp_shell.old_paths import MOVED
+from raftudp_shell.parsing.command_table import command_tree
+from raftudp_shell.parsing.words import words_of
+from raftudp_shell.shell import Shell
+from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment
+from tests.suites.manual import block
+
+pytestmark = pytest.mark.every_python
+
+
+class MyShell(Shell):
+    prompt = "> "
+
+    def do_greet(self, name: str) -> None:
+        """Say hello."""
+        print("hello", name, file=self.stdout)
+
+    def do_stop(self, arguments: str) -> None:
+        print("not", arguments, file=self.stdout)
+
+    def do_get(self, arguments: str) -> None:
+        super().do_get(f"app/{arguments}")
+
+    def do_list(self, _: str) -> None:
+        self.client.get("")
+
+    def do_shell(self, command: str) -> None:
+        print("would run", command, file=self.stdout)
+
+    def help_rules(self) -> None:
+        print("none", file=self.stdout)
+
+
+def printed(shell: Shell, line: str) -> str:
+    shell.stdout = io.StringIO()
+    assert not shell.onecmd(line)
+    return shell.stdout.getvalue()
+
+
+@pytest.mark.parametrize(
+    ("line", "text"),
+    [
+        ("greet  it's 'A'  --json ? ", "hello it's 'A'  --json ?\n"),
+        ("GRE Ada", "hello Ada\n"),
+        ("g a --raw", "1"),
+        ("read a --raw", "1"),
+        ("--json stop ss-0", "not --json ss-0\n"),
+        ("!date", "would run date\n"),
+        ("help rules", "none\n"),
+        *((line, "Say hello.\n") for line in ("help greet", "?greet", "greet ?", "greet --help")),
+        ("# greet", ""),
+    ],
+)
+def test_a_line_reaches_its_method(other: Client, line: str, text: str) -> None:
+    other.put("app/a", "1")
+    shell = MyShell(other)
+    assert printed(shell, line) == text
+    assert printed(shell, "") == "" and shell.exit_status == 0
+
+
+def test_each_command_has_a_method() -> None:
+    methods = [name.removeprefix("do_") for name in vars(Shell) if name.startswith("do_")]
+    assert methods[:4] == ["status", "store", "stop", "submit"]
+    assert {*command_tree(with_start=True).children} <= {*methods}
+
+
+def test_results_and_help_go_to_stdout(other: Client) -> None:
+    Shell(other, stdout=(buffer := io.StringIO())).onecmd("status")
+    assert "leader" in buffer.getvalue()
+    assert "Say hello." in printed(MyShell(other), "help")
+    assert "greet" not in (plain := printed(Shell(other), "help")) and "kill" not in plain
+    for line in ("stop --help", "stop ?", "?stop"):
+        assert "stop NAME" in printed(MyShell(other), line)
+    assert MyShell(other).complete_help("r", "help r", 5, 6) == ["revert", "rules"]
+
+
+def test_an_error_of_the_client_is_reported(
+    other: Client, capsys: pytest.CaptureFixture[str]
+) -> None:
+    shell = MyShell(other)
+    assert printed(shell, "list") == "" and shell.exit_status == 1
+    assert capsys.readouterr().err.startswith("Error: ")
+
+
+def test_the_loop_calls_its_hooks(other: Client) -> None:
+    class Hooked(MyShell):
+        def preloop(self) -> None:
+            self.cmdqueue.append("greet Queue")
+
+        def precmd(self, line: str) -> str:
+            return line.lower()
+
+        def postcmd(self, stop: bool, line: str) -> bool:
+            seen.append((line, stop))
+            return stop or line == "greet last"
+
+        def postloop(self) -> None:
+            self.stdout.write("bye")
+
+    seen, buffer = [], io.StringIO()
+    shell = Hooked(other, stdin=io.StringIO("greet Ada\r\n"), stdout=buffer)
+    shell.cmdloop("welcome")
+    assert buffer.getvalue() == "welcome\nhello queue\n> hello ada\n> bye"
+    assert seen == [("greet queue", False), ("greet ada", False), ("eof", True)]
+    shell.run_all([words_of(["put", "A", "B C"]), "greet last", "del a"])
+    assert other.get("a").value == b"b c"
+
+
+def test_the_example_of_the_guide_at_a_terminal(
+    cluster: RealCluster, other: Client, tmp_path: Path
+) -> None:
+    other.put("colour", "red")
+    asking = "    def do_name(self, _):\n        print(input('name? ').upper())\n\n    def do_greet"
+    program = block("guides/use/shell.md", "class MyShell").text.replace("    def do_greet", asking)
+    settings = clean_environment() | {
+        "RAFTUDP_SERVERS": cluster.servers,
+        "RAFTUDP_KEY_FILE": str(cluster.key_file),
+        "HOME": str(tmp_path),
+        "TERM": "xterm",
+    }
+    with pexpect.spawn(
+        sys.executable, ["-c", program], env=settings, encoding="utf-8", timeout=4 * TIMEOUT_S
+    ) as terminal:
+        for prompt, keys, answer in (
+            ("raftudp> ", "gre\tA\t\r", "hello Ada .*red"),
+            ("raftudp> ", "help\r", "Say hello."),
+            ("raftudp> ", "name\r", "\n"),
+            ("name? ", "grace\r", "GRACE"),
+            ("raftudp> ", "sta\r", "leader"),
+            ("raftudp> ", "\x04", pexpect.EOF),
+        ):
+            terminal.expect_exact(prompt)
+            terminal.send(keys)
+            terminal.expect(answer)
+        assert terminal.wait() == 0
+
+
+def test_the_old_paths_give_the_same_modules() -> None:
+    for old, new in MOVED.items():
+        assert import_module(old) is import_module(new)
