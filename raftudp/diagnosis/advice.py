@@ -125,6 +125,12 @@ MEMBER_APART = Case(
     "The leader {leader} gets no answer from {servers}, although this client does.",
     "Check their addresses and keys, and that firewalls admit UDP between them in both directions.",
 )
+JUST_STARTED = Case(
+    "catching-up",
+    "{servers} {servers:has|have} just started, and the leader {leader} has not heard"
+    " {servers:it|them} yet.",
+    "Wait a few seconds, and ask again.",
+)
 OTHER_CLUSTER = Case(
     "other-cluster",
     "{servers} at {addresses} {servers:has|have} the data of another cluster than {others}.",

@@ -42,6 +42,8 @@ from raftudp.version import parse_reported_version
 SAFE_MEMBERS: Final = 3
 """With fewer members, any failure stops the cluster."""
 RECENT_US: Final = 5_000_000
+JUST_STARTED_S: Final = 30
+"""The leader may need this long to find a new process: the DNS of Kubernetes caches addresses."""
 SLOW_DISK_US: Final = 250_000
 LONG_WAIT_US: Final = 500_000
 """A replica whose requests wait so long for their turn is overloaded."""
@@ -439,7 +441,17 @@ def _absent_members(evidence: Evidence, leader: StatusAnswer) -> Iterator[Findin
         yield _missing(advice.ONLY_COPY, evidence, outside, members=members, leader=leader.name)
     if apart := [n for n in evidence.heard_us if n in answers and not _is_heard(evidence, n)]:
         yield versions.ignored_members(leader, [answers[name] for name in apart])
-        yield advice.MEMBER_APART.found(servers=apart, leader=leader.name)
+        unexplained = [name for name in apart if not _has_just_started(evidence, name)]
+        case = advice.MEMBER_APART if unexplained else advice.JUST_STARTED
+        yield case.found(servers=unexplained or apart, leader=leader.name)
+
+
+def _has_just_started(evidence: Evidence, name: str) -> bool:
+    """Whether its start explains why the leader does not hear a server."""
+    if evidence.processes is not None and evidence.processes.cut_off:
+        return False
+    uptime_s, heard_us = evidence.answers[name].uptime_s, evidence.heard_us[name]
+    return uptime_s < JUST_STARTED_S and (heard_us is None or heard_us > uptime_s * 1_000_000)
 
 
 def expiring_certificate(reports: Sequence[CertificateReport]) -> Finding:

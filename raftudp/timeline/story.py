@@ -208,6 +208,8 @@ class _Leadership:
         elif event.name == "pre_campaign" or event.state == "no-quorum":
             if self._gap is not None or not self._leader:
                 self._begin_gap(event, is_certain=True)
+        elif event.name == "timeout" and event.other and event.other == self._leader:
+            self._successor = event.server  # a leader that has stopped may not have told it
         elif event.server == self._leader:
             self._handle_leader(event)
         if self._gap is not None:

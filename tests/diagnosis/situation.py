@@ -109,6 +109,7 @@ class Situation(FakeCluster):
             cluster=CLUSTER._replace(epoch=int(words.get("epoch", 1))),
             last_log_index=int(words.get("index", 4)),
             version=words.get("version", "0.11.0"),
+            uptime_s=int(words.get("uptime_s", 75)),
             is_open="closed" not in self.options,
             is_dismissed="removed" in words,
             followers=tuple(

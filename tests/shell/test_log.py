@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from typing import Any
+
 import pytest
 
-from raftudp.formats.wire.admin_messages import LogEntry, SummarisedEntry
+from raftudp.client.results import ServerReport
+from raftudp.formats.wire.admin_messages import HistoryAnswer, LogEntry, SummarisedEntry
 from raftudp_shell.printing.command_results import ExitStatus
 from tests.shell.fakes import Captured, FakeCluster, printed_json, run
 
@@ -92,3 +96,50 @@ def test_what_entries_do(capsys: Captured) -> None:
         "    2  command     2    1!",
     ]
     assert printed_json(capsys, fake, "log ss-1")[0]["entries"][0]["summary"] == "put [b]"
+
+
+def test_without_a_name_it_is_the_log_of_the_leader(capsys: Captured) -> None:
+    fake = FakeCluster(leader="ss-1", logs=cluster().logs)
+    assert printed_json(capsys, fake, "log")[0]["name"] == "ss-1"
+    assert run(FakeCluster(lost="quorum-lost"), "log") is ExitStatus.FAILED
+    assert "log ss-0" in capsys.readouterr().err
+
+
+class IdleCluster(FakeCluster):
+    """Two writes, and then only ticks, in two terms."""
+
+    entries = (
+        *(SummarisedEntry(1, "command", f"put {key}") for key in "ab"),
+        *(SummarisedEntry(term, "command", "tick") for term in [1] * 198 + [2] * 100),
+    )
+
+    def status(self, **_: object) -> list[ServerReport]:
+        first = super().status()[0]
+        assert first.answer is not None
+        return [first._replace(answer=first.answer._replace(last_log_index=len(self.entries)))]
+
+    def ask_history(self, servers: Iterable[str], **options: Any) -> dict[str, HistoryAnswer]:
+        last = options["last_index"]
+        told = self.entries[:last][-options["entries_maximum"] :]
+        return dict.fromkeys(servers, HistoryAnswer(1, 300, last - len(told) + 1, told, ()))
+
+
+def test_ticks_are_folded_for_people_only(capsys: Captured) -> None:
+    run(IdleCluster(), "log ss-0 --count 3")
+    out = capsys.readouterr().out
+    assert [line.rstrip() for line in out.splitlines()[1:4]] == [
+        "      2  command     1  put b",
+        "  3-200  command     1  198 ticks",
+        "201-300  command     2  100 ticks",
+    ]
+    assert "A tick records" in out
+    entries = printed_json(capsys, IdleCluster(), "log ss-0 --count 3")[0]["entries"]
+    assert [entry["index"] for entry in entries] == [298, 299, 300]
+
+
+def test_the_search_for_writes_is_limited(
+    capsys: Captured, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("raftudp_shell.running.commands.log.EARLIER_PAGES", 1)
+    run(IdleCluster(), "log ss-0")
+    assert "225-300" in capsys.readouterr().out.splitlines()[1]

@@ -286,3 +286,11 @@ def test_several_servers_start_at_once(capsys: Captured) -> None:
     run(FakeCluster(durability="disk"), "start ss-1 ss-2", processes=processes, as_json=True)
     lines = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
     assert [line["name"] for line in lines] == ["ss-1", "ss-2"]
+
+
+def test_start_without_a_name_starts_all_stopped_servers(capsys: Captured) -> None:
+    processes = FakeProcessManager(ended={"ss-1", "ss-2"})
+    assert run(FakeCluster(), "start", processes=processes) is ExitStatus.DONE
+    assert processes.started == ["ss-1", "ss-2"]
+    assert run(FakeCluster(), "start", processes=FakeProcessManager()) is ExitStatus.FAILED
+    assert "no server is stopped" in capsys.readouterr().err

@@ -149,3 +149,20 @@ def test_repetitions_are_counted_but_changes_and_audit_lines_are_not(is_text: bo
     advised = texts(*({"state": NOT_INITIALISED, "what_to_do": one} for one in "aaab"))
     assert any(text.endswith("What to do: b") for text in advised)
     assert len(texts(*({"event": "audit", "keys": [key]} for key in "kkkkk"))) == 5
+
+
+@pytest.mark.parametrize(
+    ("selection", "advised"),
+    [(Selection(), "bc"), (Selection(level="warning"), "bc"), (Selection(True), "abc")],
+)
+def test_advice_is_obsolete_once_its_server_is_ready(selection: Selection, advised: str) -> None:
+    lines = (
+        line(1, server="ss-0", level="warning", state=NOT_INITIALISED, what_to_do="a"),
+        line(2, server="ss-1", level="warning", state=NOT_INITIALISED, what_to_do="b"),
+        line(3, server="ss-0", level="info", state="ready"),
+        line(4, server="ss-0", level="error", state="quorum-lost", what_to_do="c"),
+    )
+    merger = LogMerger(STARTED)
+    for one in parsed(lines, selection):
+        merger.add(one, 0)
+    assert [row[-1] for row in merger.due(math.inf) if "What to do" in row] == [*advised]

@@ -39,6 +39,10 @@ class MergedLine(NamedTuple):
     """The message without details. It is empty for a line that must never be folded."""
     is_note: bool = False
     """Whether it tells what Kubernetes did. Such a time is exact only to a second."""
+    ready_server: str = ""
+    """The server that has become ready, also if the line is not shown."""
+    without_advice: list[str] | None = None
+    """Replaces `texts` if the server is ready later."""
 
 
 class Selection(NamedTuple):
@@ -78,12 +82,16 @@ def parsed(lines: Iterable[str], selection: Selection) -> Iterator[MergedLine]:
         level = _level_in_text(plain[3]) if plain else str(fields.get("level", ""))
         latest[pod] = at, level if plain else ""
         shown = fields if selection.with_routine else without_routine(fields)
-        if shown is None or not selection.has(at, level):
-            yield MergedLine(at, "", [])
-            continue
         server = printable(str(fields.get("server", pod or GATEWAY) or pod))
+        ready = server if fields.get("state") == "ready" else ""
+        if shown is None or not selection.has(at, level):
+            yield MergedLine(at, "", [], ready_server=ready)
+            continue
         sentence = printable(_sentence(fields, is_text=bool(plain))) if level else ""
-        yield MergedLine(at, server, sentence_lines(shown), True, level, sentence)
+        line = MergedLine(at, server, sentence_lines(shown), True, level, sentence, False, ready)
+        if "state" in shown and "what_to_do" in shown and not selection.with_routine:
+            line = line._replace(without_advice=sentence_lines({**shown, "what_to_do": ""}))
+        yield line
 
 
 def _level_in_text(message: str) -> str:

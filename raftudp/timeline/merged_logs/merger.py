@@ -41,6 +41,8 @@ class LogMerger:
         self._past_ends_s = 0.0
         self._quiet_s = 0.0
         self._shown = NO_TIME
+        self._ready: dict[str, datetime] = {}
+        """When each server last became ready. That makes the advice on earlier states obsolete."""
         self._repetitions = Repetitions()
         self._rows = Rows(has_colours=has_colours)
 
@@ -48,6 +50,8 @@ class LogMerger:
         if line.has_own_time and line.at < self._started:
             self.expect_past(now_s)
         self._rows.width = max(self._rows.width, len(line.server))
+        if server := line.ready_server:
+            self._ready[server] = max(line.at, self._ready.get(server, NO_TIME))
         if line.texts:
             due_s = now_s + self._new_wait_s
             self._quiet_s = now_s + QUIET_S
@@ -70,6 +74,8 @@ class LogMerger:
             line = heapq.heappop(held)[3]
             if line.is_note:
                 line = line._replace(at=max(line.at, self._shown))
+            if line.without_advice and line.at < self._ready.get(line.server, NO_TIME):
+                line = line._replace(texts=line.without_advice)
             self._shown = line.at
             yield from self._repetitions.fold(line) if self._folds else [line]
         if now_s >= self._quiet_s:

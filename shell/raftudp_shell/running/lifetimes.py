@@ -7,9 +7,13 @@ from contextlib import contextmanager, suppress
 from math import ceil
 from typing import Final
 
+from raftudp.client import calls
+from raftudp.client.client_base import ClientBase
+from raftudp.client.coroutines import blocking
 from raftudp.client.inspection.json_fields import lease_text, parse_lease
 from raftudp.core.store.keys.items import Item
 from raftudp.errors import ClientError, LeaseNotFound
+from raftudp.formats.wire.client_messages import LifetimeAnswer
 from raftudp_shell.parsing.arguments import WrongUsage
 from raftudp_shell.parsing.texts import text_of, visible
 from raftudp_shell.running.context import CommandContext
@@ -36,11 +40,19 @@ def time_left_text(seconds: float) -> str:
     return text or "0s"
 
 
-def expiry_text(item: Item, left_s: float) -> str:
+def expiry_text(context: CommandContext, item: Item, left_s: float) -> str:
     """When a key expires, and why. The time of a lease is in whole seconds, as in `etcdctl`."""
     if item.lease:
         return f"expires in {time_left_text(int(left_s))}, with its lease {lease_text(item.lease)}"
-    return f"expires in {time_left_text(left_s)}; {MARGIN_NOTE}"
+    note = "" if _is_counter(context.client, item.key) else f"; {MARGIN_NOTE}"
+    return f"expires in {time_left_text(left_s)}{note}"
+
+
+def _is_counter(client: object, key: bytes) -> bool:
+    """Whether the key's time is from `increment`. No public method tells, so a stand-in can't."""
+    if not isinstance(client, ClientBase):
+        return False
+    return blocking(calls.run(client, calls.lifetime(key), LifetimeAnswer, None)).is_window
 
 
 def expiry_hint(context: CommandContext, *keys: bytes) -> str | None:

@@ -234,3 +234,11 @@ def test_export_and_import_treat_leases_as_times_to_live(client: Client, shell: 
 def test_a_new_cluster_has_the_newest_level(shell: Shell) -> None:
     """So `level raise` works in a script without `--yes`."""
     assert shell.json("level")["level"] == shell.json("level raise")["level"] == LEVEL_SUPPORTED
+
+
+def test_the_time_of_a_counter_has_no_margin(client: Client, shell: Shell) -> None:
+    client.increment("counter", ttl=3_600)
+    client.put("number", "1", ttl=3_600)
+    client.increment("number")
+    assert re.search(r"\(expires in \w+\)\n", shell("get counter --ttl"))
+    assert "20%" in shell("get number --ttl")

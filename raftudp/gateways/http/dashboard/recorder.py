@@ -57,6 +57,10 @@ class Recorder:
 
     def observe(self, evidence: Evidence, status_us: int, history_us: int) -> None:
         """Record one round of questions. Status and history were asked at these times."""
+        # A leader that stops between two rounds ran until its handover. Its successor knows when.
+        for past in (past for each in evidence.histories.values() for past in each.events):
+            if past.action == Action.TIMEOUT and past.other in self._records:
+                self._records[past.other].ran_at(history_us - past.ago_us)
         for server, address in evidence.addresses.items():
             record, answer = self._record_of(server), evidence.answers.get(server)
             if answer is not None:
@@ -97,16 +101,20 @@ class _ServerRecord:
         """Separate, so that a busy cluster does not push out its last failure."""
         self._answer: StatusAnswer | None = None
         self._answered_us = 0
-        self._returned_us = 0
+        self._ran_us = 0
         self._is_silent = False
         self._absence: Event | None = None
         """Why the server does not answer."""
         self._told_us: dict[PastEvent, int] = {}
         """The time of each event in its latest history."""
 
+    def ran_at(self, at_us: int) -> None:
+        """Record that another server heard this one at that time."""
+        self._ran_us = max(self._ran_us, at_us)
+
     def last_seen_us(self, now_us: int) -> int:
-        """When it answered last. If it never did, just before the answers of the others."""
-        return now_us - 1 if self._answer is None else max(self._answered_us, self._returned_us)
+        """When it was last known to run. If it never answered, just before the others did."""
+        return now_us - 1 if self._answer is None else max(self._answered_us, self._ran_us)
 
     def note(self, name: str, at_us: int) -> None:
         """Add an event that the server can't tell itself."""
@@ -117,7 +125,7 @@ class _ServerRecord:
         if name in {*ENDS_PROCESS, "paused", "unreachable"}:
             self._absence = event
         elif name in {"started", "resumed", "reachable"}:
-            self._absence, self._is_silent, self._returned_us = None, False, at_us
+            self._absence, self._is_silent, self._ran_us = None, False, at_us
         if name == "resumed" and self._answer is not None:
             self._set_role(self._answer, at_us)
 
@@ -173,7 +181,7 @@ class _ServerRecord:
             earlier_start_us = asked_us if self._absence is None else self._absence.at_us
         is_new = started_us > max(earlier_start_us + TOLERANCE_US, self._answered_us)
         if is_new and self._absence is None:
-            self.note("unreachable", self._answered_us)
+            self.note("unreachable", self.last_seen_us(asked_us))
         if self._absence is None:
             return
         if is_new or self._has_ended():

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final, NamedTuple
 
 from rich.console import Group, RenderableType
 from rich.text import Text
@@ -18,9 +18,15 @@ from raftudp_shell.parsing.texts import visible
 from raftudp_shell.printing.command_results import CommandResult, FailedCommand
 from raftudp_shell.printing.rendering import new_table
 from raftudp_shell.running.context import CommandContext
-from raftudp_shell.running.servers import named_error
+from raftudp_shell.running.servers import leader_of, named_error, require_answers
 
 ENTRIES_SHOWN: Final = 12
+EARLIER_PAGES: Final = 270
+"""Limits the search for the writes before ticks. So many requests cover the ticks of a day."""
+TICK: Final = "tick"
+TICK_NOTE: Final = (
+    "A tick records that time has passed, while a key or lease has a long time to live."
+)
 NOT_TOLD: Final = "does not tell its log: its version is too old"
 OTHER_ENTRY, ABSENT, IN_SNAPSHOT = "!", "-", "*"
 LOG_MARKS = {
@@ -30,12 +36,24 @@ LOG_MARKS = {
 }
 
 
-def run(context: CommandContext, letters: str, *, count: str = str(ENTRIES_SHOWN)) -> CommandResult:
-    """`log NAME [--count N]`."""
+class _Row(NamedTuple):
+    """One entry, or ticks that follow each other."""
+
+    first: int
+    last: int
+    kind: str
+    terms: list[str]
+    summary: str | None
+
+
+def run(
+    context: CommandContext, letters: str | None = None, *, count: str = str(ENTRIES_SHOWN)
+) -> CommandResult:
+    """`log [NAME] [--count N]`."""
     if not (count.isascii() and count.isdecimal() and 0 < int(count) <= LOG_ENTRIES_MAXIMUM):
         raise WrongUsage(f"--count needs a whole number from 1 to {LOG_ENTRIES_MAXIMUM}")
     wanted = int(count)
-    name = context.servers.resolve(letters)
+    name = _leader(context) if letters is None else context.servers.resolve(letters)
     reports = sorted(context.servers.ask(), key=lambda report: report.name != name)
     status = reports[0].answer
     if status is None:
@@ -56,22 +74,52 @@ def run(context: CommandContext, letters: str, *, count: str = str(ENTRIES_SHOWN
         if report.server not in answers
     ]
     objects = [_fields(report, answers.get(report.server)) for report in reports]
-    return CommandResult(_text(logs, last_index - wanted + 1, errors), objects)
+    rows = _folded(_rows([log for _, log in logs], last_index - wanted + 1))
+    rows = _filled(context, [server for server in servers if server in answers], rows, wanted)
+    return CommandResult(_text(logs, rows, errors), objects)
 
 
-def _text(
-    logs: Sequence[tuple[str, HistoryAnswer]], first_index: int, errors: Sequence[str]
-) -> RenderableType:
-    """Like figure 7 of the Raft paper, with a column for each server: its terms."""
-    names, known = zip(*logs, strict=True)
-    table = new_table()
-    table.add_column("INDEX", justify="right", no_wrap=True)
-    table.add_column("KIND", no_wrap=True)
-    for name in names:
-        table.add_column(visible(name), justify="right", no_wrap=True)
-    if any(isinstance(one, SummarisedEntry) for log in known for one in log.entries):
-        table.add_column("DOES", overflow="fold")
-    marks: set[str] = set()
+def _leader(context: CommandContext) -> str:
+    reports = require_answers(context.servers.ask())
+    if leader := leader_of(reports):
+        return context.servers.resolve(leader.name)
+    name = next(report.name for report in reports if report.answer is not None)
+    raise NotDone(f"there is no leader now, so name a server:\n{context.to_copy(f'log {name}')}")
+
+
+def _filled(
+    context: CommandContext, servers: Sequence[str], rows: list[_Row], wanted: int
+) -> list[_Row]:
+    """Fill the room that folded ticks have left with earlier entries."""
+    if all(row.first == row.last for row in rows):
+        return rows
+    for _ in range(EARLIER_PAGES):
+        if len(rows) >= wanted or (end := rows[0].first) == 1:
+            break
+        answers = context.client.ask_history(
+            servers, last_index=end - 1, entries_maximum=LOG_ENTRIES_MAXIMUM, with_summaries=True
+        )
+        logs = [answers[server] for server in servers if server in answers]
+        if len(logs) < len(servers) or not logs[0].entries:
+            break
+        earlier = _rows(logs, max(logs[0].first_index, end - LOG_ENTRIES_MAXIMUM))
+        rows = _folded([*(row for row in earlier if row.last < end), *rows])
+    return rows[-wanted:]
+
+
+def _folded(rows: Iterable[_Row]) -> list[_Row]:
+    """Join ticks, unless that would hide a new term or a difference between the logs."""
+    found: list[_Row] = []
+    for row in rows:
+        if found and found[-1].summary == row.summary == TICK and found[-1].terms == row.terms:
+            found[-1] = found[-1]._replace(last=row.last)
+        else:
+            found.append(row)
+    return found
+
+
+def _rows(known: Sequence[HistoryAnswer], first_index: int) -> Iterator[_Row]:
+    """A row for each index. The other logs are compared with the first one."""
     last = max(log.first_index + len(log.entries) - 1 for log in known)
     for index in range(max(1, first_index), last + 1):
         cells = [_entry_at(log, index) for log in known]
@@ -86,13 +134,34 @@ def _text(
                 f"{term}{OTHER_ENTRY}" if cell in entries and cell not in same else term
                 for cell, term in zip(cells[1:], terms[1:], strict=True)
             ]
-        marks.update(mark for mark in LOG_MARKS for term in terms if mark in term)
-        table.add_row(str(index), visible(kind), *terms, *map(Text, summaries[:1]))
+        yield _Row(index, index, visible(kind), terms, summaries[0] if summaries else None)
+
+
+def _text(
+    logs: Sequence[tuple[str, HistoryAnswer]], rows: Sequence[_Row], errors: Sequence[str]
+) -> RenderableType:
+    """Like figure 7 of the Raft paper, with a column for each server: its terms."""
+    names, known = zip(*logs, strict=True)
+    table = new_table()
+    table.add_column("INDEX", justify="right", no_wrap=True)
+    table.add_column("KIND", no_wrap=True)
+    for name in names:
+        table.add_column(visible(name), justify="right", no_wrap=True)
+    if any(isinstance(one, SummarisedEntry) for log in known for one in log.entries):
+        table.add_column("DOES", overflow="fold")
+    for first, last, kind, terms, summary in rows:
+        if first < last:
+            table.add_row(f"{first}-{last}", kind, *terms, f"{last - first + 1:,} ticks")
+        else:
+            table.add_row(str(first), kind, *terms, *([Text(summary)] if summary else []))
+    marks = {mark for row in rows for term in row.terms for mark in LOG_MARKS if mark in term}
     owner = visible(names[0])
     notes = [Text(f"{owner} knows that entries up to index {known[0].commit_index} are committed.")]
     notes += [
         Text(f"{mark} {text.format(owner)}") for mark, text in LOG_MARKS.items() if mark in marks
     ]
+    if any(row.summary == TICK for row in rows):
+        notes.append(Text(TICK_NOTE))
     notes += [Text(visible(error)) for error in errors]
     return Group(table, Text(""), *notes)
 

@@ -15,9 +15,13 @@ failed_fields = failed_action
 
 
 def run(context: CommandContext, *letters: str) -> CommandResult:
-    """`start NAME [NAME...]`."""
+    """`start [NAME...]`. Without a name, it starts all stopped servers."""
     assert context.processes is not None
     names = tuple(dict.fromkeys(context.servers.resolve(each) for each in letters))
+    if not names:
+        names = tuple(n for n in context.servers.known() if not context.processes.is_running(n))
+    if not names:
+        raise NotDone("no server is stopped")
     context.servers.refuse_paused(names)
     has_disks = context.processes.has_disks
     known = Evidence(context.servers.ask()).best_informed if has_disks else None

@@ -65,7 +65,7 @@ def read(
     notes = f"  ({numbers})"
     if ttl and (left_s := context.client.lifetime(item.key)) is not None:
         fields["left_s"] = round(left_s, 3)
-        notes += f"  ({expiry_text(item, left_s)})"
+        notes += f"  ({expiry_text(context, item, left_s)})"
     if raw:
         return CommandResult(item.value, [fields])
     lines = _value_lines(context, key, item.value)

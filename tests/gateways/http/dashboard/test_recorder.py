@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftudp.core.consensus.vocabulary import NO_MEMBERSHIP
-from raftudp.diagnosis.evidence import Evidence
+from raftudp.diagnosis.evidence import Evidence, LocalProcesses
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.formats.wire.admin_messages import HistoryAnswer, PastEvent
 from raftudp.formats.wire.client_messages import LeaderHint, StatusAnswer
@@ -128,3 +128,24 @@ def test_a_pre_vote_has_its_own_role(term: int, past: list[tuple[float, str]], r
     recorder = Recorder()
     answer(recorder, 10, *past, role="candidate", term=term)
     assert roles(recorder)[-1] == role
+
+
+@pytest.mark.parametrize("then", ["stopped", "silent", "restarted"])
+def test_a_handover_between_two_rounds_is_no_outage(then: str) -> None:
+    """Only the successor can still tell of it."""
+    recorder = Recorder()
+    old = ServerReport("b:1", "b", FOLLOWER._replace(name="b", role="leader", uptime_s=10), None)
+    recorder.observe(Evidence([old]), 10 * SECOND, 10 * SECOND)
+    new = ServerReport("a:1", "a", FOLLOWER._replace(role="leader", term=3), None)
+    old = old._replace(answer=FOLLOWER._replace(name="b") if then == "restarted" else None)
+    past = PastEvent(400_000, "Timeout", 3, "b", ""), PastEvent(360_000, "BecomeLeader", 3, "", "")
+    evidence = Evidence(
+        [old, new],
+        histories={"a:1": HistoryAnswer(0, 5, 6, (), past)},
+        processes=LocalProcesses(["b"], False) if then == "stopped" else None,
+    )
+    for _ in range(2):
+        recorder.observe(evidence, 12 * SECOND, 12 * SECOND)
+    assert "b handed over to a, the leader of term 3" in sentences(recorder)
+    outages = story(recorder.events(), 999 * SECOND).outages
+    assert [(one.server, one.from_us) for one in outages] == [("b", 11_600_000)]
