@@ -276,8 +276,12 @@ class Shell(cmd.Cmd):
 
         if arg in self._added or hasattr(self, f"help_{arg}"):
             super().do_help(arg)
-        else:
-            self._runner.run("help", arg, run)
+            return
+        self._runner.run("help", arg, run)
+        if not arg:
+            self.print_topics(self.misc_header, self._topics(), 15, 80)
+        elif self._is_overridden(arg) and getattr(self, f"do_{arg}").__doc__:
+            super().do_help(arg)
 
     def do_clear(self, arguments: str) -> None:
         if self._session is None or arguments:
@@ -291,7 +295,9 @@ class Shell(cmd.Cmd):
         return self._runner.run("exit", arguments, run)
 
     def do_quit(self, arguments: str) -> bool:
-        return self.do_exit(arguments)
+        from raftudp_shell.running.commands.exit import run
+
+        return self._runner.run("quit", arguments, run)
 
     def do_EOF(self, _arguments: str) -> bool:  # noqa: N802  # `cmd` has chosen the name
         return True
@@ -365,7 +371,7 @@ class Shell(cmd.Cmd):
         terminal = self._runner.context.release_terminal() if is_users else nullcontext()
         stop = False
         with self._runner.running(line, name, arguments, is_users=is_users), terminal:
-            stop = super().onecmd(line)
+            stop = not is_remark(line) and super().onecmd(line)
         return stop or self._runner.is_ended
 
     def emptyline(self) -> bool:
@@ -386,8 +392,12 @@ class Shell(cmd.Cmd):
         words = next_words(
             self._tree, last_word(line[:end])[0], text, tuple, lambda _: (), leases=tuple
         )
-        topics = (name for name in self.get_names() if name.startswith(f"help_{text}"))
-        return [*dict.fromkeys([*words, *(name.removeprefix("help_") for name in topics)])]
+        return [*words, *(topic for topic in self._topics() if topic.startswith(text))]
+
+    def _topics(self) -> list[str]:
+        """What has a `help_*` method, and is no command."""
+        names = (one.removeprefix("help_") for one in self.get_names() if one.startswith("help_"))
+        return [name for name in names if name not in self._tree.children]
 
     def _choices(self, line: str) -> list[str] | None:
         """For the line editor, what `complete` does for `readline`. None: the grammar decides."""

@@ -10,10 +10,11 @@ from pathlib import Path
 import pexpect
 import pytest
 
-from raftudp import Client
+from raftudp import Client, OutcomeUnknown
 from raftudp_shell.old_paths import MOVED
 from raftudp_shell.parsing.command_table import command_tree
 from raftudp_shell.parsing.words import words_of
+from raftudp_shell.running.signals import Ended
 from raftudp_shell.shell import Shell
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment
 from tests.suites.manual import block
@@ -29,6 +30,7 @@ class MyShell(Shell):
         print("hello", name, file=self.stdout)
 
     def do_stop(self, arguments: str) -> None:
+        """Never."""
         print("not", arguments, file=self.stdout)
 
     def do_get(self, arguments: str) -> None:
@@ -81,6 +83,8 @@ def test_results_and_help_go_to_stdout(other: Client) -> None:
     Shell(other, stdout=(buffer := io.StringIO())).onecmd("status")
     assert "leader" in buffer.getvalue()
     assert "Say hello." in printed(MyShell(other), "help")
+    assert "rules" in printed(MyShell(other), "help")
+    assert "Never." in printed(MyShell(other), "help stop")
     assert "greet" not in (plain := printed(Shell(other), "help")) and "kill" not in plain
     for line in ("stop --help", "stop ?", "?stop"):
         assert "stop NAME" in printed(MyShell(other), line)
@@ -93,6 +97,26 @@ def test_an_error_of_the_client_is_reported(
     shell = MyShell(other)
     assert printed(shell, "list") == "" and shell.exit_status == 1
     assert capsys.readouterr().err.startswith("Error: ")
+
+
+@pytest.mark.parametrize("error", [OutcomeUnknown("late", "7"), KeyboardInterrupt(), Ended()])
+def test_an_unfinished_method_has_an_unknown_outcome(other: Client, error: BaseException) -> None:
+    class Failing(Shell):
+        def do_fail(self, _: str) -> None:
+            raise error
+
+    shell = Failing(other)
+    assert shell.onecmd("fail") == isinstance(error, Ended) and shell.exit_status == 3
+
+
+def test_a_script_runs_queued_lines_and_goes_on_after_eof(other: Client) -> None:
+    class Playing(MyShell):
+        def do_play(self, line: str) -> None:
+            self.cmdqueue.append(line)
+
+    shell = Playing(other, stdout=(buffer := io.StringIO()))
+    shell.run_all(["play greet Ada", "EOF", "greet Grace"])
+    assert buffer.getvalue() == "hello Ada\nhello Grace\n" and shell.exit_status == 2
 
 
 def test_the_loop_calls_its_hooks(other: Client) -> None:

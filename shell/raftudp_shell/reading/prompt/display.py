@@ -8,6 +8,7 @@ prompt again after Enter, breaks long lines, and needs seconds for each key in a
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
@@ -178,7 +179,7 @@ class PromptDisplay:
     def _position(self, text: str) -> tuple[int, int]:
         """The row and column after a text that the terminal wraps."""
         row, column, columns = 0, 0, self._terminal.size.columns
-        for character in text:
+        for character in re.sub(r"\x1b\[[0-9;]*m", "", text):  # a user's prompt may have colours
             width = get_cwidth(character)
             if character == "\n" or column + width > columns:
                 row, column = row + 1, 0
