@@ -7,7 +7,7 @@ Reading order:
 - `client_session`: the protocol of one client
 - `leadership`: finds the leader
 - `pending`: requests that wait for an answer. Their kinds are in `questions`, `range_reads`,
-  `change_requests` and `administrative_requests`
+  `change_requests`, `lock_waits` and `administrative_requests`
 - `window`: when requests are sent and repeated while replicas are busy
 - `writes`: each write runs exactly once; `feature_gate`: writes that need a feature level
 - `request_transport`: sends requests and receives answers, also those that are too large for one

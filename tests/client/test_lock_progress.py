@@ -282,7 +282,7 @@ def test_lost_changes_lead_to_another_attempt() -> None:
 def test_clients_that_wait_spread_their_attempts() -> None:
     """The longer a client has waited, the sooner it tries after a release.
 
-    It does not try if another client has the lock by then, except rarely to find the leader.
+    It does not try if another client has the lock by then.
     """
     lock = progress()
     lock.next_request(0, CLUSTER)
@@ -297,9 +297,6 @@ def test_clients_that_wait_spread_their_attempts() -> None:
         assert isinstance(lock.next_request(now_us, CLUSTER), ReadChanges)
         assert 0 < lock._try_us - now_us <= spread_us
         lock.receive(Changes((taken,), revision + 1, False), now_us)
-        if now_us != SECOND:  # that is too soon after the first time
-            assert isinstance(lock.next_request(now_us, CLUSTER), PutWithTtl)
-            lock.receive(Swapped(False, revision + 2, ""), now_us)
         assert isinstance(lock.next_request(now_us + SECOND, CLUSTER), ReadChanges)
     lock.receive(Changes((free,), 50, False), SECOND * 9)
     assert isinstance(lock.next_request(SECOND * 9 + SPREAD_US_MINIMUM, CLUSTER), PutWithTtl)
@@ -494,19 +491,26 @@ def test_the_leader_reports_the_remaining_time_to_live() -> None:
     assert world.ask(calls.lifetime(b"absent")).left_us is None
 
 
-def test_a_waiter_that_is_passed_over_finds_the_new_leader() -> None:
-    """The former leader reports only changes, while the new one gives each turn to the clients in
-    its queue. If the leader has no queue, the client must not write after each release.
-    """
+@pytest.mark.parametrize("has_history", [True, False])
+def test_a_waiter_leaves_an_old_follower_and_keeps_its_place(has_history: bool) -> None:
+    """Followers up to 0.11.0 answer as to a watch."""
     world = World()
-    revision = held(world).revision
+    held(world)
     lock = progress()
     step(world, lock)
+    place = expect(lock.next_request(world.now_us, CLUSTER), ReadChanges).after
+    world.ask(Delete(KEY))
+    revision = held(world).revision
     world.state.leader = "ss-1"
-    handover = (KeyChange(KEY, None, revision), KeyChange(KEY, b"9 other", revision))
-    requests = []
-    for _ in range(3):
-        lock.receive(Changes(handover, revision, more=False), world.now_us)
-        requests.append(type(step(world, lock)))
-    assert any(isinstance(request, LockWait) for request in world["ss-1"].received)
-    assert requests == [PutWithTtl, ReadChanges, ReadChanges]
+    world["ss-0"].knows_after = 0 if has_history else revision
+    step(world, lock)
+    (wait,) = (one for one in world["ss-1"].received if isinstance(one, LockWait))
+    assert wait.after == place and wait.wait_ms
+
+
+def test_an_empty_answer_does_not_move_a_waiter() -> None:
+    lock = progress()
+    lock.next_request(0, CLUSTER)
+    lock.receive(Swapped(False, 10, ""), 0)
+    lock.receive(Changes((), 20, False), 0)
+    assert expect(lock.next_request(0, CLUSTER), ReadChanges).after == 10

@@ -128,13 +128,13 @@ def test_the_watches_of_etcd_s_api_ask_the_leader() -> None:
     assert asked == {"ss-0"}
 
 
-def test_without_a_leader_it_watches_the_key() -> None:
-    """At one replica, which is asked to wait for changes from the second request on."""
+def test_a_waiter_searches_for_the_leader() -> None:
+    """It asks no other replica for its turn."""
     world = changed()
-    world.session._search.leader = None
-    for _ in range(3):
-        world.ask(read(3)._replace(is_for_lock=True), SECOND // 100)
-    assert [request.wait_ms for request in world.received(LockWait)] == [0, 1_000, 1_000]
+    world.session._search.leader, world.state.leader = None, "ss-2"
+    world.ask(read(3)._replace(is_for_lock=True), SECOND // 2)
+    (wait,) = world.received(LockWait)
+    assert wait in world["ss-2"].received and wait.wait_ms
 
 
 def test_a_silent_replica_is_replaced() -> None:

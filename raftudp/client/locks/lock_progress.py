@@ -47,8 +47,6 @@ just came.
 """
 SPREAD_SHARE: Final = 10
 """The time shrinks by this part of the time waited."""
-LEADER_CHECK_US: Final = 5_000_000
-"""The least time between two attempts that a waiting client makes only to find the leader."""
 KNOWS_QUEUES: Final = 1
 """The least fencing token that a client asks for. Leaders raise it to their time of day. Version
 0.3.0 asks for 0, which tells a leader that the client does not wait in its queue.
@@ -137,8 +135,6 @@ class LockProgress:
         """While waiting: nobody had the lock at that revision."""
         self._try_us = 0
         """If it is free: when to try to get it."""
-        self._leader_check_us = 0
-        """The earliest time for the next attempt that is made only to find the leader."""
         self._pause_us = 0
         """How long to leave the lock to others at first, if the leader has no queue."""
         self._first_wait_us = 0
@@ -331,27 +327,18 @@ class LockProgress:
         if changes.is_turn:
             self._is_free, self._try_us = True, now_us
             return
-        self._read_up_to = changes.revision
+        if changes.changes:  # otherwise the client keeps its place
+            self._read_up_to = changes.revision
         for key, value, *_ in changes.changes:
             if key != self.key:
                 continue
             if value is None and not self._is_free:
                 self._try_us = now_us + self._delay_us(now_us)
             elif value is not None and self._is_free:
-                self._miss_release(now_us)
+                self.releases_missed += 1
             self._is_free = value is None
         if self._waiting_since_us is None and not self._is_free:
             self._waiting_since_us = now_us
-
-    def _miss_release(self, now_us: int) -> None:
-        """Called when another client got the lock while this one only watched the key.
-
-        The leader may have changed. The new one gives each turn to the clients in its queue, so
-        this one would wait for ever. An attempt finds the leader, even if it fails.
-        """
-        self.releases_missed += 1
-        if now_us >= self._leader_check_us:
-            self._phase, self._leader_check_us = _Phase.TRYING, now_us + LEADER_CHECK_US
 
     def _delay_us(self, now_us: int) -> int:
         """How long after a release to try."""

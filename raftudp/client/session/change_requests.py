@@ -1,4 +1,4 @@
-"""Asks replicas for the next changes of keys, for watches and for clients that wait for a lock.
+"""Asks replicas for the next changes of keys, for watches.
 
 Any replica can answer, but a follower learns of a commit a few milliseconds after the leader. So a
 session with few watches asks the leader, unless that has failed it. Other sessions stay with a
@@ -7,9 +7,7 @@ does not have the changes, the next one is asked. If its answer is late, it is a
 status. A replica that gives it is busy, and the session stays with it: moving on would spread the
 overload.
 
-A client that waits for a lock asks the leader, which knows whose turn it is. Without a leader, it
-watches the key of the lock like any other. The watches of etcd's API and of a queue's first idle
-worker prefer the leader in any session.
+The watches of etcd's API and of a queue's first idle worker prefer the leader in any session.
 
 A large revision comes in many answers of one replica. They are joined here, so callers see only
 whole revisions. If that replica fails meanwhile, the next one is asked for the whole revision.
@@ -47,10 +45,7 @@ from raftudp.errors import ChangesLost, ClientError, NoAnswer
 from raftudp.formats.encoding.changes import decode_page
 from raftudp.formats.wire.client_messages import (
     Answer,
-    ChangesRequest,
     EventsAnswer,
-    LockTurn,
-    LockWait,
     RefusalReason,
     RequestRefused,
     Status,
@@ -191,7 +186,7 @@ class PendingChanges(PendingRequest):
         """How often its answer was late."""
         self._due_us = 0
         """When the answer to the first message was due, if it took no time."""
-        self._may_share = not wanted.is_for_lock  # each caller has its own turn
+        self._may_share = True
         self._first: PendingChanges | None = None
         """The equal request that asks for this one too."""
         self._equals: list[PendingChanges] = []
@@ -244,7 +239,7 @@ class PendingChanges(PendingRequest):
         if self._may_share and self._join_equal():
             return
         wanted, ours, watched = self.wanted, self.requests.roster.cluster, self._watched
-        if ours is not None and ours != wanted.cluster and not _is_later(wanted.cluster, ours):
+        if ours is not None and ours != wanted.cluster and not is_later(wanted.cluster, ours):
             self._lose(ours)
             return
         if self._late_at is not None and watched.is_silent(self._late_at):
@@ -273,22 +268,20 @@ class PendingChanges(PendingRequest):
             of_kind=watched.window.round_trips,
         )
 
-    def _message(self, wait_ms: int) -> ChangesRequest:
+    def _message(self, wait_ms: int) -> Watch:
         number, wanted, place = self.number, self.wanted, self._place
         if wanted.range is not None:
             key, end, with_previous, is_new = wanted.range
             is_new = is_new and not self._held
             return Watch(number, key, end, place, True, with_previous, is_new, wait_ms)
-        if wanted.is_for_lock and not self._held:
-            return LockWait(number, wanted.prefix, wanted.after, wait_ms)
         watch = watch_of(number, wanted.prefix, place, wait_ms)
         return watch._replace(end=b"") if wanted.is_one_key else watch
 
     def _wait_ms(self, now_us: int) -> int:
-        """How long the replica may wait for a change. A lock needs exactly what it asked for."""
+        """How long the replica may wait for a change."""
         wait_ms = self.wanted.wait_ms
         factor = 1 + len(self._watched.window.sent) // QUIET_REQUESTS_PER_SECOND
-        if factor == 1 or self.wanted.is_for_lock:
+        if factor == 1:
             return wait_ms
         half_left_ms = (self._deadlines.time_of(self.handle) - now_us) // 2_000
         return max(wait_ms, min(wait_ms * factor, half_left_ms, WATCH_WAIT_MS_MAXIMUM))
@@ -335,8 +328,6 @@ class PendingChanges(PendingRequest):
 
     def _preferred_leader(self) -> KnownServer | None:
         wanted, watched, search = self.wanted, self._watched, self.requests.search
-        if wanted.is_for_lock:
-            return search.serving
         # Not `serving`: a session that only watches never ends the doubt after a lost datagram.
         leader = search.open_leader
         if leader is None or leader.unanswered_count:
@@ -389,14 +380,12 @@ class PendingChanges(PendingRequest):
         return server is (self._late_at or self._held_from if timer is None else timer.server)
 
     def receive(self, source: AnswerSource, answer: Answer, now_us: int) -> None:
-        """Process changes, or this client's turn to get a lock. Raises DecodeError."""
+        """Process changes. Raises DecodeError."""
         server, after = self.requests.roster.server_of(source), self.wanted.after
         self._watched.answered_us = now_us
         if now_us >= self._due_us:  # an earlier answer has changes, and did not wait
             self._watched.window.round_trips.note_unless_lost(now_us - self._due_us)
         match answer:
-            case LockTurn():
-                self.finish(Changes((), after, False, is_turn=True))
             case WatchPage(_, Loss.NONE, current, place, data):
                 changes = decode_page(data, after, current)
                 self._take(server, changes, place, current, now_us)
@@ -462,7 +451,7 @@ class PendingChanges(PendingRequest):
             self.finish(refused_for_good(refusal_text(server, answer.reason), answer.reason))
         elif answer.reason is RefusalReason.RESTORING:
             self.finish(restore_in_progress())
-        elif is_other_epoch and theirs is not None and not _is_later(self.wanted.cluster, theirs):
+        elif is_other_epoch and theirs is not None and not is_later(self.wanted.cluster, theirs):
             self._lose(theirs)
         elif self._is_asking(server):
             self.note_refusal(server, answer.reason)
@@ -504,7 +493,7 @@ class PendingChanges(PendingRequest):
         if self._watched.answered_us < self.submitted_us:
             self._watched.current = None
             self._watched.failed_leader = self._leader or self._watched.failed_leader
-        if self.wanted.range is None and not self.wanted.is_for_lock:
+        if self.wanted.range is None:
             self.finish(Changes((), self.wanted.after, more=True))
         else:
             self.finish(self.why_unanswered())
@@ -519,7 +508,7 @@ class PendingChanges(PendingRequest):
         self.finish(_changes_lost(self))
 
 
-def _is_later(one: Cluster, other: Cluster) -> bool:
+def is_later(one: Cluster, other: Cluster) -> bool:
     """Whether `one` is a later recovery epoch of the same cluster."""
     return one.cluster_id == other.cluster_id and one.epoch > other.epoch
 

@@ -38,6 +38,7 @@ from raftudp.client.session.administrative_requests import PendingAction
 from raftudp.client.session.change_requests import PendingChanges, WatchedServers
 from raftudp.client.session.leadership import LeaderSearch
 from raftudp.client.session.lock_endings import ENDING_US, LockEndings, wants_lock
+from raftudp.client.session.lock_waits import PendingLockWait
 from raftudp.client.session.member_discovery import MemberDiscovery
 from raftudp.client.session.monotonic_reads import REVISION_FIELDS
 from raftudp.client.session.old_replicas import OldReplicas
@@ -190,8 +191,7 @@ class Session:
             case AskMachine(query, stale):
                 PendingQuestion(submission, Question(Ask(0, stale, query)))
             case ReadChanges():
-                self._watched = self._watched or WatchedServers(self._requests, self._random)
-                PendingChanges(submission, operation, self._watched, self._deadlines)
+                self._start_waiting(submission, operation)
             case Administer():
                 PendingAction(submission, operation, self._client_name)
             case Release(_, cluster) if cluster not in (None, self.roster.cluster):
@@ -203,6 +203,13 @@ class Session:
                 self._spare_writes().submit(handle, operation, now_us)
             case _:
                 self._writes.submit(handle, operation, now_us)
+
+    def _start_waiting(self, submission: Submission, wanted: ReadChanges) -> None:
+        self._watched = self._watched or WatchedServers(self._requests, self._random)
+        if wanted.is_for_lock:
+            PendingLockWait(submission, wanted, self._watched.window)
+        else:
+            PendingChanges(submission, wanted, self._watched, self._deadlines)
 
     def _spare_writes(self) -> Writes:
         """The writes of a second session, for renewals only. Keeping a few sequence numbers free

@@ -55,7 +55,7 @@ REQUESTS: Final[dict[type[wire.Request], RequestKind]] = {
     wire.MemberBackup: RequestKind((wire.BackupBlock,), Receiver.ANY, Scope.STORE),
     wire.BackupSaved: RequestKind((wire.BackupNoted,), Receiver.LEADER, Scope.STORE),
     wire.Watch: RequestKind((wire.WatchPage, wire.EventsAnswer), Receiver.ANY, Scope.STORE),
-    wire.LockWait: RequestKind((wire.LockTurn, wire.WatchPage), Receiver.ANY, Scope.STORE),
+    wire.LockWait: RequestKind((wire.LockTurn, wire.WatchPage), Receiver.LEADER, Scope.STORE),
     wire.RangePages: RequestKind((wire.RangePage,), Receiver.LEADER, Scope.STORE),
     wire.TxnRequest: RequestKind((wire.TxnAnswer,), Receiver.LEADER, Scope.STORE),
     wire.LeaseRequest: RequestKind((wire.LeaseAnswer,), Receiver.LEADER, Scope.STORE),

@@ -385,7 +385,7 @@ class WatchPage(NamedTuple):
 
 class LockWait(NamedTuple):
     """Wait for a lock. The leader answers with `LockTurn`, or with an empty `WatchPage` when the
-    time is over. Other replicas answer as to a watch of the key.
+    time is over. Other replicas answer with `LockTurn` at once: the attempt finds the leader.
     """
 
     request: int

@@ -21,9 +21,8 @@ from raftudp.formats.wire.client_messages import (
     WriteAnswer,
     WriteResult,
 )
-from raftudp.formats.wire.compat.messages import WAITS_FOR_LOCK, WatchAnswer, WatchRequest
+from raftudp.formats.wire.compat.messages import WAITS_FOR_LOCK, WatchRequest
 from raftudp.limits import WATCHES_MAXIMUM
-from raftudp.server.replica.compat.changes import decode_changes
 from raftudp.server.replica.compat.locks import OLD_CLIENT_US, OldLocks
 from raftudp.server.replica.received import EARLIER_ORIGINS, Origin, UnversionedOrigin
 from raftudp.server.replica.requests.lock_queues import (
@@ -176,19 +175,17 @@ def test_a_leader_has_room_for_a_limited_number_of_clients() -> None:
 
 
 def test_only_the_leader_has_queues(cluster: InMemoryCluster, client: InMemoryClient) -> None:
-    """Another replica answers as to any watch. A leader that is cut off sends its clients away."""
+    """Another replica lets the client try. A leader that is cut off sends its clients away."""
     leader, follower = cluster.leader(), cluster.follower()
     client.execute(TAKEN)
     cluster.run(ELECTION_US)
     after = leader.replica.last_applied
     waits = WatchRequest(WAITS_FOR_LOCK, KEY, after, 10_000)
-    assert client.send(leader, waits) == client.send(follower, waits) == []
+    assert client.send(leader, waits) == []
+    assert client.send(follower, waits) == [LockTurn(WAITS_FOR_LOCK)]
     answers = client.execute(FREE)
     assert LockTurn(WAITS_FOR_LOCK) in answers and len(answers) == 2
     cluster.run(SECOND)
-    (told,) = client.take(follower)
-    assert isinstance(told, WatchAnswer) and told.request == WAITS_FOR_LOCK
-    assert decode_changes(told.changes, after, told.revision)[0].value is None
 
     client.execute(TAKEN)
     assert client.send(leader, waits) == []

@@ -6,7 +6,7 @@ release leads to few attempts, however many clients wait.
 
 This is only advice. What decides who gets a lock is the write of its key, which is made only if the
 key is absent. So nothing here is stored, and a new leader needs nothing from the old one: clients
-ask again, and name the place that they have in the queue.
+ask again, and name the place that they have in the queue. It gives them a moment for that.
 """
 
 from __future__ import annotations
@@ -35,6 +35,8 @@ KEPT_US: Final = 1_000_000
 """How long an empty queue is kept after a client was told."""
 CONTENDED_US: Final = 1_000_000
 """How long a client whose attempt has failed may need to join the queue."""
+REJOIN_US: Final = 300_000
+"""How long a new leader tells nobody, because the first client may still be searching for it."""
 
 
 @dataclass(slots=True)
@@ -80,6 +82,8 @@ class LockQueues:
         """The revision up to which changes were compared with the keys."""
         self._ticks: dict[int, dict[bytes, None]] = {}
         """By time: the keys of queues that must be looked at then."""
+        self._rejoined_us = 0
+        """When the clients of the previous leader have had their time to ask again."""
         self._work = 0
         """What `answer` has not returned yet."""
         self.alarm: Final = Alarm(self._deadline_us)
@@ -89,6 +93,10 @@ class LockQueues:
         if self._due or (self.by_key and self._searched != self._state_machine.last_applied):
             return NOW
         return min(self._ticks, default=NEVER)
+
+    def lead(self, now_us: int) -> None:
+        """Called when this replica has become the leader."""
+        self._rejoined_us = now_us + REJOIN_US
 
     def receive(self, origin: Origin, request: LockWait, now_us: int) -> None:
         """Called when a client waits for its turn. It is told in this iteration if the lock is
@@ -205,6 +213,9 @@ class LockQueues:
 
     def _tell_first(self, key: bytes, queue: _Queue, now_us: int) -> None:
         """Tell the client that has waited for longest."""
+        if now_us < self._rejoined_us:
+            self._look_at(key, self._rejoined_us)
+            return
         first = min(queue.waiting.values(), key=attrgetter("request.after"))
         place = (first.origin.process, first.request.request)
         self._work += len(queue.waiting) // PASSED_PER_KEY

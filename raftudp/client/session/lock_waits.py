@@ -1,0 +1,142 @@
+"""Asks the leader for this client's turn to get a lock. The leader is found as for a read.
+
+Beside clients of 0.3.0, the leader has no queue, and answers as to a watch of the lock's key.
+Followers up to 0.11.0 do that too, and their changes would cost the client its place. So such an
+answer counts only after its server has said that it leads.
+"""
+
+from __future__ import annotations
+
+from raftudp.client.requests import ReadChanges
+from raftudp.client.results import Changes
+from raftudp.client.session.change_requests import MARGIN_US, is_later
+from raftudp.client.session.pending import PendingRequest, Submission
+from raftudp.client.session.refusals import (
+    PERMANENT,
+    refusal_text,
+    refused_for_good,
+    restore_in_progress,
+)
+from raftudp.client.session.request_table import REQUESTS
+from raftudp.client.session.roster import AnswerSource, KnownServer
+from raftudp.client.session.window import RequestWindow
+from raftudp.core.store.keys.changes import Loss, Place
+from raftudp.errors import ChangesLost, NoAnswer
+from raftudp.formats.encoding.changes import decode_page
+from raftudp.formats.wire.client_messages import (
+    Answer,
+    Hello,
+    HelloAnswer,
+    LockTurn,
+    LockWait,
+    RefusalReason,
+    RequestRefused,
+    WatchPage,
+)
+
+
+class PendingLockWait(PendingRequest):
+    """A request for a turn."""
+
+    def __init__(
+        self, submission: Submission, wanted: ReadChanges, window: RequestWindow[PendingRequest]
+    ) -> None:
+        super().__init__(submission, REQUESTS[LockWait], window=window)
+        self._wanted = wanted
+        self._server: KnownServer | None = None
+        """The server that was asked with the current number."""
+        self._unconfirmed: Changes | ChangesLost | None = None
+        """Its answer as to a watch, while it is asked whether it leads."""
+
+    def send(self, now_us: int) -> None:
+        """Ask the leader, or wait for one."""
+        requests, wanted = self.requests, self._wanted
+        ours = requests.roster.cluster
+        if ours is not None and ours != wanted.cluster and not is_later(wanted.cluster, ours):
+            self.epoch_changed()
+            return
+        self.stop_waiting()
+        server = self.choose_server(requests.search.open_leader)
+        if server is None:
+            return
+        if self._server not in (None, server):
+            self._begin_again()
+        self._server = server
+        if self._unconfirmed is None:
+            # After a late answer no time is left, so a further loss is noticed soon.
+            wait_ms = max(0, wanted.wait_ms - max(0, now_us - self.submitted_us) // 1_000)
+            wait = LockWait(self.number, wanted.prefix, wanted.after, wait_ms)
+            delivery = requests.transport.send(server.address, wait, now_us, wanted.cluster)
+            held_us = wait_ms * 1_000 + MARGIN_US
+        else:
+            delivery = requests.transport.send(server.address, Hello(self.number), now_us)
+            held_us = 0
+        self.response_timer = requests.response_timers.expect(
+            server, delivery, self.tries, self.repeat, now_us, held_us=held_us
+        )
+        self.tries += 1
+
+    def _begin_again(self) -> None:
+        self.renumber()
+        self._server = self._unconfirmed = None
+
+    def receive(self, source: AnswerSource, answer: Answer, now_us: int) -> None:
+        """Process the answer. Raises DecodeError."""
+        server, after = self._server, self._wanted.after
+        match answer:
+            case LockTurn():
+                self.finish(Changes((), after, False, is_turn=True))
+            case WatchPage(_, Loss.NONE, current, place, b"") if current == place.after == after:
+                self.requests.search.confirm(server)
+                self.finish(Changes((), after, False))
+            case WatchPage() if self._unconfirmed is None:
+                self._unconfirmed = _changes_in(answer, after)
+                self.enqueue()
+            case HelloAnswer(leader=hint) if server is not None and self._unconfirmed is not None:
+                if hint.name == source.identity.name and source.cluster is not None:
+                    self.finish(self._unconfirmed)
+                else:
+                    self.requests.search.refused(server, RefusalReason.NOT_LEADER, hint, now_us)
+                    self._begin_again()
+                    self.enqueue()
+            case _:
+                pass
+
+    def refused(
+        self, _source: AnswerSource, answer: RequestRefused, _number: int, now_us: int
+    ) -> None:
+        """Ask again if that can help."""
+        server, reason = self._server, answer.reason
+        if server is None:
+            return
+        self.note_refusal(server, reason)
+        if reason in PERMANENT:
+            self.finish(refused_for_good(refusal_text(server, reason), reason))
+        elif reason is RefusalReason.RESTORING:
+            self.finish(restore_in_progress())
+        elif reason is RefusalReason.OVERLOADED:
+            self.stop_waiting()
+            self.repeat_later(now_us)
+        else:  # also NOT_READY, which an old follower says if it is cut off
+            self.requests.search.refused(server, reason, answer.leader, now_us)
+            self._begin_again()
+            self.enqueue()
+
+    def epoch_changed(self) -> None:
+        if self._wanted.cluster != self.requests.roster.cluster:
+            self.finish(ChangesLost("the place in the lock's queue is from before a recovery"))
+
+    def give_up(self, why: NoAnswer | None = None) -> None:
+        """End with an error. A long wait is no sign of overload, so the window keeps its size."""
+        if why is None:
+            self.finish(self.why_unanswered())
+        else:
+            super().give_up(why)
+
+
+def _changes_in(page: WatchPage, after: int) -> Changes | ChangesLost:
+    """The changes of a page, if it has whole revisions. Otherwise the client tries the lock."""
+    _, loss, current, place, data = page
+    if loss is not Loss.NONE or place != Place(place.after):
+        return ChangesLost(f"the changes of the lock after revision {after} are not known")
+    return Changes(tuple(decode_page(data, after, current)), place.after, place.after < current)
