@@ -52,6 +52,7 @@ class SignIn:
         self._issued: dict[bytes, _Issued] = {}
         """By the key of the code."""
         self._latest_session: dict[str, int] = {}
+        """By name, as long as a new session could get the same ID."""
 
     async def new_code(self, identity: ValidToken) -> str:
         """A code for all gateways. Without a quorum, it works only at this one."""
@@ -109,6 +110,9 @@ class SignIn:
         """
         identity = await self._authenticator.for_login(identity)
         name, end_s = identity.name, int(time.time()) + SESSION_S
+        self._latest_session = {
+            other: latest for other, latest in self._latest_session.items() if latest >= end_s
+        }
         unused = min(self._latest_session.get(name, 0) + 1, end_s + SESSION_LEAD_S)
         ended = max(self._authenticator.login_records[name].signed_out, default=0)
         session = self._latest_session[name] = max(end_s, unused, ended + 1)

@@ -31,6 +31,7 @@ async def _keep_logins(gateway: Gateway) -> None:
         if cluster != gateway.cluster:
             cluster = gateway.cluster
             authenticator.login_records.save_again()
+        authenticator.login_records.drop_idle()
         try:
             await authenticator.users.end_old_logins()
             await authenticator.login_records.save()

@@ -6,6 +6,7 @@ import asyncio
 import hmac
 import shlex
 import time
+from collections import OrderedDict
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
@@ -114,7 +115,7 @@ class Authenticator:
         keys = LoginKeys(key_file, lambda: self.administrator.sha256)
         self.users: Final = Users(settings.users_file, keys, self.login_records)
         self.read_users_file()
-        self._latest: dict[str, _Read] = {}
+        self._latest: OrderedDict[str, _Read] = OrderedDict()
         """By name. Invented names take no memory: each had a record or has a certificate."""
         self._accepted: dict[bytes, _Accepted] = {}
         """By hash."""
@@ -287,10 +288,14 @@ class Authenticator:
             return False
         read = await self._recent(common_name, boot_us() - RECORD_AGE_US_MAXIMUM)
         if not read.is_known:
-            if len(self._latest) >= READS_MAXIMUM:
-                self._latest.clear()
-            self._latest[common_name] = read
+            self._keep_read(common_name, read)
         return read.is_known
+
+    def _keep_read(self, name: str, read: _Read) -> None:
+        self._latest[name] = read
+        self._latest.move_to_end(name)
+        if len(self._latest) > READS_MAXIMUM:
+            self._latest.popitem(last=False)
 
     async def confirm(self, identity: ValidToken) -> ValidToken:
         """The caller with its present rights. Raises HttpError if it has lost any."""
@@ -382,7 +387,7 @@ class Authenticator:
         if item is None:
             self._latest.pop(name, None)
         else:
-            self._latest[name] = read
+            self._keep_read(name, read)
         return read
 
 

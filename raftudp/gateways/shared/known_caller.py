@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import AbstractContextManager
+from typing import Final
 
 from starlette.requests import ClientDisconnect
 
@@ -18,6 +19,9 @@ from raftudp.gateways.shared.connections import Connection
 from raftudp.gateways.shared.gateway import Gateway
 from raftudp.gateways.shared.responses import DONE, NOT_DONE, UNKNOWN, HttpError
 from raftudp.gateways.shared.turns import MESSAGE_WORK
+
+WRITERS_MAXIMUM: Final = 4_096
+"""The written bytes of so many names are counted. Then the half that wrote least is dropped."""
 
 
 class KnownCaller:
@@ -83,7 +87,11 @@ class KnownCaller:
             outcome = NOT_DONE
         self.may_have_changed |= outcome != NOT_DONE
         if outcome == DONE:
-            gateway.written_bytes[name] += size_bytes
+            written = gateway.written_bytes
+            if name not in written and len(written) >= WRITERS_MAXIMUM:
+                for dropped, _ in written.most_common()[WRITERS_MAXIMUM // 2 :]:
+                    del written[dropped]
+            written[name] += size_bytes
         gateway.log.audit_change((name, self.address, operation, outcome), keys, size_bytes)
 
 

@@ -24,6 +24,8 @@ PATIENCE_S: Final = 1.0
 """Requests wait for so long for one exchange with the cluster."""
 OUTAGE_S: Final = 5.0
 """After an exchange has failed, they don't wait for so long."""
+IDLE_S: Final = 60.0
+"""An empty copy is dropped after so long without an exchange."""
 
 
 @dataclass(slots=True)
@@ -113,6 +115,13 @@ class LoginRecords:
             names.append(item.key.removeprefix(LOGIN_RECORD_PREFIX).decode(errors="replace"))
             self._learn(names[-1], item.value)
         return names
+
+    def drop_idle(self) -> None:
+        """Drop the empty copies that nobody uses. The others are needed for `save_again`."""
+        since_s, empty = self._clock() - IDLE_S, LoginRecord()
+        for name, copy in [*self._copies.items()]:
+            if copy.exchange is None and copy.began_s < since_s and copy.record == empty:
+                del self._copies[name]
 
     def save_again(self) -> None:
         """Write all records again, because the cluster may have lost some."""

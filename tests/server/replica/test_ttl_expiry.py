@@ -29,7 +29,7 @@ from raftudp.formats.wire.client_messages import (
     RequestRefused,
     WriteRefused,
 )
-from raftudp.limits import SYSTEM_PREFIX
+from raftudp.limits import LOCK_PREFIX, SMALL_WORK, SYSTEM_PREFIX
 from raftudp.server.replica.expiry import ttl_expiry
 from raftudp.server.replica.scheduling.log_work import LogWork
 from tests.core.store.applying import execute
@@ -40,6 +40,7 @@ from tests.in_memory_cluster import (
     InMemoryClient,
     InMemoryCluster,
     Node,
+    one_replica,
 )
 
 SECOND = 1_000_000
@@ -235,3 +236,32 @@ def test_the_leader_tells_how_far_no_key_has_a_time_to_live(
     for key, bound in bounds.items():
         (life,) = client.send(leader, LifetimeRequest(client.request(), key))
         assert isinstance(life, LifetimeAnswer) and life.no_ttl_before == bound
+
+
+@pytest.mark.parametrize("prefix", [b"", LOCK_PREFIX])
+@pytest.mark.parametrize("steps", [1, 100], ids=["during", "after"])
+def test_a_sweep_has_small_steps_and_changes_no_end(prefix: bytes, steps: int) -> None:
+    """Keys expire on time, during the sweep and after it."""
+    machine = one_replica().leader().state
+    expiry = ttl_expiry.TtlExpiry(machine, mock.Mock(LogWork))
+    expiry.lead()
+    expiry.step(0)
+    keys = [b"%b%d" % (prefix, number) for number in range(2_000)]
+    for ttl_ms in (1_000 * TTL_MS, TTL_MS):
+        for key in keys:
+            machine.ttls.begin(key, 7, ttl_ms)
+        expiry.note_renewals(0)
+    for key in keys[1:]:
+        machine.ttls.end(key)
+    expiry.note_renewals(0)
+    end_us = TTL_US * 6 // 5
+    assert expiry.alarm.deadline_us() == 0
+    for _ in range(steps):
+        proposed, work = expiry.step(end_us - 1)
+        assert not proposed and work <= SMALL_WORK + 1
+    assert expiry.is_late(end_us + SECOND)
+    if steps > 1:
+        assert expiry._queue + expiry._lock_queue == [(end_us, keys[0])]
+        assert [*expiry._ends] == [*expiry._queued] == keys[:1]
+    (proposal,) = proposals(expiry, end_us)
+    assert proposal.commands == [ttl_expiry.leader_command(ExpireKey(keys[0], 7))]

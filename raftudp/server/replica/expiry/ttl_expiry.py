@@ -45,6 +45,8 @@ LEASE_MARGIN_US: Final = 250_000
 """etcd looks for expired leases twice a second, so it waits this much longer on average."""
 TAKEOVER_US: Final = 1_000_000
 """A new leader adds this to each lease, as etcd does: its clients had no leader."""
+SWEEP_SLACK: Final = 256
+"""A sweep begins when the heaps have twice as many entries as there are times, and so many more."""
 
 
 def leader_command(operation: Operation) -> bytes:
@@ -73,6 +75,8 @@ class TtlExpiry:
         """A heap of times and keys. An entry counts only if `_queued` has the same time."""
         self._lock_queue: list[tuple[int, bytes]] = []
         """The same for locks. They come first, because the next holder waits."""
+        self._unswept: list[list[tuple[int, bytes]]] = []
+        """During a sweep: the rest of the earlier `_lock_queue` and `_queue`. They still count."""
         self._queued: dict[bytes, int] = {}
         self._proposed: dict[bytes, int] = {}
         """For keys whose expiry this leader has proposed: the renewal that it named."""
@@ -97,11 +101,14 @@ class TtlExpiry:
             return NOW
         if self.is_loading:
             return NOW if self._is_current() else NEVER
-        return self._first_end_us()
+        return NOW if self._unswept else self._first_end_us()
 
     def _first_end_us(self) -> int:
         keys, locks = self._queue, self._lock_queue
-        return min(keys[0][0] if keys else NEVER, locks[0][0] if locks else NEVER)
+        first_us = min(keys[0][0] if keys else NEVER, locks[0][0] if locks else NEVER)
+        for heap in self._unswept:
+            first_us = min(first_us, heap[0][0] if heap else NEVER)
+        return first_us
 
     def is_late(self, now_us: int) -> bool:
         """Whether times end faster than their expiries are proposed."""
@@ -137,8 +144,9 @@ class TtlExpiry:
         self._loaded = None
         used = (self._ends, self._queue, self._lock_queue, self._queued, self._long)
         self._unused += [one for one in used if one]
+        self._unused += self._unswept
         self._ends, self._queue, self._queued, self._proposed = {}, [], {}, {}
-        self._lock_queue, self._long = [], {}
+        self._lock_queue, self._unswept, self._long = [], [], {}
         self._leadership += 1
         self.alarm.reset()
 
@@ -148,7 +156,11 @@ class TtlExpiry:
         if self._is_current():
             for key in renewed:
                 self._begin(key, now_us)
-            if self.is_loading:
+            excess = len(self._queue) + len(self._lock_queue) - SWEEP_SLACK
+            if excess > 0 and not self._unswept and excess > 2 * len(self._ttls):
+                self._unswept = [self._lock_queue, self._queue]
+                self._lock_queue, self._queue = [], []
+            if self.is_loading or self._unswept:
                 self.alarm.set()
 
     @property
@@ -177,8 +189,9 @@ class TtlExpiry:
             return [], self._load(now_us) if self._is_current() else 1
         expired: list[bytes] = []
         work = 1
-        locks = self._lock_queue
-        queue = locks if locks and locks[0][0] <= now_us else self._queue
+        for queue in (self._lock_queue, *self._unswept, self._queue):
+            if queue and queue[0][0] <= now_us:
+                break
         while queue and queue[0][0] <= now_us and work < SMALL_WORK:
             due_us, key = heappop(queue)
             work += 1
@@ -189,15 +202,39 @@ class TtlExpiry:
             if self._ends[key] <= now_us:
                 ttl = self._ttls.get(key)
                 if ttl is None:
-                    del self._ends[key]
-                    self._proposed.pop(key, None)
-                    self._long.pop(key, None)
+                    self._forget(key)
                     continue
                 commands, proposing = self._propose(key, ttl, now_us)
                 expired += commands
                 work += proposing
             self._enqueue(key)
+        if self._unswept:
+            work += self._sweep()
         return [CommandsProposed(PROPOSAL, expired)] if expired else [], work
+
+    def _sweep(self) -> int:
+        """Move some entries to the new heaps, or drop them if their time has ended early. Returns
+        the work.
+        """
+        heap = self._unswept[-1]
+        count = min(len(heap), SMALL_WORK // 2)
+        for _ in range(count):
+            due_us, key = heap.pop()  # without its last entry, a heap is still a heap
+            if self._queued.get(key) != due_us:
+                continue
+            if self._ttls.get(key) is None:
+                del self._queued[key]
+                self._forget(key)
+            else:
+                self._enqueue(key)
+        if not heap:
+            self._unswept.pop()
+        return 2 * count
+
+    def _forget(self, key: bytes) -> None:
+        del self._ends[key]
+        self._proposed.pop(key, None)
+        self._long.pop(key, None)
 
     def _free_some(self) -> int:
         unused = self._unused[-1]
