@@ -10,6 +10,7 @@ from raftudp.core.store.commands import Delete, Operation, PutWithTtl
 from raftudp.core.store.keys.commands import AdvanceEpoch, ExpireLease, GrantLease, Increment
 from raftudp.core.store.keys.leases import lease_name
 from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.diagnosis.backup_reports import report_key
 from raftudp.feature_level import COUNTERS, LASTING_TIMES
 from raftudp.formats.wire.client_messages import (
     LifetimeAnswer,
@@ -17,7 +18,8 @@ from raftudp.formats.wire.client_messages import (
     RenewalAnswer,
     renewal_of,
 )
-from raftudp.limits import LOCK_PREFIX
+from raftudp.limits import ALL_RIGHTS_REPORT_PREFIX, LOCK_PREFIX, PROCESS_RECORD_PREFIXES
+from raftudp.operations.administration.restore_lock import LATEST_COMMAND
 from raftudp.server.replica.expiry.ticks import TICK_INTERVAL_US, Ticks
 from raftudp.server.replica.expiry.ttl_expiry import LeaseExpiry, TtlExpiry, leader_command
 from raftudp.server.replica.scheduling.log_work import LogWork
@@ -90,6 +92,28 @@ def test_five_minutes_begin_again_and_cause_no_ticks(state: ReplicatedState) -> 
     execute(state, QUOTA._replace(ttl_ms=300_000))
     TimingLeader(state).run(200)
     assert (state.last_applied, TimingLeader(state).left_s) == (3, 300)
+
+
+def test_system_keys_cause_no_ticks_and_still_expire(state: ReplicatedState) -> None:
+    keys = [prefix + b"a" for prefix in (*PROCESS_RECORD_PREFIXES, ALL_RIGHTS_REPORT_PREFIX)]
+    keys += [LATEST_COMMAND, report_key(is_offsite=False), report_key(is_offsite=True)]
+    leader = TimingLeader(state)
+    execute(state, *(PutWithTtl(key, b"", 600_000, None, None) for key in keys))
+    before = state.last_applied
+    leader.run(100)
+    successor = TimingLeader(state)
+    successor.run(719)
+    assert state.last_applied == before
+    successor.run(1)
+    assert not any(map(state.ttls.get, keys))
+
+
+@pytest.mark.parametrize("key", [b"k", LOCK_PREFIX + b"a"])
+def test_a_system_key_uses_the_ticks_of_a_user(state: ReplicatedState, key: bytes) -> None:
+    execute(state, PutWithTtl(key, b"", HOUR_MS, 0, 1))
+    execute(state, PutWithTtl(LATEST_COMMAND, b"", 600_000, None, None))
+    TimingLeader(state).run(100)
+    assert TimingLeader(state).keys.left_us(LATEST_COMMAND, 0) == 640 * SECOND
 
 
 def test_ticks_do_not_depend_on_the_number_of_keys_and_end_with_them(

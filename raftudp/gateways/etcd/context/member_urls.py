@@ -27,9 +27,7 @@ from raftudp.system.network.addresses import HostPort, is_loopback
 
 INTERVAL_S: Final = 1.0
 ANNOUNCED_S: Final = 600
-"""A gateway stays in the list for so long at most after its end. So a restart does not remove
-it.
-"""
+"""An announcement lasts at least so long. So a restart does not remove a gateway."""
 RENEWAL_S: Final = ANNOUNCED_S / 3
 PATIENCE_S: Final = 0.5
 """A caller waits for so long for the first list, and for the addresses of its host name."""

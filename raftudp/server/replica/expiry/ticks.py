@@ -1,4 +1,4 @@
-"""Advances the log's clock while any key or lease has a long time to live. See README.md."""
+"""Advances the log's clock while a user's key or lease has a long time to live. See README.md."""
 
 from __future__ import annotations
 

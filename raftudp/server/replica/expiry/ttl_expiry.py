@@ -24,7 +24,7 @@ from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.core.store.work import CHANGE_WORK, COMMAND_WORK, PASSED_PER_KEY, STEP_WORK
 from raftudp.formats.encoding.records import encode_command
 from raftudp.formats.wire.client_messages import RenewalAnswer, RenewLeases
-from raftudp.limits import IDENTIFIER_BYTES, LEASE_ID_BYTES, LOCK_PREFIX, SMALL_WORK
+from raftudp.limits import IDENTIFIER_BYTES, LEASE_ID_BYTES, LOCK_PREFIX, SMALL_WORK, SYSTEM_PREFIX
 from raftudp.server.replica.expiry.unapplied import UnappliedCommands
 from raftudp.server.replica.scheduling.alarms import NOW, Alarm
 from raftudp.server.replica.scheduling.log_work import LogWork
@@ -81,7 +81,7 @@ class TtlExpiry:
         self._proposed: dict[bytes, int] = {}
         """For keys whose expiry this leader has proposed: the renewal that it named."""
         self._long: dict[bytes, int] = {}
-        """The keys with a long time to live, and some that had one. The values mean nothing."""
+        """Users' keys with a long time to live, and some that had one. The values mean nothing."""
         self.inherited_index: Index = 0
         """The end of the log when this replica became the leader."""
         self._epoch = FIRST_EPOCH
@@ -165,7 +165,7 @@ class TtlExpiry:
 
     @property
     def may_have_long(self) -> bool:
-        """Whether this leader knows a long time to live. It is exact after `forget_ended_long`."""
+        """Whether a time to live needs ticks. It is exact after `forget_ended_long`."""
         return bool(self._long)
 
     def forget_ended_long(self) -> int:
@@ -285,7 +285,8 @@ class TtlExpiry:
         ttl = self._ttls.get(key)
         if ttl is not None:
             self._set_end(key, ttl, now_us - self._passed_us(ttl))
-            if ttl.is_long:
+            # Our own records may end late, so they are not worth the writes of an idle cluster.
+            if ttl.is_long and not key.startswith(SYSTEM_PREFIX):
                 self._long[key] = 0
 
     def _set_end(self, key: bytes, ttl: TimeToLive, began_us: int) -> None:
