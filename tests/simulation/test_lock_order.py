@@ -19,7 +19,13 @@ from raftudp.simulation.planted_bugs.planting import Caught, Patch, PlantedBug, 
 from raftudp.simulation.schedules.world_schedules import ScriptedWorld
 
 MINUTE_MS = 60_000
-FAULTS = ("handover", "release at the handover", "gap", "handover in a gap")
+FAULTS = (
+    "handover",
+    "release at the handover",
+    "handover, release and newcomers",
+    "gap",
+    "handover in a gap",
+)
 
 
 class Waiter(SimulatedCaller):
@@ -100,6 +106,10 @@ def waiters_through(fault: str, seed: int) -> None:
                 lambda: world.queued() == 6 or world.schedule.now_us > end_us, step_us=10_000
             )
         world.waiters["0"].step()
+        if "newcomers" in fault:
+            world.schedule.run_until(world.schedule.now_us + 100_000)
+            world.arrive()
+            world.arrive()
         world.run_until(lambda: len(world.holders) == len(world.waiters), step_us=10_000)
         if world.holders != list(world.waiters):
             raise Violation("lock order", f"clients got the lock in the order {world.holders}")
@@ -112,6 +122,12 @@ def test_waiters_keep_their_places(fault: str) -> None:
 
 
 BUGS = [
+    PlantedBug(
+        "newcomer-overtakes-at-a-new-leader",
+        ("lock order",),
+        (Patch(LockQueues, "is_reserved", lambda *_: False),),
+        script=partial(waiters_through, "handover, release and newcomers"),
+    ),
     PlantedBug(
         "refused-waiter-starts-again",
         ("lock order",),

@@ -205,12 +205,13 @@ class Dispatcher:
         """Let a client wait for changes, or for its turn to get a lock."""
         if isinstance(request, wire.Watch):
             self._watches.receive(origin, request, now_us)
-        elif not self._availability.leads:
-            # The client's attempt finds the leader, and it keeps its place. After a refusal,
-            # clients up to 0.11.0 would ask here again and again.
-            self._responses.add(origin, wire.LockTurn(request.request))
-        elif self._translator.locks.has_queue(request.key, now_us):
+        elif self._availability.leads and self._translator.locks.has_queue(request.key, now_us):
             self._lock_queues.receive(origin, request, now_us)
+        elif not self._availability.leads and self._availability.leader.name:
+            # The client's attempt finds the leader, and it keeps its place. After a refusal,
+            # clients up to 0.11.0 would ask here again and again. Without a leader they watch,
+            # because their attempt would end with an unknown outcome.
+            self._responses.add(origin, wire.LockTurn(request.request))
         else:
             number, key, after, wait_ms = request
             self._watches.receive(origin, wire.watch_of(number, key, Place(after), wait_ms), now_us)

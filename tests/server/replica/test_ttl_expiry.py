@@ -265,3 +265,16 @@ def test_a_sweep_has_small_steps_and_changes_no_end(prefix: bytes, steps: int) -
         assert [*expiry._ends] == [*expiry._queued] == keys[:1]
     (proposal,) = proposals(expiry, end_us)
     assert proposal.commands == [ttl_expiry.leader_command(ExpireKey(keys[0], 7))]
+
+
+def test_a_former_leader_ends_its_sweep() -> None:
+    machine = one_replica().leader().state
+    expiry = ttl_expiry.TtlExpiry(machine, mock.Mock(LogWork))
+    expiry.lead()
+    expiry.step(0)
+    for ttl_ms in range(TTL_MS + 1_000, TTL_MS, -1):
+        machine.ttls.begin(b"shortened", 7, ttl_ms)
+        expiry.note_renewals(0)
+    assert expiry._unswept
+    expiry.stop()
+    assert not expiry.is_late(100 * TTL_US) and not expiry._unswept

@@ -148,6 +148,12 @@ class LockQueues:
             return True
         return key in self._failed_us and now_us < self._failed_us[key] + CONTENDED_US
 
+    def is_reserved(self, key: bytes, now_us: int) -> bool:
+        """Whether clients wait for this lock, and this leader is too new to have told one."""
+        if now_us >= self._rejoined_us + TICK_US or (queue := self.by_key.get(key)) is None:
+            return False
+        return bool(queue.waiting) and queue.next_us < self._rejoined_us
+
     def refuse_all(self, reason: RefusalReason) -> None:
         """Refuse all requests, because this replica is not the leader any more."""
         queues, self.by_key = self.by_key, {}
@@ -229,6 +235,7 @@ class LockQueues:
         queue = self.by_key.get(key)
         if queue is None:
             return
+        self._tell_next(key, now_us)  # first, or a client whose time ends now would miss its turn
         self._work += len(queue.waiting) // PASSED_PER_KEY
         ended = [place for place, each in queue.waiting.items() if each.until_us <= now_us]
         if len(ended) > STEP_WORK // CHANGE_WORK:
@@ -241,7 +248,6 @@ class LockQueues:
             self._work += CHANGE_WORK
             empty = WatchPage(place[1], Loss.NONE, request.after, Place(request.after), b"")
             self._responses.add(origin, empty)
-        self._tell_next(key, now_us)
         if not queue.waiting:
             # An empty queue is kept for a moment. A new one would tell the next client at once,
             # while the attempt of the previous one is still on its way.

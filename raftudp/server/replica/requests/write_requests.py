@@ -73,6 +73,7 @@ from raftudp.formats.wire.client_messages import (
     WriteResult,
 )
 from raftudp.limits import (
+    INTEGER_MAXIMUM,
     ITERATION_SHARE_WORK,
     LOCK_PREFIX,
     PENDING_WRITES_MAXIMUM,
@@ -402,6 +403,10 @@ class WriteRequests:
         if type(operation) is Transaction:
             self._lock_queues.expect_releases(operation.deletes, now_us)
         elif type(operation) is PutWithTtl:
+            if operation.expected == 0 and self._lock_queues.is_reserved(operation.key, now_us):
+                # No key has this revision. So the attempt fails, and its client joins the queue.
+                failing = operation._replace(expected=INTEGER_MAXIMUM)
+                return encode_command(decode_command(data)._replace(operation=failing))
             return self._with_time(data, operation)
         elif type(operation) is SwitchRestore:
             switch = operation._replace(clock_revision=revision_by_clock(self._time_of_day_us()))
