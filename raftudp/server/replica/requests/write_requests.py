@@ -403,7 +403,8 @@ class WriteRequests:
         if type(operation) is Transaction:
             self._lock_queues.expect_releases(operation.deletes, now_us)
         elif type(operation) is PutWithTtl:
-            if operation.expected == 0 and self._lock_queues.is_reserved(operation.key, now_us):
+            is_attempt = operation.expected == 0 and operation.key.startswith(LOCK_PREFIX)
+            if is_attempt and self._lock_queues.is_reserved(operation.key, now_us):
                 # No key has this revision. So the attempt fails, and its client joins the queue.
                 failing = operation._replace(expected=INTEGER_MAXIMUM)
                 return encode_command(decode_command(data)._replace(operation=failing))
