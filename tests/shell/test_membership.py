@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+from contextlib import nullcontext
 from textwrap import dedent
+from unittest import mock
 
 import pytest
 
@@ -15,6 +17,8 @@ from raftudp.formats.wire.client_messages import Follower
 from raftudp_shell.parsing.arguments import CommandCall, parse
 from raftudp_shell.parsing.command_table import command_tree
 from raftudp_shell.printing.command_results import ExitStatus
+from raftudp_shell.program import launcher, session
+from raftudp_shell.program.program_arguments import separate
 from tests.shell.fakes import (
     MEMBERSHIP,
     Captured,
@@ -309,3 +313,22 @@ def test_member_and_members_can_both_be_shortened(line: str, words: tuple[str, .
     call = parse(command_tree(with_start=False), line)
     assert isinstance(call, CommandCall)
     assert call.command.words == words
+
+
+@pytest.mark.parametrize("action", ["add", "remove"])
+@pytest.mark.parametrize("options", [[], ["--timeout", "10"], ["--timeout", "3"]])
+@pytest.mark.parametrize("is_single", [True, False])
+def test_a_given_timeout_replaces_that_of_the_client(
+    monkeypatch: pytest.MonkeyPatch, action: str, options: list[str], is_single: bool
+) -> None:
+    cluster, line = FakeCluster(), f"member {action} ss-7"
+    setattr(cluster, f"{action}_member", change := mock.Mock())
+    monkeypatch.setattr(FakeCluster, "__enter__", lambda self: self, raising=False)
+    monkeypatch.setattr(FakeCluster, "__exit__", lambda *_: None, raising=False)
+    monkeypatch.setattr(session, "Client", lambda *_, **__: cluster)
+    monkeypatch.setattr(session, "ending_by_signals", nullcontext)
+    monkeypatch.setattr(launcher, "run_guarded", lambda main, _: main())
+    words = ["--servers", "127.0.0.1:1", *options, *(line.split() if is_single else ["-c", line])]
+    with pytest.raises(SystemExit):
+        launcher.launch(separate(words), "raftudp-shell")
+    assert change.call_args.kwargs == ({"timeout": float(options[1])} if options else {})

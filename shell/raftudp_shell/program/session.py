@@ -45,7 +45,7 @@ def connect(connection: ConnectionSettings, timeout_s: float) -> Client:
 def run_connected(
     client: Client,
     connection: ConnectionSettings,
-    timeout_s: float,
+    timeout_s: float | None,
     commands: Sequence[str | Words],
     *,
     as_json: bool,
@@ -82,13 +82,14 @@ def run_shell(
     processes: ProcessManager | None = None,
     controls: Controls | None = None,
     places: Places = NOWHERE,
-    timeout_s: float = TIMEOUT_S,
+    timeout_s: float | None = None,
 ) -> ExitStatus:
     """Run the commands, or those from standard input. Returns the exit status.
 
     `named`: the addresses of servers whose names are known. `encoding`: the encoding of standard
     input, if it is not UTF-8, or UTF-16 with a byte-order mark. `processes` and `controls`: add the
-    commands of `raftudp up`. `places` and `program`: for recommended commands.
+    commands of `raftudp up`. `places` and `program`: for recommended commands. `timeout_s`: None
+    if the user has given none.
     """
     start_collecting()
     if processes is not None:
@@ -103,7 +104,8 @@ def run_shell(
         ask=partial(ask_user, output) if can_ask else None,
         read_input=input_once() if commands else None,
         take_screen=output.whole_screen if has_screen else None,
-        timeout_s=timeout_s,
+        timeout_s=timeout_s or TIMEOUT_S,
+        is_timeout_given=timeout_s is not None,
         program=program,
     )
     shell = Shell.with_context(context, output)

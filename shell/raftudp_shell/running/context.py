@@ -65,6 +65,8 @@ class CommandContext(NamedTuple):
     """The name of the running command as the user chose it: `get` or `submit read`."""
     controls: Controls | None = None
     """Only under `raftudp up`. The live page uses the same object."""
+    is_timeout_given: bool = False
+    """Whether the user has chosen `timeout_s`. Otherwise changes of members wait longer."""
 
     def in_terminal(self) -> str:
         """`raftudp` and its options, as they reach this cluster from another terminal."""

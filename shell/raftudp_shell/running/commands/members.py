@@ -132,10 +132,15 @@ def remove(context: CommandContext, name: str, *, yes: str = "") -> CommandResul
                 f"{name} can't be removed now, because there is no leader; 'why' shows the reason"
             )
         context.confirm(warning, f"member remove {name}", is_given=bool(yes))
-    context.client.remove_member(name)
+    context.client.remove_member(name, **_timeout(context))
     text = f"{name} is removed, and can't join again before 'member add {name}'"
     message = f"{text}. {_tolerated(len(left))}" if is_member else text
     return server_action("member remove", name, message)
+
+
+def _timeout(context: CommandContext) -> dict[str, float]:
+    """By default, these calls wait long enough for the leader's reason of a refusal."""
+    return {"timeout": context.timeout_s} if context.is_timeout_given else {}
 
 
 def _tolerated(voters: int) -> str:
@@ -154,7 +159,7 @@ def add(context: CommandContext, name: str) -> CommandResult:
     runs = any(report.answer is not None and report.answer.name == name for report in reports)
     start = "" if runs else _start_advice(context, best, name)
     try:
-        context.client.add_member(name)
+        context.client.add_member(name, **_timeout(context))
     except NotDone as error:
         if best.membership.member(name) is None and name not in best.membership.dismissed:
             raise NotDone(
