@@ -88,6 +88,11 @@ if TYPE_CHECKING:
     from raftudp.operations.local.local_cluster import LocalCluster
     from raftudp.version import __version__
 
+if sys.platform == "win32":
+    raise ImportError(
+        "raftudp does not run on Windows: install it in WSL, or use a gateway that runs on Linux."
+    )
+
 sys.meta_path.append(MovedModules())
 
 __all__ = [

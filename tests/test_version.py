@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import runpy
+import sys
+
 import pytest
 
+import raftudp
 from raftudp import native, version
 
 
@@ -22,3 +26,10 @@ def test_the_reported_version_can_be_parsed(
     monkeypatch.setattr(native, "IS_ACTIVE", False)
     assert version.reported_version() == plain
     assert version.parse_reported_version(plain) == (plain, False)
+
+
+def test_the_import_on_windows_names_wsl(monkeypatch: pytest.MonkeyPatch) -> None:
+    with monkeypatch.context() as patch:
+        patch.setattr(sys, "platform", "win32")
+        with pytest.raises(ImportError, match=r"WSL.*gateway"):
+            runpy.run_path(raftudp.__file__)

@@ -14,6 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from raftudp.common.system import IS_LINUX
 from raftudp.server.runtime.stopping.parent_death_signal import prctl
 
 _PR_SET_CHILD_SUBREAPER: Final = 36
@@ -122,6 +123,8 @@ def _has_child_ended() -> bool:
     """Whether a child of this process has ended."""
     # The search misses the child of a process that forks and ends during it. So the command counts
     # as running until a search sees no process end.
+    if not IS_LINUX:
+        raise AssertionError("the command is refused at its start")
     return os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT) is not None
 
 

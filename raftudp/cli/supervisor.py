@@ -34,6 +34,7 @@ from raftudp.cli.command_processes import CommandProcesses, adopt_orphans
 from raftudp.common.clock import boot_us
 from raftudp.common.program import option
 from raftudp.common.stop_signals import StopSignals
+from raftudp.common.system import IS_LINUX
 from raftudp.server.runtime.stopping.parent_death_signal import kill_after
 from raftudp.system.kubernetes.config_map_names import METAVAR
 
@@ -279,6 +280,8 @@ class _Supervision:
         """Whether the kernel sent this signal to this process too, because of a key. Then the
         command has it already.
         """
+        if not IS_LINUX:
+            raise AssertionError("the command is refused at its start")
         own, now_us = signal.sigtimedwait([number], 0), boot_us()
         if own is not None:
             self._merged_until_us[number] = now_us + MERGED_US if own.si_code > 0 else 0

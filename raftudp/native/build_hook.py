@@ -26,6 +26,9 @@ FOLDER = "raftudp/native"
 LIBRARY = "_native.abi3.so"
 REASON_FILE = "not_built.txt"
 OPTIONS = ("-std=c11", "-O2", "-fPIC", "-shared", "-s", "-fvisibility=hidden", "-Wall", "-Wextra")
+NOT_ON_WINDOWS = (
+    "raftudp does not run on Windows: install it in WSL, or use a gateway that runs on Linux."
+)
 GLIBC = "2.17"
 ADVICE = (
     "raftudp is installed without its native module: {}. It works, but needs more processor time."
@@ -39,6 +42,8 @@ class NativeModule(BuildHookInterface[Any]):
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         """Compile the module and add it to the wheel. If that fails, add the reason instead."""
+        if sys.platform == "win32":
+            sys.exit(NOT_ON_WINDOWS)
         folder = Path(self.root, FOLDER)
         machine = os.environ.get(MACHINE_VARIABLE, "")
         self._directory = tempfile.TemporaryDirectory()

@@ -11,6 +11,7 @@ import socket
 import ssl
 import struct
 import time
+from contextlib import suppress
 from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
@@ -20,6 +21,7 @@ from urllib.parse import unquote
 import httptools
 from starlette.types import Message, Scope
 
+from raftudp.common.system import IS_LINUX
 from raftudp.gateways.shared.application import Application
 from raftudp.gateways.shared.certificate import Certificate
 from raftudp.gateways.shared.closed_connections import CloseReason
@@ -174,7 +176,8 @@ class Connection(asyncio.Protocol):
         }
         self._hang_up = select.poll()
         self._socket = transport.get_extra_info("socket")
-        self._hang_up.register(self._socket.fileno(), select.POLLRDHUP)
+        if IS_LINUX:
+            self._hang_up.register(self._socket.fileno(), select.POLLRDHUP)
         self._connections.open.add(self)
         self._check_later()
         self.tls: ssl.SSLObject | None = transport.get_extra_info("ssl_object")
@@ -600,10 +603,10 @@ def _date(time_s: int) -> bytes:
 
 def _progress_of(tcp: socket.socket) -> tuple[int, int]:
     """The bytes that the caller's system has acknowledged, and those that wait to be sent."""
-    try:
-        info = tcp.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
-    except (OSError, ValueError):  # it has just been closed; uvloop raises the second
-        info = b""
+    info = b""
+    if IS_LINUX:
+        with suppress(OSError, ValueError):  # it has just been closed; uvloop raises the second
+            info = tcp.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
     return _TCP_INFO.unpack(info.ljust(_TCP_INFO.size, b"\0"))
 
 

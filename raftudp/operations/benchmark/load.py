@@ -112,7 +112,10 @@ class LoadGenerator:
         """Whether another thread has resolved a name."""
         self._clients: list[_Client] = []
         self._by_descriptor: dict[int, _Client] = {}
-        self._poll = select.epoll() if IS_LINUX else select.poll()
+        if IS_LINUX:
+            self._poll: select.epoll | select.poll = select.epoll()
+        else:
+            self._poll = select.poll()
         self._under_way = 0
         self._operations: Iterator[LoadOperation] = iter(())
         self._level = Level(clients, 0)

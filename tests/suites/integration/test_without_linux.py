@@ -6,6 +6,7 @@ This is no test on macOS: a `sitecustomize` removes these calls from each Python
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -13,6 +14,8 @@ from pathlib import Path
 import pytest
 
 from raftudp.operations.local.ports import ReservedPorts
+from tests.suites.integration.http_gateway.callers import Http
+from tests.suites.integration.up_process import DEADLINE_S, started_up
 
 WITHOUT_LINUX = """
 import errno, fcntl, os, select, signal, socket, sys, time
@@ -22,9 +25,10 @@ os.uname = lambda: uname
 for module, names in {
     os: "fdatasync posix_fallocate posix_fadvise pidfd_open pipe2 eventfd memfd_create getrandom"
         " sched_getaffinity waitid O_TMPFILE O_PATH O_DIRECT",
-    select: "epoll EPOLLIN",
+    select: "epoll EPOLLIN POLLRDHUP",
     signal: "sigtimedwait sigwaitinfo pidfd_send_signal",
-    socket: "TCP_KEEPIDLE IPV6_PKTINFO IPV6_RECVPKTINFO SOCK_NONBLOCK SOCK_CLOEXEC SO_PEERCRED",
+    socket: "TCP_KEEPIDLE IPV6_PKTINFO IPV6_RECVPKTINFO SOCK_NONBLOCK SOCK_CLOEXEC SO_PEERCRED"
+        " TCP_INFO",
     time: "CLOCK_BOOTTIME",
 }.items():
     for name in names.split():
@@ -137,6 +141,14 @@ def test_up_keeps_data_and_its_logs_give_a_timeline() -> None:
         ports.release()
     python("-m", "raftudp", "timeline", "data/ss-0.log", "--output", "page.html")
     assert "ss-0" in Path("page.html").read_text()
+
+
+@pytest.mark.usefixtures("real_commands")
+def test_the_live_page_answers(tmp_path: Path) -> None:
+    with started_up(tmp_path, "--replicas", "1", "--gateway-port", "0") as process:
+        link = next(line for line in process.stderr if "http://" in line)
+        assert Http(int(re.findall(r":(\d+)/", link)[0]))("GET /").status == 200
+        assert "Traceback" not in process.communicate("", timeout=DEADLINE_S)[1]
 
 
 def test_the_simulator_runs() -> None:
