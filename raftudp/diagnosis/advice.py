@@ -131,6 +131,12 @@ JUST_STARTED = Case(
     " {servers:it|them} yet.",
     "Wait a few seconds, and ask again.",
 )
+RESTARTING = Case(
+    "",
+    "{servers} ran a moment ago, and may have just started again, as a replica does after `stop`.",
+    JUST_STARTED.step,
+)
+STILL_UNREACHED = Case("", "If this lasts, check that NetworkPolicies admit UDP from this pod.")
 OTHER_CLUSTER = Case(
     "other-cluster",
     "{servers} at {addresses} {servers:has|have} the data of another cluster than {others}.",
@@ -192,6 +198,14 @@ REMOVED = Case(
 )
 CATCHING_UP = Case(
     "catching-up", "{servers} is not ready, because it is catching up: it can't vote yet."
+)
+STARTED_CATCHING_UP = CATCHING_UP._replace(
+    problem="{servers} has just started, and is catching up: it can't vote yet."
+)
+JOIN_BLOCKED = Case(
+    "",
+    "{servers} can't join while a member is down.",
+    "If {member} is gone for good, remove it with `raftudp member remove {member}`.",
 )
 ROLLOUT_STOPPED = Case(
     "peers-too-old",
@@ -276,6 +290,13 @@ SLOW_DISK = Case(
     " a write.",
     "Move " + _FASTER_DISK + ".",
 )
+THROTTLED = Case(
+    "overloaded",
+    "{servers} {servers:is|are} slow: {servers:its|their} CPU limit throttled {servers:it|them} in"
+    " up to {percent} % of the recent scheduling periods.",
+    "Raise or remove the limit: resources.limits.cpu on Kubernetes, --cpus in Docker, or CPUQuota"
+    " in systemd.",
+)
 TOO_MANY_REQUESTS = Case(
     "overloaded",
     "{servers} is overloaded: requests waited up to {seconds:.1f} s for their turn{dropped}.",
@@ -353,16 +374,25 @@ WRONG_SETTINGS = Case(
     " `raftudp up` with other options.",
     is_urgent=True,
 )
-PODS_STUCK = Case(
+SERVES = Case("", "The cluster still serves, {margin}.")
+SERVES_NOT = Case("", "The cluster does not serve this client now.")
+POD_REPORT = Case("", "Kubernetes reports for {servers}: {why}.")
+POD_EVENTS = Case(
     "",
-    "{reasons}",
-    "Correct the StatefulSet, which loses no data.",
-    "To see more",
-    lambda it: _kubectl(it, "describe", "pod", it.servers[0]),
-    is_urgent=True,
+    "The events may say more, for example about a volume, a Secret or a probe.",
+    purpose="To see the events",
+    command=lambda it: _kubectl(it, "describe", "pod", it.servers[0]),
 )
-PODS_STARTING = PODS_STUCK._replace(step="Wait for {servers:it|them}.")
-PODS_OUTDATED = PODS_STUCK._replace(
+POD_NOT_CREATED = POD_EVENTS._replace(
+    problem="If this lasts, the events of the StatefulSet say why.",
+    command=lambda it: _kubectl(it, "describe", "statefulset", it.servers[0].rpartition("-")[0]),
+)
+POD_LOG = Case("", "`{command}` shows the log of the process that ended.")
+POD_DETAILS = Case("", "`{command}` shows more.")
+PODS_STARTED = Case("", "{servers} {servers:has|have} just {how}.", JUST_STARTED.step)
+PODS_OUTDATED = Case(
+    "",
+    "",
     step="The StatefulSet was changed since, and Kubernetes waits for"
     " {servers:this pod|these pods}.",
     purpose="To replace {servers:it|them}, which loses no data",
@@ -883,6 +913,11 @@ OWN_CATCHING_UP = Case(
     "catching-up",
     "catching up, and can't vote yet; if this does not end, check that --servers names a current"
     " member",
+)
+OWN_JOINING = Case(
+    "catching-up",
+    "catching up, and can't vote yet; a new name joins only while all members ({servers}) run, so"
+    " if one is gone for good, remove it with `raftudp member remove NAME`",
 )
 OWN_APPLYING = Case("catching-up", "applying the log that it has; it is ready after that")
 OWN_REMOVAL = Case(

@@ -15,6 +15,7 @@ from raftudp.diagnosis.places import NOWHERE, Places
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer
 from raftudp.formats.wire.client_messages import StatusAnswer
+from raftudp.system.kubernetes.config_map_names import namespace_of
 from raftudp.system.marker.content import MarkerContent, MarkerState
 
 if TYPE_CHECKING:  # these would delay the first error of a client
@@ -26,6 +27,8 @@ UNHEARD_US: Final = 2_000_000
 JUST_HEARD_US: Final = 300_000
 """The shortest default wait for a status. A server heard within this time ran during that wait."""
 RECENT_REFUSAL_US: Final = 30_000_000
+THROTTLED_PERCENT: Final = "cpu_throttled_percent"
+"""A figure that a replica tells only while its CPU limit holds it back."""
 
 
 class LocalProcesses(NamedTuple):
@@ -235,6 +238,15 @@ class Evidence:
         if self.marker is None:
             return self.used_cluster
         return None if self.marker.state is MarkerState.CREATING else self.marker.cluster.cluster_id
+
+    @property
+    def is_on_kubernetes(self) -> bool:
+        return namespace_of(self.places.marker) is not None
+
+    def heard_within(self, time_us: int) -> set[str]:
+        """The servers that another one has heard within this time."""
+        heard = (each for told in self.diagnoses.values() for each in told.heard)
+        return {name for name, ago_us in heard if ago_us <= time_us}
 
     def runs(self, name: str) -> bool | None:
         """Whether a silent server has a process. None if that is not known."""

@@ -13,8 +13,15 @@ from raftudp.common.sizes import size_text
 from raftudp.core.consensus.vocabulary import FIRST_EPOCH, Cluster, ServerId
 from raftudp.diagnosis import advice, plans, versions
 from raftudp.diagnosis.certificate_reports import CertificateReport
-from raftudp.diagnosis.commands import UNKNOWN_ADDRESS, UNKNOWN_NAME, Site, start_command
+from raftudp.diagnosis.commands import (
+    UNKNOWN_ADDRESS,
+    UNKNOWN_NAME,
+    Site,
+    kubectl_command,
+    start_command,
+)
 from raftudp.diagnosis.evidence import (
+    THROTTLED_PERCENT,
     UNHEARD_US,
     Evidence,
     OwnState,
@@ -220,15 +227,14 @@ def _cluster(evidence: Evidence) -> Finding:
         found = _interrupted_recovery(evidence) or _with_data(evidence)
     else:
         found = _without_data(evidence)
-    if evidence.pods:  # these servers may have data
-        return _stuck_pods(evidence)._replace(cause=found.cause)
-    if evidence.without_pod:
-        return _members_without_pods(evidence)
+    if evidence.without_pod and not any(pod.is_waiting for pod in evidence.pods.values()):
+        found = _members_without_pods(evidence)
     here = evidence.processes
     if found.cause in {"members-down", "members-apart", "member-down", "member-apart"}:
         if not (here and here.stopped) and (reason := _reason_for_silence(evidence)):
             # What a server has seen comes before the general advice.
             found = found._replace(step="").then(reason._replace(step=found.step))
+    found = _with_pods(_with_restart(found, evidence), evidence).then(_blocked_join(evidence))
     if here is None:
         return found
     if names := here.misconfigured:
@@ -351,7 +357,7 @@ def _no_majority(evidence: Evidence, voters: Voters) -> Finding:
     if not voters.silent:  # the replicas will soon report a lost quorum
         return advice.TOO_FEW_VOTERS.found()
     # The silent members may be a majority that works, behind a firewall or in another site.
-    hidden = [n for n in voters.silent if evidence.runs(n) is not False and n not in evidence.pods]
+    hidden = [name for name in voters.silent if evidence.runs(name) is not False]
     may_work = evidence.processes is None and len(hidden) >= voters.needed
     found = _missing(
         advice.NO_MAJORITY_REACHED if may_work else advice.NO_MAJORITY,
@@ -405,7 +411,10 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
         if answer.is_dismissed:
             yield advice.REMOVED.found(evidence.site, [name])
         if answer.state == replica_states.CATCHING_UP or answer.cluster is None:
-            yield advice.CATCHING_UP.found(servers=[name])
+            is_new = evidence.is_on_kubernetes and answer.uptime_s < JUST_STARTED_S
+            yield (advice.STARTED_CATCHING_UP if is_new else advice.CATCHING_UP).found(
+                servers=[name]
+            )
     yield _frequent_elections(evidence, leader.name)
     yield _delay(evidence)
     yield _long_round_trip(evidence)
@@ -446,12 +455,34 @@ def _absent_members(evidence: Evidence, leader: StatusAnswer) -> Iterator[Findin
         yield case.found(servers=unexplained or apart, leader=leader.name)
 
 
+def _blocked_join(evidence: Evidence) -> Finding | None:
+    """The leader adds a new name only while all members run."""
+    leader, members = evidence.leader, evidence.members
+    down = [name for name in evidence.silent if name in members and not _is_heard(evidence, name)]
+    if leader is None or not down:
+        return None
+    running = {*evidence.answers, *evidence.heard_within(UNHEARD_US)}
+    new = sorted(running - {*members, *leader.membership.dismissed})
+    return advice.JOIN_BLOCKED.found(servers=new, member=down[0]) if new else None
+
+
 def _has_just_started(evidence: Evidence, name: str) -> bool:
     """Whether its start explains why the leader does not hear a server."""
     if evidence.processes is not None and evidence.processes.cut_off:
         return False
     uptime_s, heard_us = evidence.answers[name].uptime_s, evidence.heard_us[name]
-    return uptime_s < JUST_STARTED_S and (heard_us is None or heard_us > uptime_s * 1_000_000)
+    is_unheard = heard_us is None or heard_us > uptime_s * 1_000_000
+    return uptime_s < JUST_STARTED_S and (is_unheard or evidence.is_on_kubernetes)
+
+
+def _with_restart(found: Finding, evidence: Evidence) -> Finding:
+    """After `stop`, a replica starts again in its container, so Kubernetes reports nothing."""
+    if not evidence.is_on_kubernetes or found.cause not in {"member-down", "leader-unreachable"}:
+        return found
+    if not evidence.heard_within(JUST_STARTED_S * 1_000_000).issuperset(found.servers):
+        return found
+    found = found._replace(step="").then(advice.RESTARTING.found(servers=found.servers))
+    return found.then(advice.STILL_UNREACHED.found() if evidence.unreached else None)
 
 
 def expiring_certificate(reports: Sequence[CertificateReport]) -> Finding:
@@ -535,7 +566,16 @@ def differing_machines(evidence: Evidence) -> Finding | None:
     return advice.MACHINE_DIFFERS.found(servers=names) if names else None
 
 
+def _throttling(evidence: Evidence) -> Finding | None:
+    told = evidence.figure(THROTTLED_PERCENT)
+    return (
+        advice.THROTTLED.found(servers=sorted(told), percent=max(told.values())) if told else None
+    )
+
+
 def _delay(evidence: Evidence) -> Finding | None:
+    if throttled := _throttling(evidence):  # it also lengthens the measured writes and waits
+        return throttled
     slow = {name: us for name, us in evidence.figure("disk_write_us").items() if us > SLOW_DISK_US}
     if slow:
         return advice.SLOW_DISK.found(servers=slow, seconds=max(slow.values()) / 1e6)
@@ -558,7 +598,9 @@ def _frequent_elections(evidence: Evidence, leader: str) -> Finding | None:
     ago_us = min(evidence.figure(recent_figures.ELECTION_AGO).values(), default=0)
     if count < MANY_ELECTIONS or ago_us > CALM_US:
         return None
-    if pauses := evidence.figure(recent_figures.LONGEST_PAUSE):
+    if throttled := _throttling(evidence):
+        reason = throttled
+    elif pauses := evidence.figure(recent_figures.LONGEST_PAUSE):
         longest_us = max(pauses.values())
         reason = advice.ELECTIONS_BY_PAUSES.found(
             servers=sorted(pauses), seconds=longest_us / 1e6, wanted_ms=_timeouts(2 * longest_us)
@@ -748,7 +790,7 @@ def _start(evidence: Evidence, silent: Sequence[str]) -> Finding | None:
 def _reason_for_silence(evidence: Evidence) -> Finding | None:
     """What the servers that answer know about the others."""
     for address, told in evidence.diagnoses.items():
-        if told.unresolved:
+        if told.unresolved and not _pod_explains(evidence, told.unresolved.partition(".")[0]):
             name = evidence.names[address]
             return advice.UNRESOLVED_BY_SERVER.found(servers=[told.unresolved], name=name)
     names = [n for n, ago_us in evidence.figure("unknown_key_ago_us").items() if ago_us < RECENT_US]
@@ -763,15 +805,73 @@ def _members_without_pods(evidence: Evidence) -> Finding:
     return advice.MEMBERS_WITHOUT_PODS.found(evidence.site, evidence.without_pod, effect=effect)
 
 
-def _stuck_pods(evidence: Evidence) -> Finding:
-    pods = evidence.pods
-    by_reason = {pod.why: Names(n for n in pods if pods[n].why == pod.why) for pod in pods.values()}
-    reasons = " ".join(f"{names}: the pod {why}." for why, names in by_reason.items())
-    if outdated := [name for name, pod in pods.items() if pod.is_outdated]:
-        return advice.PODS_OUTDATED.found(evidence.site, outdated, reasons=reasons)
-    is_starting = all(pod.is_starting for pod in pods.values())
-    case = advice.PODS_STARTING if is_starting else advice.PODS_STUCK
-    return case.found(evidence.site, pods, reasons=reasons)
+def _with_pods(found: Finding, evidence: Evidence) -> Finding:
+    """Pass on what Kubernetes reports. Where that explains a silence, it replaces the guesses."""
+    pods, site = evidence.pods, evidence.site
+    if not pods:
+        return found
+    names = sorted(
+        pods, key=lambda n: (n in evidence.answers, not pods[n].is_waiting, not pods[n].has_failed)
+    )
+    reports = [
+        advice.POD_REPORT.found(servers=[n for n in names if pods[n].why == why], why=why)
+        for why in dict.fromkeys(pods[name].why for name in names)
+    ]
+    if failed := [name for name in names if pods[name].has_failed]:
+        logs = kubectl_command(site.places.namespace, "logs", failed[0], "--previous")
+        reports.append(advice.POD_LOG.found(command=logs))
+    case = advice.POD_NOT_CREATED if pods[names[0]].found is None else advice.POD_EVENTS
+    last, service = case.found(site, names), _service(evidence)
+    # These may have data, so no advice that gives it up may remain.
+    waiting = [name for name in evidence.silent if name in pods and pods[name].is_waiting]
+    if not waiting and not _pods_explain(found, evidence):
+        if found.cause not in (advice.WORKS.cause, advice.MEMBER_DOWN.cause) and not found.is_loss:
+            reports.insert(0, service)
+        reports.append(advice.POD_DETAILS.found(command=last.command))
+        return reduce(Finding.then, reports, found)
+    absent = waiting or found.servers
+    if outdated := [name for name in waiting if pods[name].is_outdated]:
+        last = advice.PODS_OUTDATED.found(site, outdated)
+    elif all(_is_pod_new(evidence, name) and name not in failed for name in absent):
+        how = "stopped, and will be started again" if waiting else "started"
+        reports.insert(0, advice.PODS_STARTED.found(servers=absent, how=how))
+        last = last._replace(problem="")
+    told = reduce(Finding.then, [reports[0], service, *reports[1:], last])
+    return told._replace(
+        cause=found.cause, servers=tuple(absent), is_urgent=bool(waiting) or found.is_urgent
+    )
+
+
+def _pods_explain(found: Finding, evidence: Evidence) -> bool:
+    """Whether a finding only says that servers are not heard, and their pods show the reason."""
+    is_silence = found.cause in {"member-down", "member-apart", "leader-unreachable"}
+    is_start = found.cause == advice.JUST_STARTED.cause and not found.is_urgent
+    return (is_silence or is_start) and all(_pod_explains(evidence, n) for n in found.servers)
+
+
+def _pod_explains(evidence: Evidence, name: str) -> bool:
+    # A replica that is cut off is not Ready either, so that alone explains nothing.
+    if (pod := evidence.pods.get(name)) is None:
+        return False
+    return pod.is_waiting or pod.started_ago_s is None or _is_pod_new(evidence, name)
+
+
+def _is_pod_new(evidence: Evidence, name: str) -> bool:
+    ago_s = evidence.pods[name].started_ago_s
+    return ago_s is not None and ago_s < JUST_STARTED_S
+
+
+def _service(evidence: Evidence) -> Finding:
+    """Whether the cluster serves."""
+    voters, leader = Voters(evidence), evidence.leader
+    running = [*voters.answering, *(name for name in voters.silent if name in evidence.unreached)]
+    working = [n for n in running if leader and (n == leader.name or _is_heard(evidence, n))]
+    if not evidence.is_open or len(working) < voters.needed:
+        return advice.SERVES_NOT.found()
+    has_spare = len(working) > voters.needed
+    return advice.SERVES.found(
+        margin="and tolerates a failure" if has_spare else "but any further failure stops it"
+    )
 
 
 # -- before `init` ---------------------------------------------------------------------------------
@@ -1013,7 +1113,12 @@ def _not_ready(own: OwnState) -> Finding:
     elif silent and status.leader is None:
         case = advice.OWN_WAIT_FOR_DATA
     else:
-        return advice.OWN_CATCHING_UP.found()
+        is_joining = members and status.identity.name not in members
+        return (
+            advice.OWN_JOINING.found(servers=members)
+            if is_joining
+            else advice.OWN_CATCHING_UP.found()
+        )
     return (advice.OWN_SEARCH if own.is_new else case).found(servers=silent or ["all of them"])
 
 

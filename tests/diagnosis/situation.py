@@ -16,14 +16,22 @@ from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as wire
 from raftudp.limits import CERTIFICATE_REPORT_PREFIX
 from raftudp.operations.local.process_failure import ProcessFailure
-from raftudp.system.kubernetes.replica_pods import NOT_STARTED, StuckPod
+from raftudp.system.kubernetes.replica_pods import StuckPod
 from raftudp.system.marker.content import MarkerContent, MarkerState
 from tests.shell.fakes import ADDRESSES, CLUSTER, MEMBERSHIP, FakeCluster, FakeProcessManager
 
-NO_IMAGE = "can't start: its image can't be pulled"
-PODS = {"new": (NOT_STARTED, False), "no-image": (NO_IMAGE, False), "outdated": (NO_IMAGE, True)}
+NO_IMAGE = StuckPod("ImagePullBackOff", found={}, is_waiting=True)
+PODS = {
+    "new": NO_IMAGE._replace(why="ContainerCreating"),
+    "no-image": NO_IMAGE,
+    "outdated": NO_IMAGE._replace(is_outdated=True),
+    "killed": StuckPod("OOMKilled", found={}, has_failed=True, started_ago_s=2),
+    "restarted": StuckPod("Completed", found={}, started_ago_s=2),
+    "ending": StuckPod("Terminating", found={}),
+    "missing": StuckPod("no pod"),
+}
 FIGURES = {"unknown_key_ago_us", "disk_write_us", "pause_us", "machine_differs_at", "future"}
-FIGURES |= {"request_wait_us", "dropped_ago_us", "lag_bytes"}
+FIGURES |= {"request_wait_us", "dropped_ago_us", "lag_bytes", "cpu_throttled_percent"}
 FIGURES |= {"round_trip_us", "election_timeout_us"}
 FIGURES |= {"machine_stopped_at", "class:Pad", "refused:key_file"}
 FIGURES |= {"elections", "election_ago_us", "stood_still_us", "time_of_day_us"}
@@ -62,7 +70,7 @@ class Situation(FakeCluster):
         self.addresses = {name: ADDRESSES[name] for name in self.servers}
         self.listening = {ADDRESSES[name]: False for name in self.having("stopped")}
         self.listening |= {ADDRESSES[name]: True for name in self.having("suspended")}
-        self.pods = {name: StuckPod(*PODS[pod], "", {}) for name, pod in self.having("pod").items()}
+        self.pods = {name: PODS[pod] for name, pod in self.having("pod").items()}
         self.places = Places(None if options.get("marker") == "unknown" else "/marker", "/key")
         self.processes = None
         if "kubernetes" in options:

@@ -8,28 +8,16 @@ never rolled out. `remove_stuck` deletes the pods that prevent it.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from typing import Any, Final, NamedTuple
+import time
+from collections.abc import Iterable
+from typing import Final, NamedTuple
 
+from raftudp.system.kubernetes import pod_status
 from raftudp.system.kubernetes.api import KubernetesApi, Object, object_path
 from raftudp.system.kubernetes.pod_names import set_and_ordinal
 
 REVISION_LABEL: Final = "controller-revision-hash"
 """Kubernetes sets it on each pod of a StatefulSet: the revision from which the pod was made."""
-CONTAINER: Final = "servidor"
-NOT_STARTED: Final = "has not started yet"
-"""The reason of a pod without a known problem. It may only need some seconds."""
-_IMAGE_REASONS: Final = {"ErrImagePull", "ImagePullBackOff", "InvalidImageName"}
-
-
-class PodState(NamedTuple):
-    """A pod, for a person who asks why its replica does not answer."""
-
-    is_running: bool
-    """Whether its container runs now. If not, it has no data in memory."""
-    revision: str
-    why: str
-    """Why its container does not run, after the name of the pod; empty if it runs."""
 
 
 def read_stateful_set(api: KubernetesApi, namespace: str, name: str) -> Object | None:
@@ -37,72 +25,60 @@ def read_stateful_set(api: KubernetesApi, namespace: str, name: str) -> Object |
     return api.read(object_path("apis/apps/v1", namespace, "statefulsets", name))
 
 
-def pod_state(pod: Object) -> PodState:
-    """What the API server reports about the replica's container in a pod."""
-    metadata, status = pod.get("metadata") or {}, pod.get("status") or {}
-    containers = status.get("containerStatuses") or ()
-    # The sidecar of a service mesh runs also when the replica can't start.
-    containers = [each for each in containers if each.get("name") == CONTAINER] or containers
-    is_running = any("running" in (each.get("state") or {}) for each in containers)
-    revision = (metadata.get("labels") or {}).get(REVISION_LABEL, "")
-    return PodState(is_running, revision, "" if is_running else _why(status, containers))
-
-
-def _why(status: Mapping[str, Any], containers: Iterable[Mapping[str, Any]]) -> str:
-    for each in containers:
-        waiting = (each.get("state") or {}).get("waiting") or {}
-        reason = waiting.get("reason", "")
-        if reason in _IMAGE_REASONS:
-            return f"can't start: its image {each.get('image')} can't be pulled"
-        ended = (each.get("lastState") or each.get("state") or {}).get("terminated")
-        if ended:
-            return f"ends again and again, with exit status {ended.get('exitCode')}"
-        if reason == "CreateContainerConfigError":
-            return f"can't start: {waiting.get('message') or reason}"
-    for condition in status.get("conditions") or ():
-        if condition.get("type") == "PodScheduled" and condition.get("status") == "False":
-            return f"has no node yet: {condition.get('message') or condition.get('reason')}"
-    return NOT_STARTED
-
-
 def pods_with_key(api: KubernetesApi, namespace: str, names: Iterable[str]) -> list[str]:
     """The pods whose containers run now, which they can't without the key."""
     found = ((name, api.read(object_path("api/v1", namespace, "pods", name))) for name in names)
-    return [name for name, pod in found if pod is not None and pod_state(pod).is_running]
+    return [name for name, pod in found if pod is not None and pod_status.is_running(pod)]
 
 
 class StuckPod(NamedTuple):
-    """A pod that exists, and whose container does not run."""
+    """A pod that is missing, does not run, is not Ready, or has restarted recently."""
 
     why: str
-    """See `PodState.why`."""
-    is_outdated: bool
-    """Its StatefulSet was changed since. Kubernetes may wait for this pod, and never replace it."""
-    path: str
-    found: Object
-
-    @property
-    def is_starting(self) -> bool:
-        """Whether it only needs more time."""
-        return self.why == NOT_STARTED
+    """What Kubernetes reports."""
+    path: str = ""
+    found: Object | None = None
+    is_waiting: bool = False
+    """It exists and is not ending, but its container does not run."""
+    is_outdated: bool = False
+    """It waits, and its StatefulSet was changed since. Kubernetes may never replace it."""
+    has_failed: bool = False
+    started_ago_s: float | None = None
 
 
 def stuck_pods(api: KubernetesApi, namespace: str, names: Iterable[str]) -> dict[str, StuckPod]:
-    """Those of the pods that do not run, by name. Pods that are ending do not count."""
-    stuck = {}
+    """Those of the pods about which Kubernetes has something to report, by name."""
+    stuck, now_s = {}, time.time()
     for name in names:
         place = set_and_ordinal(name)
         stateful_set = None if place is None else read_stateful_set(api, namespace, place[0])
-        path = object_path("api/v1", namespace, "pods", name)
-        pod = None if stateful_set is None else api.read(path)
-        if stateful_set is None or pod is None or "deletionTimestamp" in pod["metadata"]:
+        if place is None or stateful_set is None:
             continue
-        state = pod_state(pod)
-        latest = (stateful_set.get("status") or {}).get("updateRevision")
-        is_outdated = _is_current(stateful_set) and state.revision != latest
-        if not state.is_running:
-            stuck[name] = StuckPod(state.why, is_outdated, path, pod)
+        path = object_path("api/v1", namespace, "pods", name)
+        if (pod := api.read(path)) is None:
+            if place[1] in _ordinals(stateful_set):
+                stuck[name] = StuckPod("the StatefulSet has not created the pod")
+        elif why := pod_status.quoted(pod, now_s):
+            is_ending = "deletionTimestamp" in pod["metadata"]
+            is_waiting = not is_ending and not pod_status.is_running(pod)
+            revision = (pod["metadata"].get("labels") or {}).get(REVISION_LABEL, "")
+            latest = (stateful_set.get("status") or {}).get("updateRevision")
+            stuck[name] = StuckPod(
+                why,
+                path,
+                pod,
+                is_waiting=is_waiting,
+                is_outdated=is_waiting and _is_current(stateful_set) and revision != latest,
+                has_failed=pod_status.has_failed(pod),
+                started_ago_s=None if is_ending else pod_status.started_ago_s(pod, now_s),
+            )
     return stuck
+
+
+def _ordinals(stateful_set: Object) -> range:
+    specification = stateful_set.get("spec") or {}
+    start = (specification.get("ordinals") or {}).get("start", 0)
+    return range(start, start + specification.get("replicas", 1))
 
 
 def without_pods(api: KubernetesApi, namespace: str, names: Iterable[str]) -> list[str]:
@@ -113,9 +89,8 @@ def without_pods(api: KubernetesApi, namespace: str, names: Iterable[str]) -> li
         stateful_set = None if place is None else read_stateful_set(api, namespace, place[0])
         if place is None or stateful_set is None:
             continue
-        specification = stateful_set.get("spec") or {}
-        start = (specification.get("ordinals") or {}).get("start", 0)
-        is_beyond = not start and place[1] >= specification.get("replicas", 1)
+        ordinals = _ordinals(stateful_set)
+        is_beyond = not ordinals.start and place[1] not in ordinals
         # A pod that is still ending may have data.
         if is_beyond and api.read(object_path("api/v1", namespace, "pods", name)) is None:
             found.append(name)
@@ -128,7 +103,7 @@ def remove_stuck(api: KubernetesApi, namespace: str, names: Iterable[str]) -> li
     """
     stuck = stuck_pods(api, namespace, names)
     outdated = {name: pod for name, pod in stuck.items() if pod.is_outdated}
-    return [name for name, pod in outdated.items() if api.delete(pod.path, pod.found)]
+    return [name for name, pod in outdated.items() if pod.found and api.delete(pod.path, pod.found)]
 
 
 def _is_current(stateful_set: Object) -> bool:

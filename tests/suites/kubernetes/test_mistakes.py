@@ -146,9 +146,10 @@ def test_a_wrong_image_on_a_running_cluster(deployed: Cluster) -> None:
     told = deployed.wait_for(
         "the reason",
         lambda: deployed.kubectl(*status, check=False),
-        lambda told: "can't be pulled" in told and len(re.findall(READY, told)) == 2,
+        lambda told: "ImagePull" in told and len(re.findall(READY, told)) == 2,
     )
     assert f"{REGISTRY}/servidor:wrong" in told
+    assert "kubectl describe" in told
     assert "--accept-data-loss" not in told
     deployed.wait_for_ready_count(2)
     with pytest.raises(AssertionError, match="the registry has no image"):

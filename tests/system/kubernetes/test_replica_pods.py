@@ -9,14 +9,15 @@ from typing import Any
 import pytest
 
 from raftudp.system.kubernetes.api import KubernetesApi
-from raftudp.system.kubernetes.replica_pods import pod_state, remove_stuck, without_pods
+from raftudp.system.kubernetes.pod_status import RECENT_RESTART_S, is_running, quoted
+from raftudp.system.kubernetes.replica_pods import remove_stuck, stuck_pods, without_pods
 from raftudp.system.kubernetes.stuck_pods import replace_stuck_pods
 from tests.system.kubernetes.api_server import ApiServer, running_api_server
 
 SET = "/apis/apps/v1/namespaces/here/statefulsets/ss"
 PODS = "/api/v1/namespaces/here/pods/"
 NO_IMAGE = {"state": {"waiting": {"reason": "ImagePullBackOff"}}, "image": "r/servidor:wrong"}
-CRASHED = {"terminated": {"exitCode": 2}}
+CRASHED = {"terminated": {"exitCode": 137, "reason": "OOMKilled"}}
 CRASHES = {"state": {"waiting": {"reason": "CrashLoopBackOff"}}, "lastState": CRASHED}
 NO_SECRET = {"reason": "CreateContainerConfigError", "message": "no such secret"}
 RUNS = {"state": {"running": {}}}
@@ -40,28 +41,36 @@ def server(tmp_path: Path) -> Iterator[ApiServer]:
         yield server
 
 
+NO_NODE = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "full"}
+DEAD_NODE = [{"type": "Ready", "status": "False"}, {"type": "ContainersReady", "status": "True"}]
+
+
 @pytest.mark.parametrize(
-    ("container", "is_running", "why"),
+    ("status", "text"),
     [
-        (RUNS, True, ""),
-        (NO_IMAGE, False, "can't start: its image r/servidor:wrong can't be pulled"),
-        ({"state": {"waiting": NO_SECRET}}, False, "can't start: no such secret"),
-        (CRASHES, False, "ends again and again, with exit status 2"),
-        ({"state": {"waiting": {"reason": "ContainerCreating"}}}, False, "has not started yet"),
+        ({"containerStatuses": [{"state": {"waiting": NO_SECRET}}]}, "Error: no such secret"),
+        ({"containerStatuses": [CRASHES]}, "OOMKilled (exit status 137"),
+        ({"initContainerStatuses": [{"name": "a", **NO_IMAGE}]}, "a waits with ImagePullBackOff"),
+        ({"reason": "Unheard", "message": "of\nso far."}, "Unheard: of so far"),
+        ({"conditions": [NO_NODE]}, "Unschedulable: full"),
+        ({"conditions": DEAD_NODE, "containerStatuses": [RUNS]}, "kubectl get nodes"),
     ],
 )
-def test_a_pod_tells_why_it_does_not_run(
-    container: dict[str, Any], is_running: bool, why: str
-) -> None:
-    """In words that continue a sentence after its name."""
-    state = pod_state(pod(container))
-    assert (state.is_running, state.why) == (is_running, why)
+def test_reasons_and_messages_are_quoted(status: dict[str, Any], text: str) -> None:
+    assert text in quoted({"status": status}, 0)
 
 
-def test_a_pod_without_a_node_tells_why() -> None:
-    """It has no container yet."""
-    condition = {"type": "PodScheduled", "status": "False", "message": "no node fits"}
-    assert pod_state({"status": {"conditions": [condition]}}).why == "has no node yet: no node fits"
+def test_a_restart_is_quoted_while_it_is_recent() -> None:
+    restarted = pod({**CRASHES, "state": {"running": {"startedAt": "1970-01-01T00:00:00Z"}}})
+    assert "OOMKilled" in quoted(restarted, 1)
+    assert not quoted(restarted, RECENT_RESTART_S)
+
+
+def test_missing_and_ending_pods_are_reported_and_not_deleted(server: ApiServer) -> None:
+    server.put(PODS + "ss-1", {**pod(CRASHES), "metadata": {"deletionTimestamp": "now"}})
+    names = ["ss-0", "ss-1", "ss-2"]
+    assert [*stuck_pods(server.api(), "here", names)] == ["ss-0", "ss-1"]
+    assert remove_stuck(server.api(), "here", names) == []
 
 
 def test_pods_that_prevent_a_rollout_are_deleted(server: ApiServer) -> None:
@@ -107,7 +116,7 @@ def test_nothing_is_deleted_before_the_new_revision_is_known(server: ApiServer) 
 def test_a_sidecar_does_not_count_as_the_replica() -> None:
     """It runs although the replica can't start."""
     both = [{"name": "istio-proxy", **RUNS}, {"name": "servidor", **CRASHES}]
-    assert not pod_state({"status": {"containerStatuses": both}}).is_running
+    assert not is_running({"status": {"containerStatuses": both}})
 
 
 def test_names_beyond_the_stateful_set_have_no_pods(server: ApiServer) -> None:

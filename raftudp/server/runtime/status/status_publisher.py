@@ -23,6 +23,7 @@ from raftudp.server.replica.self_report import ROLE_NAMES
 from raftudp.server.runtime.disk_storage import DiskStorage
 from raftudp.server.runtime.log.restore_log import RestoreLog, report_of
 from raftudp.server.runtime.log.telemetry import Telemetry
+from raftudp.server.runtime.status.cpu_throttling import CpuThrottling
 from raftudp.server.runtime.status.health import HealthState, StatusSnapshot, message_label
 from raftudp.server.runtime.status.history_age import HistoryAge
 from raftudp.server.runtime.status.pod_events import (
@@ -81,6 +82,7 @@ class StatusPublisher:
         self._disk = disk
         self._unrecorded_backup_s: int | None = None
         self._history_age = HistoryAge()
+        self._throttling = CpuThrottling(telemetry)
         self._dropped, self._dropped_us = 0, now_us - DROPS_TOLD_US
         """The requests that were dropped so far, and when that number last rose."""
         self._report_event = report_event
@@ -177,6 +179,8 @@ class StatusPublisher:
         self._dropped, dropped_ago_us = load.dropped, now_us - self._dropped_us
         # An answer has room for few figures, so rare ones are only told if they apply.
         rare = {"dropped_ago_us": dropped_ago_us} if dropped_ago_us < DROPS_TOLD_US else {}
+        self._throttling.update(now_us)
+        rare |= self._throttling.figures
         files = self._telemetry.refused_files
         rare |= {f"refused:{file}": 1 for file, is_refused in files.items() if is_refused}
         store = replica.state_machine

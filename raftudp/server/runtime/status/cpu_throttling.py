@@ -1,0 +1,67 @@
+"""Notices when the CPU limit of a control group, of version 1 or 2, holds this process back."""
+
+from __future__ import annotations
+
+import logging
+from collections import deque
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from raftudp.diagnosis.advice import THROTTLED
+from raftudp.diagnosis.evidence import THROTTLED_PERCENT
+from raftudp.server.runtime.log.telemetry import Telemetry
+
+INTERVAL_US: Final = 2_000_000
+SAMPLES: Final = 16
+"""They span 30 s."""
+PERIODS_MINIMUM: Final = 20
+"""Fewer throttled periods are a short burst. A period usually lasts 0.1 s."""
+PERCENT_MINIMUM: Final = 20
+LOG_INTERVAL_US: Final = 60_000_000
+
+
+class CpuThrottling:
+    """Samples `cpu.stat` of this process's groups, and of all groups above them."""
+
+    def __init__(self, telemetry: Telemetry, root: Path = Path("/")) -> None:
+        self._telemetry = telemetry
+        self._samples: dict[Path, deque[tuple[int, int]]] = {}
+        with suppress(OSError):
+            self._samples = {file: deque(maxlen=SAMPLES) for file in _files(root) if file.exists()}
+        self._next_sample_us = self._next_log_us = 0
+        self.figures: dict[str, int] = {}
+        """For a diagnosis. Empty unless the process is throttled."""
+
+    def update(self, now_us: int) -> None:
+        if now_us < self._next_sample_us:
+            return
+        self._next_sample_us = now_us + INTERVAL_US
+        percent = max(map(self._sample_percent, self._samples), default=0)
+        self.figures = {THROTTLED_PERCENT: percent} if percent >= PERCENT_MINIMUM else {}
+        if self.figures and now_us >= self._next_log_us:
+            self._next_log_us = now_us + LOG_INTERVAL_US
+            found = THROTTLED.found(servers=[self._telemetry.subject], percent=percent)
+            facts = {"message": found.problem, "what_to_do": found.step, "percent": percent}
+            self._telemetry.log_event(logging.WARNING, "cpu_throttled", **facts)
+
+    def _sample_percent(self, file: Path) -> int:
+        samples = self._samples[file]
+        try:
+            counts = dict(line.split() for line in file.read_text().splitlines())
+            samples.append((int(counts["nr_periods"]), int(counts["nr_throttled"])))
+        except (OSError, KeyError, ValueError):  # a group without the controller has no counts
+            return 0
+        periods, throttled = (new - old for old, new in zip(samples[0], samples[-1], strict=True))
+        return 100 * throttled // max(periods, throttled) if throttled >= PERIODS_MINIMUM else 0
+
+
+def _files(root: Path) -> Iterator[Path]:
+    for group in (root / "proc/self/cgroup").read_text().splitlines():
+        _, controllers, path = group.split(":", 2)
+        if not controllers or "cpu" in controllers.split(","):
+            top = root / "sys/fs/cgroup" / ("cpu" if controllers else "")
+            # In a container, the path may be that of the host. Its own group is then at the top.
+            names = [name for name in path.split("/") if name not in ("", "..")]
+            yield from (top.joinpath(*names[:depth], "cpu.stat") for depth in range(len(names) + 1))

@@ -1,0 +1,101 @@
+"""Quotes the status of a pod. No reason is interpreted, so unknown ones are passed on too."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import datetime
+from typing import Final
+
+from raftudp.system.kubernetes.api import Object
+
+CONTAINER: Final = "servidor"
+RECENT_RESTART_S: Final = 300
+"""A restart is reported for so long."""
+MESSAGE_MAXIMUM: Final = 600
+"""The message of a container that has ended can be its log. Only the end is quoted."""
+_SUMMARIES: Final = {None, "ContainersNotReady", "ContainersNotInitialized"}
+"""Conditions with these reasons add nothing to the states of the containers."""
+
+
+def is_running(pod: Object) -> bool:
+    """Whether the replica's container runs. If not, it has no data in memory."""
+    return any("running" in each.get("state", {}) for each in _replica(pod))
+
+
+def has_failed(pod: Object) -> bool:
+    """Whether the latest process of the replica that has ended did so with an error."""
+    return any(_last_end(each).get("exitCode") for each in _replica(pod))
+
+
+def started_ago_s(pod: Object, now_s: float) -> float | None:
+    """The time since the replica's container started, or since it ended to be started again."""
+    for each in _replica(pod):
+        running = each.get("state", {}).get("running", {})
+        if time := running.get("startedAt") or _last_end(each).get("finishedAt"):
+            return _ago_s(time, now_s)
+    return None
+
+
+def quoted(pod: Object, now_s: float) -> str:
+    """What Kubernetes reports. Empty if the pod runs, is Ready, and has not restarted recently."""
+    return "; ".join(_facts(pod, now_s))
+
+
+def _facts(pod: Object, now_s: float) -> Iterator[str]:
+    status, specification = pod.get("status", {}), pod.get("spec", {})
+    conditions = {each["type"]: each for each in status.get("conditions", ())}
+    unmet = {kind for kind, each in conditions.items() if each.get("status") != "True"}
+    node = f" on the node {specification['nodeName']}" if "nodeName" in specification else ""
+    if "deletionTimestamp" in pod.get("metadata", {}):
+        yield f"Terminating{node}"
+    elif "Ready" in unmet or not is_running(pod):
+        yield f"{status.get('phase', 'Pending')} and not Ready{node}"
+    if "Ready" in unmet and "ContainersReady" in conditions.keys() - unmet:
+        yield "its containers were ready when the node last reported (see `kubectl get nodes`)"
+    for each in (status, *conditions.values()):
+        if each.get("reason") not in _SUMMARIES:
+            yield _reason(each)
+    limits = {
+        each["name"]: each.get("resources", {}).get("limits", {})
+        for each in specification.get("containers", ())
+    }
+    unfinished = [each for each in status.get("initContainerStatuses", ()) if not each.get("ready")]
+    for each in (*unfinished, *status.get("containerStatuses", ())):
+        yield from _container_facts(each, limits.get(each.get("name"), {}), now_s)
+
+
+def _container_facts(container: Object, limits: Object, now_s: float) -> Iterator[str]:
+    name, state = container.get("name", CONTAINER), container.get("state", {})
+    subject = "the container" if name == CONTAINER else f"the container {name}"
+    if "waiting" in state:
+        yield f"{subject} waits with {_reason(state['waiting'])}"
+    elif "running" in state and name != CONTAINER and not container.get("ready"):
+        yield f"{subject} is not ready"
+    started = state.get("running", {}).get("startedAt")
+    if (end := _last_end(container)) and (not started or _ago_s(started, now_s) < RECENT_RESTART_S):
+        code, restarts = end.get("exitCode"), container.get("restartCount", 0)
+        details = [f"exit status {code}", f"restart count {restarts}"]
+        details += [f"{kind} limit {limit}" for kind, limit in limits.items() if code]
+        yield f"{subject} last ended with {_reason(end)} ({', '.join(details)})"
+
+
+def _replica(pod: Object) -> list[Object]:
+    containers: list[Object] = pod.get("status", {}).get("containerStatuses", [])
+    # The sidecar of a service mesh runs also when the replica can't start.
+    return [each for each in containers if each.get("name") == CONTAINER] or containers
+
+
+def _last_end(container: Object) -> Object:
+    ends = (container.get(key, {}).get("terminated") for key in ("state", "lastState"))
+    return next(filter(None, ends), {})
+
+
+def _reason(told: Object) -> str:
+    message = " ".join(told.get("message", "").split()).removesuffix(".")
+    if len(message) > MESSAGE_MAXIMUM:
+        message = "..." + message[-MESSAGE_MAXIMUM:]
+    return ": ".join(filter(None, (told.get("reason"), message))) or "no reason"
+
+
+def _ago_s(time: str, now_s: float) -> float:
+    return now_s - datetime.fromisoformat(time).timestamp()

@@ -1,0 +1,18 @@
+"""A new name can't join while a member is down, so the advice names `member remove`."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftudp.diagnosis.evidence import Evidence
+from raftudp.diagnosis.judgement import judge
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer, Heard
+from tests.diagnosis.situation import Situation
+from tests.shell.fakes import ADDRESSES
+
+
+@pytest.mark.parametrize(("ago_us", "is_named"), [(9, True), (60_000_000, False)])
+def test_a_replacement_that_only_the_leader_knows(ago_us: int, is_named: bool) -> None:
+    reports = Situation("leader data silent,heard_us=9000000").status()
+    told = {ADDRESSES["ss-0"]: DiagnosisAnswer(1, (Heard("new", ago_us),), "", ())}
+    assert ("member remove ss-2" in judge(Evidence(reports, diagnoses=told)).text) == is_named
