@@ -99,3 +99,8 @@ def _warn_if_not_closed(thread: SessionThread) -> None:
     thread.end()
     if not thread.link.is_forked:  # in a forked process, the parent closes it
         warnings.warn("a raftudp Client was never closed", ResourceWarning, stacklevel=2)
+
+
+def has_application_key(client: BlockingBase) -> bool:
+    """Whether its key allows no administration."""
+    return client._thread.link.has_application_key

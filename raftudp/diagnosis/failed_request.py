@@ -42,6 +42,27 @@ NO_KEY: Final = ", and no key was given"
 """Most servers don't answer a client without a key."""
 LEADER_MISSED_US: Final = 5_000_000
 """An election takes about a second. If there is no leader for this long, something prevents it."""
+NOT_ANSWERED: Final = "DNS did not answer"
+
+
+def resolve_advice(unresolved: Mapping[str, str], *, is_in_pod: bool) -> str:
+    """What to do about names that can't be resolved. `unresolved` has the reasons by address."""
+    if not is_in_pod:
+        return "Check the spelling and the name server, or use IP addresses"
+    if {*unresolved.values()} == {NOT_ANSWERED}:
+        return (
+            "Check that the DNS of Kubernetes runs, that this pod's dnsPolicy uses it, and that"
+            " network policies allow egress to port 53"
+        )
+    if any(".svc" not in address for address in unresolved):
+        return (
+            "A short name works only in the replicas' namespace, and while its pod exists."
+            " Write POD.SERVICE.NAMESPACE.svc:PORT"
+        )
+    return (
+        "Check each part of POD.SERVICE.NAMESPACE.svc: the pod and its headless Service must exist"
+        " there. A client with hostNetwork needs dnsPolicy: ClusterFirstWithHostNet"
+    )
 
 
 class Contact(Protocol):
@@ -71,6 +92,7 @@ class FailedRequest(NamedTuple):
     """Whether only one server could have answered."""
     leaderless_us: int = 0
     """For how long during this request all servers with data have reported that none leads."""
+    is_in_pod: bool = False
 
     @property
     def best(self) -> Contact | None:

@@ -14,7 +14,7 @@ from random import Random
 from typing import Final
 
 from raftudp.client.connection.key_file import ClientKeys
-from raftudp.client.connection.server_addresses import ServerAddresses, parse_servers
+from raftudp.client.connection.server_addresses import ServerAddresses, is_in_pod, parse_servers
 from raftudp.client.requests import ClientOperation, Get
 from raftudp.client.session.client_session import Completion
 from raftudp.client.session.fast_path import FastPathSession
@@ -156,6 +156,7 @@ class Link:
         self._addresses = ServerAddresses(look_up_for(self.socket.family), wake, _start_look_up)
         self.session.roster.resolution_problem = self._addresses.resolution_problem
         self.session.roster.has_key = self._keys.ring is not None
+        self.session.roster.is_in_pod = is_in_pod()
         for server in self.servers:
             self._addresses.address_of(server, monotonic_us())
 
@@ -169,11 +170,15 @@ class Link:
         """The cluster that answered, in its recovery epoch. None before the first answer."""
         return self.session.roster.cluster
 
+    @property
+    def has_application_key(self) -> bool:
+        return self._keys.ring is not None and self._keys.ring.is_for_applications
+
     def require_cluster_key(self) -> None:
         """Raise NotDone with an application key. Servers tell an application only their members,
         so a status would have zeros instead of figures.
         """
-        if self._keys.ring is not None and self._keys.ring.is_for_applications:
+        if self.has_application_key:
             raise NotDone(f"not done: {TEXTS[RefusalReason.FORBIDDEN]}")
 
     def _body_bytes(self, server: str) -> int:

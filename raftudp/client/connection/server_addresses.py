@@ -5,6 +5,7 @@ uses the next one and resolves the name again, because the server may have moved
 be resolved, the client uses the address that another server reports.
 """
 
+import os
 import socket
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
@@ -12,6 +13,7 @@ from ipaddress import IPv6Address, ip_address
 from typing import Final, NamedTuple
 
 from raftudp.common.user_text import split_list
+from raftudp.diagnosis.failed_request import NOT_ANSWERED
 from raftudp.errors import ConfigurationError
 from raftudp.system.network.addresses import LookUp, Starter, parse_host_port, start_thread
 from raftudp.system.network.udp import SocketAddress
@@ -19,8 +21,6 @@ from raftudp.system.network.udp import SocketAddress
 LOOK_UP_US: Final = 1_000_000
 """The shortest time between two lookups of the name of a server that does not answer."""
 SERVERS_REMEMBERED_MAXIMUM: Final = 1_024
-
-NOT_ANSWERED: Final = "DNS did not answer"
 
 _PROBLEMS: Final = {
     socket.EAI_NONAME: "DNS does not know it",
@@ -48,6 +48,11 @@ def parse_servers(servers: str | Iterable[str]) -> list[str]:
     if not parsed:
         raise ConfigurationError("no servers given; name at least one, as HOST:PORT,...")
     return list(dict.fromkeys(parsed))
+
+
+def is_in_pod() -> bool:
+    """Whether this process runs on Kubernetes, where addresses need other advice."""
+    return "KUBERNETES_SERVICE_HOST" in os.environ
 
 
 def _is_numeric(host: str) -> bool:

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from raftudp.client.locks.lock_progress import LockProgress
 from raftudp.client.locks.own_locks import OwnLocks
-from raftudp.client.requests import ClientOperation, ReadChanges
+from raftudp.client.requests import WAIT_MS, ClientOperation, ReadChanges
 from raftudp.client.results import Value
 from raftudp.common.clock import boot_us
 from raftudp.core.consensus.vocabulary import Cluster
@@ -20,6 +20,8 @@ given up while it is executed.
 """
 CLOCK_TOLERANCE_S: Final = 0.01
 """A call may end a moment before its timeout."""
+OUTDATED_S: Final = 2 * WAIT_MS / 1_000
+"""A leader answers a waiting client after `WAIT_MS`. A longer silence has another cause."""
 _PASSING: Final = (ChangesLost, OutcomeUnknown)
 """After these errors, another attempt may succeed."""
 
@@ -45,6 +47,7 @@ class LockAttempt:
         self.progress: Final = progress
         self._wanted = wanted
         self._deadline_us = now_us + timeout_us
+        self._answered_us = now_us
         self._is_writing = False
         """Whether a write that can take the lock has no result yet."""
         self._has_unknown_write = False
@@ -81,7 +84,8 @@ class LockAttempt:
         self._has_unknown_write |= self._is_writing and isinstance(value, OutcomeUnknown)
         self._is_writing = False
         if not isinstance(value, ClientError):
-            progress.receive(value, boot_us(), self._wanted.cluster())
+            self._answered_us = boot_us()
+            progress.receive(value, self._answered_us, self._wanted.cluster())
             if progress.is_waiting and not self._wanted.waits:
                 raise self.not_free()
         elif isinstance(value, _PASSING) and self._left_s() > 0:
@@ -91,7 +95,7 @@ class LockAttempt:
             and self._left_s() <= CLOCK_TOLERANCE_S
             and not isinstance(value, OutcomeUnknown)
         ):
-            raise self.not_free() from None
+            raise self._not_free_after(value) from None
         elif isinstance(value, OutcomeUnknown) or (
             # the time ended before the token was read
             isinstance(value, NoAnswer)
@@ -109,6 +113,16 @@ class LockAttempt:
             f"not done: the servers did not answer in {wanted.timeout_s:g} s whether this client"
             f" got the lock {wanted.name!r}. If it did, the lock is released in the background"
         )
+
+    def _not_free_after(self, error: ClientError) -> LockHeld:
+        """The error if the time ended during a request. That also happens if all is well."""
+        unknown_s = (boot_us() - self._answered_us) / 1_000_000
+        if unknown_s < OUTDATED_S:
+            return self.not_free()
+        return LockHeld(
+            f"not done: the lock {self._wanted.name!r} was held {unknown_s:.0f} s ago, and nothing"
+            " is known of it since: "
+        ).because(error)
 
     def not_free(self) -> LockHeld:
         """The error if the lock did not become free."""

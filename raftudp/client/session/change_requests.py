@@ -501,7 +501,9 @@ class PendingChanges(PendingRequest):
     def why_unanswered(self) -> NoAnswer:
         # A request may wait in its window because all servers refuse the others.
         server = self.overloaded_server
-        return overloaded(server) if server else self.requests.roster.explain(self.submitted_us)
+        if server is not None and not server.has_fallen_silent(self.requests.roster.timer_us):
+            return overloaded(server)
+        return self.requests.roster.explain(self.submitted_us)
 
     def _lose(self, theirs: Cluster | None = None) -> None:
         self.other_cluster = theirs or self.other_cluster

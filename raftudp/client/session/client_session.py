@@ -406,6 +406,7 @@ class Session:
 
     def handle_timer(self, now_us: int) -> None:
         """Run due timers, and end operations whose deadline has passed."""
+        self.roster.timer_us = now_us
         self._timers.fire(now_us)
         next_us = self._deadlines.next_us()
         if next_us is not None and next_us <= now_us:

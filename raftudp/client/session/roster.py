@@ -15,6 +15,8 @@ UNANSWERED_MAXIMUM: Final = 8
 """A server that was only named by a hint is dropped after this many unanswered questions, unless it
 is the leader.
 """
+OUTDATED_US: Final = 1_000_000
+"""An older answer explains no error, if its server has missed several requests since."""
 
 
 class AnswerSource(NamedTuple):
@@ -69,6 +71,10 @@ class KnownServer:
         self.checked_process: bytes | None = None
         """Its process, if that has shown that it speaks the protocol of this version."""
 
+    def has_fallen_silent(self, now_us: int) -> bool:
+        """Whether its latest answer says nothing about the present."""
+        return self.unanswered_count > 1 and now_us - (self.answered_us or 0) > OUTDATED_US
+
 
 def _leaderless_us(answered: list[KnownServer], since_us: int) -> int:
     """For how long these servers have all reported that there is no leader."""
@@ -104,6 +110,9 @@ class Roster:
         """The latest open cluster that the session refused, because no loss was reported."""
         self.has_key = True
         """Whether datagrams are encrypted. Set by the object that encrypts them."""
+        self.is_in_pod = False
+        self.timer_us = 0
+        """When the session last looked for late answers."""
         self.members: tuple[str, ...] = ()
         """Addresses of the cluster's members, as a server reported them. They are asked when all
         other servers are silent.
@@ -214,6 +223,12 @@ class Roster:
         if reason is RefusalReason.NOT_LEADER and hint.name:
             server.told_leader = hint
             self._note(server, Condition.SERVING)
+        elif reason is RefusalReason.NOT_READY:  # all that a watch hears of a lost leader
+            server.told_leader = hint
+            if not hint.name:
+                self._note(server, Condition.NO_LEADER)
+            elif server.condition is Condition.NO_LEADER:
+                self._note(server, Condition.SERVING)
         elif reason in _CONDITIONS_OF_REFUSALS:
             self._note(server, _CONDITIONS_OF_REFUSALS[reason])
 
@@ -334,6 +349,7 @@ class Roster:
         """Why a request that was sent at `since_us` was not answered."""
         asked = [*self.servers.values()]
         answered = [s for s in asked if s.answered_us is not None and s.answered_us >= since_us]
+        answered = [s for s in answered if not s.has_fallen_silent(self.timer_us)]
         error = self._error(asked, answered, leaderless_us=_leaderless_us(answered, since_us))
         return self.with_undecodable(error, since_us)
 
@@ -365,6 +381,7 @@ class Roster:
             self._places,
             is_directed,
             leaderless_us,
+            self.is_in_pod,
         )
         error = failed.error(judge(failed))
         # A cluster that is not open may be the successor of a lost one, which the session will

@@ -80,6 +80,18 @@ def test_commands_for_administrators_name_the_key(
     assert REFUSED in " ".join((ended.stdout + ended.stderr).split())
 
 
+def test_why_shows_what_the_client_sees(cluster: LocalCluster, key_file: Path) -> None:
+    """It finds the members that it was not given."""
+    leader = cluster.leader()
+    stopped = next(name for name in cluster.names if name != leader)
+    options = ("--servers", cluster.addresses[leader], "--key-file", key_file)
+    cluster.kill(stopped)
+    shown = python("-m", "raftudp", "why", *options, cwd=key_file.parent).stdout
+    cluster.start(stopped)
+    cluster.wait_until_ready()
+    assert "A read works" in shown and f"{cluster.addresses[stopped]} refuses UDP" in shown
+
+
 def test_du_counts_only_visible_keys(cluster: LocalCluster, key_file: Path, tmp_path: Path) -> None:
     """The keys of the system stay hidden."""
     options = ("--servers", ",".join(cluster.addresses.values()), "--key-file", key_file)

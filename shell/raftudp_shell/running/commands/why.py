@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from raftudp.client.blocking_base import has_application_key
+from raftudp.client.coroutines import run_blocking
 from raftudp.client.inspection.explanation import investigate
 from raftudp.client.inspection.json_fields import JsonObject, why_fields
 from raftudp.diagnosis.advice import SAVE_COPY
@@ -19,13 +21,22 @@ from raftudp_shell.running.findings import evidence_of, stopped_servers, urgent_
 
 WORKS: Final = {"none", "catching-up", "removed", "store-full", "file-refused"}
 """Causes that keep no command waiting."""
+NOT_CHECKED: Final = (
+    "The replicas themselves were not checked: the application key does not allow this. For that,"
+    " run `raftudp why` {}."
+)
 STATUS_TIMEOUT_S: Final = 0.5
 """A waiting command shows its reason after a second."""
 
 
 def run(context: CommandContext, *, check: str = "") -> CommandResult:
-    """`why`. Without `--check` it succeeds for each cause, because scripts read its answer."""
-    evidence, found = investigate(lambda: evidence_of(context, votes=True))
+    """`why`. Without `--check` no cause makes it fail, because scripts read its answer."""
+    try:
+        evidence, found = investigate(lambda: evidence_of(context, votes=True))
+    except NotDone:
+        if not has_application_key(context.client):
+            raise
+        return _for_application(context)
     explanation = explanation_of(evidence, found)
     servers = [f"  {each.name}: {each.text}" for each in explanation.servers]
     steps = []
@@ -41,6 +52,21 @@ def run(context: CommandContext, *, check: str = "") -> CommandResult:
     lines = [explanation.text, *details]
     status = ExitStatus.failed_if(bool(check) and found.cause != "none")
     return CommandResult("\n".join(filter(None, lines)), [why_fields(explanation)], status)
+
+
+def _for_application(context: CommandContext) -> CommandResult:
+    """What this client can see. It fails, so that no script takes it for a check of the cluster."""
+    from raftudp.client.inspection.own_view import view_of
+
+    view = run_blocking(view_of, context.client)
+    explanation = view.explanation()
+    lines = [explanation.text, "\nServers:", *(f"  {each}" for each in view.servers), ""]
+    lines.append(
+        NOT_CHECKED.format("in a replica's pod" if view.is_in_pod else "with the cluster key")
+    )
+    if explanation.command:
+        lines += ["Next, run:", explanation.command]
+    return CommandResult("\n".join(lines), [why_fields(explanation)], ExitStatus.FAILED)
 
 
 def failed_fields(_failed: FailedCommand) -> JsonObject:

@@ -1,0 +1,62 @@
+"""Collects what a client can see with the application key."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Sequence
+from threading import Event
+from typing import Final
+
+from raftudp.client.calls import STATUS_TIMEOUT_S
+from raftudp.client.client_base import ClientBase
+from raftudp.client.connection.listening import listening
+from raftudp.client.connection.server_addresses import ServerAddresses, is_in_pod
+from raftudp.client.inspection.directory import Directory
+from raftudp.client.requests import Get
+from raftudp.client.results import Value
+from raftudp.common.clock import monotonic_s
+from raftudp.diagnosis.client_view import ClientView, SeenServer
+from raftudp.diagnosis.failed_request import NOT_ANSWERED
+from raftudp.diagnosis.reports import ServerReport
+from raftudp.errors import ClientError
+from raftudp.system.network.addresses import look_up_for
+
+READ_TIMEOUT_S: Final = 3.0
+"""Longer than an election."""
+DNS_TIMEOUT_S: Final = 2.0
+ANY_KEY: Final = b"raftudp/why"
+
+
+async def view_of(client: ClientBase) -> ClientView:
+    """Read a key, and ask the given servers and the members that they name."""
+    read = await client._result_of(Get(ANY_KEY), READ_TIMEOUT_S)
+    directory = Directory(client._directory.servers)
+    outcomes: dict[str, Value | ClientError] = {}
+    while questions := [one for one, _ in directory.questions(outcomes, STATUS_TIMEOUT_S)]:
+        results = await client._results_of(questions, STATUS_TIMEOUT_S)
+        outcomes |= zip((str(one.server) for one in questions), results, strict=True)
+        directory.learn(outcomes)
+    servers = await client._raftudp_run_slow(lambda: _located(directory.report(outcomes)))
+    return ClientView(servers, read if isinstance(read, ClientError) else None, is_in_pod())
+
+
+def _located(reports: Sequence[ServerReport]) -> list[SeenServer]:
+    """Resolve all names now, and try the ports of the silent servers."""
+    news, deadline_s = Event(), monotonic_s() + DNS_TIMEOUT_S
+    addresses = ServerAddresses(look_up_for(socket.AF_INET6), news.set)
+    for report in reports:
+        addresses.address_of(report.server, 0)
+    while any(addresses.resolution_problem(one.server) == NOT_ANSWERED for one in reports):
+        if not news.wait(deadline_s - monotonic_s()):
+            break
+        news.clear()
+        addresses.refresh()
+    seen = []
+    for report in reports:
+        if address := addresses.address_of(report.server, 0):
+            ip = address[0].removeprefix("::ffff:")
+            ports = {} if report.answer else listening([f"{ip}:{address[1]}"])
+            seen.append(SeenServer(report, ip, is_closed=False in ports.values()))
+        else:
+            seen.append(SeenServer(report, unresolved=addresses.resolution_problem(report.server)))
+    return seen

@@ -1,0 +1,129 @@
+"""The diagnosis for a client with the application key: names, answers over UDP, and one read."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from raftudp.common.sentences import Names
+from raftudp.diagnosis.commands import Remedy
+from raftudp.diagnosis.failed_request import resolve_advice
+from raftudp.diagnosis.finding import Finding
+from raftudp.diagnosis.reports import Explanation, ServerExplanation, ServerReport
+from raftudp.errors import ClientError
+from raftudp.system.kubernetes.pod_names import set_and_ordinal
+from raftudp.system.network.addresses import is_numeric
+
+_SERVICES: Final = Remedy(
+    "To see the Services with their namespaces, ports and protocols",
+    "kubectl get services --all-namespaces",
+)
+_KEY: Final = (
+    "The key and the addresses must be of the same cluster. A replica ignores the key of another"
+    " {other}, and logs datagrams_refused."
+)
+_SERVICE: Final = (
+    "A Service must select the replicas, and its port needs `protocol: UDP`: the default is TCP."
+    " A gateway's Service does not work here. Better name each replica, as"
+    " POD.SERVICE.NAMESPACE.svc:PORT."
+)
+_POLICY: Final = (
+    "Network policies must admit UDP to the replicas. This pod needs the label raftudp-client=true"
+    ", and its own policies must allow the egress."
+)
+
+
+class SeenServer(NamedTuple):
+    """What a client finds at one address."""
+
+    report: ServerReport
+    ip: str = ""
+    unresolved: str = ""
+    """Why the name has no IP address."""
+    is_closed: bool = False
+    """Whether a datagram to its port was refused."""
+
+    @property
+    def may_be_service(self) -> bool:
+        """Whether the host is not named like a pod of a StatefulSet."""
+        return set_and_ordinal(self.report.server.rpartition(":")[0].partition(".")[0]) is None
+
+    def __str__(self) -> str:
+        address, answer = self.report.server, self.report.answer
+        at = f"{address} ({self.ip})" if self.ip and not is_numeric(address) else address
+        if answer is None and self.unresolved:
+            return f"{address} can't be resolved: {self.unresolved}"
+        if answer is None:
+            return f"{at} {'refuses UDP' if self.is_closed else 'does not answer over UDP'}"
+        if answer.cluster is None:
+            return f"{at} answers, and is empty"
+        leader = f"follows {answer.leader.name}" if answer.leader.name else "hears no leader"
+        role = "leads" if answer.role == "leader" else leader
+        return f"{at} answers, and {role} in the cluster {answer.cluster.cluster_id.hex()}"
+
+
+class ClientView(NamedTuple):
+    """All that such a client can see."""
+
+    servers: Sequence[SeenServer]
+    read_error: ClientError | None
+    is_in_pod: bool
+
+    def explanation(self) -> Explanation:
+        """The most likely cause, and a line for each server."""
+        found = self._finding()
+        lines = (
+            ServerExplanation(one.report.name or one.report.server, one.report.server, str(one))
+            for one in self.servers
+        )
+        return Explanation(found.cause, found.text, tuple(lines), found.command)
+
+    def _finding(self) -> Finding:
+        answers = [one.report.answer for one in self.servers if one.report.answer]
+        silent = [one for one in self.servers if one.report.answer is None]
+        error = self.read_error
+        read = "A read fails" if error else "A read works"
+        if not answers:
+            return Finding("", f"{read}, and no server answers.").then(self._silence(silent))
+        if len({one.cluster.cluster_id for one in answers if one.cluster}) > 1:
+            problem = f"{read}, and the addresses lead to different clusters."
+            return Finding("other-cluster", problem, "Name the servers of only one cluster.")
+        if error is None and not silent:
+            return Finding("none", f"{read}, and all servers answer this client.")
+        found = Finding("", f"{read}: {error.without_advice}." if error else f"{read}.")
+        # The cluster has named its members, so only the other addresses can be mistakes.
+        if strangers := [one for one in silent if one.report.name is None]:
+            names = Names(one.report.server for one in strangers)
+            found = found.then(Finding("", f"No answer comes from {names}."))
+            found = found.then(self._silence(strangers))
+        if members := Names(one.report.name for one in silent if one.report.name):
+            step = (
+                f"\n{members} {members:does|do} not answer. Check that {members:it runs|they run},"
+                " and that the network admits UDP: a client must reach every member."
+            )
+            found = found.then(Finding("members-down", step))
+        if error is None:
+            return found
+        return found._replace(cause=error.finding.cause if error.finding else "no-answer")
+
+    def _silence(self, servers: Sequence[SeenServer]) -> Finding:
+        """Silence has several causes that look the same. This lists those that are possible."""
+        resolved = [one for one in servers if not one.unresolved]
+        silent = [one for one in resolved if not one.is_closed]
+        checks = []
+        if unresolved := {one.report.server: one.unresolved for one in servers if one.unresolved}:
+            advice = resolve_advice(unresolved, is_in_pod=self.is_in_pod)
+            checks.append(f"Names can't be resolved. {advice}.")
+        if len(silent) < len(resolved):
+            checks.append("Nothing listens on that UDP port. Compare it with the replicas' port.")
+        if self.is_in_pod and any(one.may_be_service for one in resolved):
+            checks.append(_SERVICE)
+        if silent and self.is_in_pod:
+            checks += [_KEY.format(other="release or an earlier installation"), _POLICY]
+        elif silent:
+            checks += [_KEY.format(other="cluster"), "Firewalls must admit UDP to the replicas."]
+        if resolved:
+            checks.append("The replicas must run, at these addresses and ports.")
+        cause = "no-answer" if silent else "not-running" if resolved else "name-not-resolved"
+        text = "\n- ".join(["Check these causes:", *checks]) if checks[1:] else checks[0]
+        return Finding(cause, text, remedy=_SERVICES if self.is_in_pod else None)
