@@ -61,10 +61,10 @@ kubectl_here() { kubectl --namespace "$namespace" "$@"; }
 doing='looking for the CronJob that takes the backups'
 found=$(kubectl_here get cronjobs --output \
   'jsonpath={range .items[?(@.spec.jobTemplate.spec.template.metadata.labels.raftudp-client)]}{.metadata.name}{"\n"}{end}')
-mapfile -t clusters < <(sed -n 's/-backup$//p' <<<"$found")
-((${#clusters[@]})) || die "no cluster in the namespace $namespace takes nightly backups. Name its --namespace. If the cluster was removed, install it again with the same name and with backups: the volume was kept"
-[[ -n $name || ${#clusters[@]} -gt 1 ]] || name=${clusters[0]}
-[[ -n $name && " ${clusters[*]} " == *" $name "* ]] || die "choose a cluster with --name: ${clusters[*]}"
+clusters=$(sed -n 's/-backup$//p' <<<"$found" | paste -s -d ' ' -)
+[[ -n $clusters ]] || die "no cluster in the namespace $namespace takes nightly backups. Name its --namespace. If the cluster was removed, install it again with the same name and with backups: the volume was kept"
+[[ -n $name || $clusters == *' '* ]] || name=$clusters
+[[ -n $name && " $clusters " == *" $name "* ]] || die "choose a cluster with --name: $clusters"
 
 # The pod of the CronJob has the volume, the key and the user's placement. Here it only waits. For a
 # restore it also gets the marker, with the account that may change it. Only its first container stays,
@@ -113,7 +113,7 @@ names=$(in_pod ls -1 /backups | grep -v '^lost+found$' || true)
 if [[ $action == list ]]; then
   # shellcheck disable=SC2016,SC2086  # the shell of the pod expands these, and several names are meant
   in_pod sh -c 'cd /backups && for file; do
-    facts=$(raftudp inspect "$file" 2>&1) && facts=$(echo "$facts" | sed -n "s/^backup *complete; //p; s/^cluster *\([0-9a-f]*\).*/of the cluster \1/p" | paste -s -d " ")
+    facts=$(raftudp inspect "$file" 2>&1) && facts=$(echo "$facts" | sed -n "s/^backup *complete; //p; s/^cluster *\([0-9a-f]*\).*/of the cluster \1/p" | paste -s -d " " -)
     echo "$file  $facts"
   done' sh $names
   exit 0

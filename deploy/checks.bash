@@ -25,15 +25,16 @@ only_broken_ones_are_unready() { # only_broken_ones_are_unready PODS READY SCALE
   done
 }
 
-# Another image or log format restarts the replicas. One or two without volumes lose their quorum then.
+# Another version, image or log format restarts the replicas. One or two without volumes lose their quorum then.
 check_upgrade_keeps_data() {
-  local running wanted=$registry/servidor:$tag
+  local running version wanted
   [[ -z $force$volumes && $replicas == [12] && ${ready:-0} -gt 0 ]] || return 0
-  [[ ! -s $work/servidor.digest ]] || wanted=$registry/servidor@$(<"$work/servidor.digest")
+  wanted=$(image_of servidor)
   doing='asking for the image of the replicas'
-  running=$(kubectl_here get statefulset/ss --output 'jsonpath={.spec.template.spec.containers[?(@.name=="servidor")].image}')
-  [[ $running == "$wanted" && ${running_format:-json} == "${log_format:-json}" ]] \
-    || die "another image or log format restarts the replicas, and fewer than three without volumes lose their data then; the cluster was not changed. To accept the loss, add --force. To keep the data, scale to three, wait until all are Ready, and deploy without --replicas:
+  running=$(kubectl_here get statefulset/ss --output 'jsonpath={.spec.template.spec.containers[?(@.name=="servidor")].image}|{.spec.template.metadata.annotations.raftudp/chart-version}')
+  version=$(sed -n 's/^appVersion: //p' "$here/chart/Chart.yaml")
+  [[ $running == "$wanted|$version" && ${running_format:-json} == "${log_format:-json}" ]] \
+    || die "another version, image or log format restarts the replicas, and fewer than three without volumes lose their data then; the cluster was not changed. To accept the loss, add --force. To keep the data, scale to three, wait until all are Ready, and deploy without --replicas:
   kubectl scale$in_namespace statefulset ss --replicas=3"
 }
 
@@ -134,7 +135,7 @@ remove_impossible_claims() { # remove_impossible_claims CLAIMS
 check_storage_class() { # check_storage_class CLASSES
   local names
   [[ $1 != "$UNKNOWN" ]] || return 0
-  names=$(cut -d '|' -f 1 <<<"$1" | paste -s -d ' ')
+  names=$(cut -d '|' -f 1 <<<"$1" | paste -s -d ' ' -)
   [[ -n $names ]] || die 'this cluster has no storage class, so replicas can get no volumes: install one, or leave out --volumes'
   if [[ -n $storage_class ]]; then
     grep -q "^$storage_class|" <<<"$1" \

@@ -38,10 +38,33 @@ wait_for_client() {
   kubectl_here wait --for=condition=Ready pod/c1 "--timeout=${timeout}s" >/dev/null
 }
 
+# Sets the registry, and the tag or digest, to those of the deployment. Options beside --client win.
+use_deployed_image() {
+  local seen recorded of_replicas image name options=${client:+$given}
+  doing='asking for the deployed image'
+  seen=$(kubectl_here get statefulset/ss --output \
+    'jsonpath={.metadata.annotations.raftudp/client-image}|{.spec.template.spec.containers[?(@.name=="servidor")].image}')
+  IFS='|' read -r recorded of_replicas <<<"$seen"
+  # Plain manifests and earlier scripts record none.
+  image=${recorded:-$of_replicas}
+  name=${image##*/}
+  [[ $options == *--registry* || $image != */* ]] || registry=${image%/*}
+  [[ $options != *--tag* ]] || return 0
+  if [[ $recorded == *@* ]]; then
+    echo "${recorded#*@}" >"$work/cliente.digest"
+  elif [[ ${name%@*} == *:* ]]; then
+    name=${name%@*}
+    tag=${name#*:}
+  else
+    say "the deployed tag is not known, so c1 gets $(image_of cliente). For another one, delete c1, and run this with --client --tag TAG"
+  fi
+}
+
 # A drained node removes the pod for good.
 restore_client() {
   keep_client_only_if Running Pending Unknown
   [[ -z $client_image ]] || return 0
+  use_deployed_image
   render_to "$work/all.yaml"
   doing='creating the pod c1'
   kubectl apply --selector app=cliente -f "$work/all.yaml" >/dev/null

@@ -5,6 +5,7 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 
 registry=localhost:5001 namespace=default tag=latest replicas='' timeout=300 log_format=''
 volumes='' storage_class='' volume_size='' render='' build=yes base='' force='' client='' helm_values=''
+given=''
 
 usage() {
   cat <<EOF
@@ -25,7 +26,8 @@ again to apply changes, one replica after the other. Key, marker, scale and data
   --base IMAGE        what the images are built on (default: python:3.15-slim)
   --no-build          take images of that tag that are in the registry already
   --render FILE       only write all manifests, as one file, for kubectl apply -f; '-' prints them
-  --client            only create the pod c1 again, as after its node was drained; replicas stay as they are
+  --client            only create the pod c1 again, as after its node was drained; replicas stay as they are.
+                      It gets the deployed image, unless you give --registry or --tag
   --helm-values       only print the values with which Helm can take over the running cluster
   --force             deploy although replicas are not Ready: the last that has the data may be replaced.
                       It then waits for you to recover the others, and 'kubectl describe pod' says how.
@@ -50,7 +52,7 @@ while (($#)); do
   case $1 in
     --registry | --namespace | --tag | --replicas | --storage-class | --volume-size | --log-format | --base | --render | --timeout)
       [[ $# -ge 2 && -n $2 ]] || wrong "$1 needs a value"
-      option=${1#--}
+      option=${1#--} given+=" $1"
       declare "${option//-/_}=$2"
       shift 2
       ;;
@@ -107,6 +109,10 @@ place_of() { # place_of NAME
   fi
 }
 
+image_of() { # image_of NAME
+  if [[ -s $work/$1.digest ]]; then echo "$registry/$1@$(<"$work/$1.digest")"; else echo "$registry/$1:$tag"; fi
+}
+
 log_format_patch() { # log_format_patch KIND NAME CONTAINER
   cat <<EOF
   - patch: |-
@@ -118,15 +124,17 @@ EOF
 }
 
 write_kustomization() {
-  local layer=$here/base servers
+  local layer=$here/base servers root
   [[ -z $volumes ]] || layer=$here/overlays/volumes
   servers=$(servers_named)
+  # Kustomize takes only relative paths, and follows links first.
+  root=$(cd "$work" && pwd -P | sed 's|/[^/]*|../|g')
   cat >"$work/kustomization.yaml" <<EOF
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: $namespace
 resources:
-  - $(realpath --relative-to="$work" "$layer")
+  - $root${layer#/}
 images:
 $(place_of servidor)
 $(place_of cliente)
@@ -141,6 +149,13 @@ patches:
       - op: replace
         path: /data/RAFTUDP_SERVERS
         value: $servers
+EOF
+  # For --client: the replicas' digest says nothing about the other image.
+  [[ -n $render ]] || cat >>"$work/kustomization.yaml" <<EOF
+  - patch: |-
+      apiVersion: apps/v1
+      kind: StatefulSet
+      metadata: {name: ss, annotations: {raftudp/client-image: '$(image_of cliente)'}}
 EOF
   if [[ $log_format == text ]]; then
     log_format_patch StatefulSet ss servidor

@@ -292,6 +292,8 @@ spec:
       labels:
         app: raftudp-http
         raftudp-client: "true"
+      annotations:
+        raftudp/chart-version: 0.11.1
     spec:
       automountServiceAccountToken: false
       # So the gateway is not process 1, for which the kernel ignores SIGTERM until there is a handler.
@@ -501,6 +503,8 @@ spec:
     metadata:
       labels:
         app: raftudp-secrets
+      annotations:
+        raftudp/chart-version: 0.11.1
     spec:
       serviceAccountName: raftudp-key
       automountServiceAccountToken: true
@@ -554,6 +558,8 @@ spec:
     metadata:
       labels:
         app: rep
+      annotations:
+        raftudp/chart-version: 0.11.1
     spec:
       serviceAccountName: raftudp-replica
       automountServiceAccountToken: true

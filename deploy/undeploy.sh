@@ -11,10 +11,10 @@ usage: deploy/undeploy.sh [OPTION...]
 Removes raftudp from the cluster that kubectl points to. What replicas hold in memory alone is gone
 then. Where they have volumes, these are kept with the key, the marker and the replicas' settings, and
 deployCluster.sh --volumes goes on with them. Run again it changes nothing. The namespace and the
-images stay.
+images stay. Nightly backups stop, and their volume stays, even with --purge.
 
   --namespace NAME    where it was deployed (default: $namespace)
-  --purge             remove volumes, key, marker and settings too: all data is gone
+  --purge             remove volumes, key, marker and settings too: the replicas' data is gone
   --help              this
 
 Example: deploy/undeploy.sh --namespace raft
@@ -73,6 +73,7 @@ of_helm=$(kubectl_here get persistentvolumeclaims --selector app=raftudp --outpu
 [[ $of_helm != */raft-raftudp-[0-9]* ]] \
   || die "key and marker in the namespace $namespace belong to the volumes of the Helm release raftudp; nothing was changed. To use or delete them, see raftudp/docs/guides/kubernetes/helm.md#remove"
 claims=$(made_by_ss persistentvolumeclaims raft-ss)
+backups=$(kubectl_here get persistentvolumeclaim raftudp-backups --ignore-not-found --output name)
 
 if [[ -n $claims && -z $purge && -n $whose ]]; then
   doing='keeping the settings of the replicas'
@@ -92,6 +93,9 @@ if [[ -n $claims && -z $purge && -n $whose ]]; then
 fi
 
 say "removing raftudp from the namespace $namespace"
+doing='stopping the nightly backups'
+remove cronjob raftudp-backup # Kubernetes removes its Jobs too
+remove job raftudp-expect
 doing='removing the replicas'
 remove statefulset ss --cascade=orphan
 # Nobody is left to wait for: not even the time that a stop takes is needed.
@@ -108,6 +112,8 @@ remove rolebinding raftudp-replica raftudp-operator raftudp-founding raftudp-key
 remove role raftudp-replica raftudp-operator raftudp-founding raftudp-key raftudp-budget
 remove serviceaccount raftudp-replica raftudp-operator raftudp-key raftudp-budget
 remove configmap raftudp-settings
+[[ -z $backups ]] || say "the backups are kept, but no new ones are made until you apply backup.yaml again. To delete them:
+  kubectl delete -n $namespace pvc raftudp-backups"
 if [[ -n $claims && -z $purge ]]; then
   say 'volumes, key, marker and settings are kept; --purge removes them too'
   exit 0
@@ -116,4 +122,4 @@ doing='removing volumes, key and marker'
 remove_those "$claims"
 remove configmap raftudp-marker raftudp-kept
 remove secret raftudp-key raftudp-application-key raftudp-admin-token
-say 'all is removed'
+say "all${backups:+ but the backups} is removed"

@@ -32,6 +32,8 @@ spec:
       labels:
         app: raftudp-http
         raftudp-client: "true"
+      annotations:
+        raftudp/chart-version: 0.11.1
     spec:
       automountServiceAccountToken: false
       # So the gateway is not process 1, for which the kernel ignores SIGTERM until there is a handler.

@@ -16,6 +16,8 @@ spec:
     metadata:
       labels:
         app: raftudp-secrets
+      annotations:
+        raftudp/chart-version: 0.11.1
     spec:
       serviceAccountName: raftudp-key
       automountServiceAccountToken: true

@@ -16,6 +16,8 @@ spec:
     metadata:
       labels:
         app: rep
+      annotations:
+        raftudp/chart-version: 0.11.1
     spec:
       serviceAccountName: raftudp-replica
       automountServiceAccountToken: true

@@ -6,7 +6,7 @@ replicaCount: 3
 # The target `servidor` of the Dockerfile. All pods use it.
 image:
   repository: localhost:5001/servidor
-  # The image's tag.
+  # The image's tag. Use a version, because `latest` can't be rolled back.
   tag: latest
   # sha256:..., used instead of the tag.
   digest: ""

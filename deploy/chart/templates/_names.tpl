@@ -62,6 +62,9 @@ have its `podLabels` and `podAnnotations`.
 {{- /* A Job does not end while a sidecar runs. These need no mesh: they use UDP and the API server. */}}
 {{- $_ := set $labels "sidecar.istio.io/inject" "false" }}
 {{- $_ := set $annotations "linkerd.io/inject" "disabled" }}
+{{- else }}
+{{- /* A new version must replace the pods, even if the image keeps its tag. Jobs get new pods anyway. */}}
+{{- $_ := set $annotations "raftudp/chart-version" $root.Chart.AppVersion }}
 {{- end }}
 {{- if eq $component "shell" }}
 {{- $_ := set $annotations "kubectl.kubernetes.io/default-container" "cliente" }}

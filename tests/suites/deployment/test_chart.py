@@ -15,6 +15,7 @@ import kubernetes_validate
 import pytest
 import yaml
 
+from raftudp import __version__
 from raftudp.common.machine_memory import default_data_bytes_maximum
 from raftudp.common.sizes import parse_size
 from raftudp.gateways.etcd.etcd_settings import default_answer_bytes
@@ -29,7 +30,7 @@ from tests.suites.deployment.manifests import (
     pod_specs,
     run,
 )
-from tests.suites.manual import block
+from tests.suites.manual import GUIDES, block, blocks
 
 pytestmark = pytest.mark.skipif(shutil.which("helm") is None, reason="helm is not installed")
 CHART = DEPLOY / "chart"
@@ -503,3 +504,34 @@ def test_the_notes_of_an_upgrade_name_its_last_step(tmp_path: Path) -> None:
         done = run("helm", "template", str(chart), "--show-only=templates/notes.yaml", *options)
         lines = yaml.safe_load(done.stdout)["notes"].splitlines()
         assert [line[0] for line in lines if "level raise" in line] == starts
+
+
+@pytest.mark.parametrize("values", ["etcd.enabled=true", "scriptNames=true,plainManifests=true"])
+def test_a_new_version_replaces_the_pods(tmp_path: Path, values: str) -> None:
+    """Although the image keeps its tag."""
+    newer = shutil.copytree(CHART, tmp_path / "chart")
+    description = newer / "Chart.yaml"
+    description.write_text(description.read_text().replace(__version__, "99.0.0"))
+    for old, new in zip(templated(values), templated(values, chart=newer), strict=True):
+        if old["kind"] in ("StatefulSet", "Deployment"):
+            assert old["spec"]["template"] != new["spec"]["template"]
+
+
+@pytest.mark.parametrize(
+    ("value", "warns"),
+    [("tag=latest", True), ("tag=", True), ("tag=1", False), (f"digest=sha256:{'0' * 64}", False)],
+)
+def test_the_notes_warn_of_latest(tmp_path: Path, value: str, warns: bool) -> None:
+    """`helm template` prints no notes, so they become a manifest."""
+    chart = shutil.copytree(CHART, tmp_path / "chart")
+    notes = '{{ include "raftudp/templates/NOTES.txt" . | quote }}'
+    (chart / "templates/notes.yaml").write_text(f"kind: Notes\ntext: {notes}")
+    assert ("be rolled back" in str(templated(f"image.{value}", chart=chart))) == warns
+
+
+def test_the_guides_use_the_version_as_the_tag() -> None:
+    """The tests on Kubernetes set their own tag, so they would not notice a missing one."""
+    texts = [one.text for page in GUIDES for one in blocks(page) if one.language in ("sh", "yaml")]
+    for line in "".join(texts).splitlines():
+        if re.search(r"helm install (?!.*values\.yaml)|5001/\S+:|sh .*--tag |servidor, tag", line):
+            assert __version__ in line

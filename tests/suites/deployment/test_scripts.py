@@ -5,11 +5,13 @@ Their behaviour is tested with programs that only record their calls. kind itsel
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
 import yaml
 
+from raftudp import __version__
 from tests.suites.deployment.manifests import DEPLOY, ROOT, run
 from tests.suites.deployment.stand_ins import StandIns
 from tests.suites.released.sources import COMPATIBLE, PREVIOUS, TOO_OLD
@@ -222,7 +224,7 @@ def test_an_upgrade_that_loses_the_data_is_refused(
     """That is another image or log format for one or two working replicas without volumes."""
     get = "kubectl --namespace default get statefulset"
     cluster.answer(f"{get} ss", f"ss/raftudp-replica|{shape}")
-    cluster.answer(f"{get}/ss", f"r/servidor@sha256:{digest}")
+    cluster.answer(f"{get}/ss", f"r/servidor@sha256:{digest}|{__version__}")
     done = cluster.run("deployCluster.sh", "--registry", "r", *options)
     assert done.returncode == int(is_refused), done.stderr
     assert ("kubectl scale statefulset ss --replicas=3" in done.stderr) == is_refused
@@ -654,3 +656,79 @@ def test_latest_is_no_backup_whose_upload_failed(cluster: StandIns) -> None:
     assert "was not uploaded" in cluster.run("backups.sh", "restore", "latest").stderr
     assert not cluster.called(f"{in_pod} raftudp restore")
     assert cluster.run("backups.sh", "restore", refused).returncode == 0
+
+
+def test_new_manifests_do_not_restart_two_replicas_without_volumes(cluster: StandIns) -> None:
+    """They replace the pods, although the image is the same."""
+    get = "kubectl --namespace default get statefulset"
+    cluster.answer(f"{get} ss", "ss/raftudp-replica|2|2||")
+    cluster.answer(f"{get}/ss", "r/servidor@sha256:1|")
+    assert "another version" in cluster.run("deployCluster.sh", "--registry", "r").stderr
+    assert not cluster.called("kubectl apply")
+
+
+@pytest.mark.parametrize(
+    ("deployed", "options", "expected"),
+    [
+        ("r:1/me/cliente@sha256:2|r:1/me/servidor@sha256:1", "", "r:1/me/cliente sha256:2"),
+        ("r/cliente:7|r/servidor:7", "", "r/cliente 7"),
+        ("|r:1/servidor:7", "", "r:1/cliente 7"),
+        ("|r/servidor@sha256:1", "", "r/cliente latest"),
+        ("r/cliente@sha256:2|r/servidor@sha256:1", "--tag 8", "r/cliente 8"),
+        ("|r/servidor:7", "--registry other", "other/cliente 7"),
+    ],
+)
+def test_the_client_gets_the_deployed_image(
+    cluster: StandIns, deployed: str, options: str, expected: str
+) -> None:
+    """Options win, and a guess is reported."""
+    get = "kubectl --namespace default get statefulset"
+    cluster.answer(f"{get} ss", "ss/raftudp-replica|3|3||")
+    cluster.answer(f"{get}/ss", deployed)
+    done = cluster.run("deployCluster.sh", "--client", *options.split())
+    _, image = yaml.safe_load(cluster.texts[0])["images"]
+    assert [image["newName"], image.get("digest") or image["newTag"]] == expected.split()
+    assert ("tag is not known" in done.stderr) == ("latest" in expected)
+
+
+def test_a_deployment_records_the_clients_image(cluster: StandIns) -> None:
+    assert cluster.run("deployCluster.sh", "--registry", "r").returncode == 0
+    assert "raftudp/client-image: 'r/cliente@sha256:2'" in cluster.texts[0]
+
+
+@pytest.mark.parametrize("options", ["", "--purge"])
+def test_removal_stops_the_backups_and_keeps_them(cluster: StandIns, options: str) -> None:
+    here = "kubectl --namespace default"
+    cluster.answer(f"{here} get persistentvolumeclaim raftudp-backups", "pvc/raftudp-backups")
+    told = cluster.run("undeploy.sh", *options.split()).stderr
+    assert "the backups are kept" in told and "all is removed" not in told
+    for one in yaml.safe_load_all((DEPLOY / "backup.yaml").read_text()):
+        kind, name = one["kind"].lower(), one["metadata"]["name"]
+        is_removed = cluster.called(f"{here} delete --ignore-not-found {kind} {name}")
+        assert is_removed == (kind != "persistentvolumeclaim")
+
+
+NOT_ON_A_MAC = (
+    # bash 4 and later
+    r"\b(mapfile|readarray|coproc|shopt|BASHPID|EPOCH\w+)\b|\bwait -n|\[\[ -v |&>>|\|&|;&",
+    r"\b(declare|local) -\w*[Aglnu]|\$\{\w+([,^@]|\[-)",
+    r"\$\{\w+\[[@*]\]\}",  # with `set -u`, an empty array is an error in bash 3.2
+    # GNU's programs and options
+    r"(^|[|(;&]) *(realpath|readlink|timeout|tac|nproc|flock|stat|date|xargs|sha\d+sum)[ )]",
+    r"(?<!-)\b(sed|grep|sort|head|tail|cut|cp|mv|rm|mktemp|base64)( -\w+)* --\w",
+    r"\b(sed -\w*[irz]|grep -\w*P|head -n -|base64 -w|mktemp -p)|\bsed [^|]*\\[+?|swb]",
+    r"\bpaste (?![^|)]* -( |\)|$))",
+)
+
+
+def test_the_scripts_need_only_what_a_mac_has() -> None:
+    """That is bash 3.2 and BSD's tools. This finds the usual mistakes.
+
+    The other tests here use the first `bash` on the PATH, so they can run with a real 3.2.
+    """
+    assert not [
+        f"{script.name}: {line}"
+        for script in DEPLOY.glob("*.*sh")
+        for line in script.read_text().splitlines()
+        if any(re.search(pattern, line) for pattern in NOT_ON_A_MAC)
+    ]

@@ -24,6 +24,7 @@ from pathlib import Path
 from tempfile import mkdtemp
 from typing import Any, TypeVar
 
+from raftudp import __version__
 from tests.suites.kubernetes.observers import Observers
 from tests.suites.kubernetes.user import changed, paste
 from tests.suites.manual import CodeBlock, block
@@ -116,7 +117,7 @@ class Cluster:
             (r" --namespace default", ""),
             (r"\b(kubectl|helm|deploy/\w+\.sh)(?=\s)", rf"\1 --namespace {self.namespace}"),
             (r"raftudp logs --kubernetes", rf"{sys.executable} -m \g<0> -n {self.namespace}"),
-            (r"deployCluster\.sh", rf"\g<0> --registry {REGISTRY} --tag {TAG}"),
+            (r"deployCluster\.sh(?!.* --client)", rf"\g<0> --registry {REGISTRY} --tag {TAG}"),
             (r"(install|template) \S+ deploy/chart", rf"\g<0> --set '{self.values}'"),
             (r"deploy/chart", self.chart),
             (r"deploy/\w+\.sh", rf"{ROOT}/\g<0>"),
@@ -364,7 +365,8 @@ def default_storage_class() -> dict[str, Any]:
 
 def with_own_images(text: str) -> str:
     """Commands or manifests of the manual, with the registry and the tag of this run."""
-    return text.replace("localhost:5001", REGISTRY).replace(":latest", f":{TAG}")
+    text = re.sub(rf"(:|image\.tag=|--tag )(latest|{re.escape(__version__)})", rf"\g<1>{TAG}", text)
+    return text.replace("localhost:5001", REGISTRY)
 
 
 def run(*words: str) -> str:

@@ -29,8 +29,16 @@ from tests.suites.released.sources import unpack, unpack_package
 
 BURIAL_INTERVAL_S = 1.0
 LONGEST_FIRST = (
-    *("mistakes", "helm_changes", "volumes", "helm", "changes", "losses", "offsite_backups"),
-    *("operations", "upgrades", "helm_lifecycle", "tutorial", "faults", "move_from_etcd", "basics"),
+    *("mistakes", "helm_lifecycle", "helm_changes", "volumes", "helm", "changes", "losses"),
+    *(
+        "offsite_backups",
+        "operations",
+        "upgrades",
+        "tutorial",
+        "faults",
+        "move_from_etcd",
+        "basics",
+    ),
 )
 """These files run first, so that all workers end at about the same time."""
 RELEASED_DOCKERFILE = f"""

@@ -1,11 +1,13 @@
-"""A cluster with Helm and volumes: the upgrade from the previous release, a crash and a restore.
+"""A cluster with Helm and volumes: upgrades, the way back, a crash and a restore.
 
-The tests change one cluster, one after the other.
+Except for the rollbacks, the tests change one cluster, one after the other.
 """
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -18,37 +20,70 @@ from tests.suites.kubernetes.conftest import image_of, namespace
 from tests.suites.kubernetes.gateway import forwarded
 from tests.suites.kubernetes.load import Load
 from tests.suites.kubernetes.release import WAIT, Release, needs_helm
-from tests.suites.manual import block
-from tests.suites.released.sources import PREVIOUS
+from tests.suites.manual import CodeBlock, block
+from tests.suites.released.sources import LATEST, PREVIOUS
 
 pytestmark = [pytest.mark.timeout(1200), needs_helm]
+UPGRADE = block("guides/operate/upgrade.md", "helm upgrade")
+ROLLBACK = block("guides/operate/upgrade.md", "helm rollback")
+STATUS = block("guides/operate/upgrade.md", "status --json")
 
 
-@pytest.fixture(scope="module")
-def release(images: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Release]:
-    """The previous release, with its own chart. Commands run in the shell's pod."""
-    source = tmp_path_factory.mktemp("previous")
-    with image_of(PREVIOUS, source), namespace(made=True) as found:
+@contextmanager
+def installed(version: str, source: Path) -> Iterator[Release]:
+    """An earlier release, with its own chart. Commands run in the shell's pod."""
+    with image_of(version, source), namespace(made=True) as found:
         found.restrict_pods()
         release = Release(found.namespace, "store")
         release.chart = str(source / "deploy/chart")
         release.client = f"deploy/{release.name}-shell"
-        release.install("--set", f"image.tag={TAG}-{PREVIOUS},persistence.enabled=true", *WAIT)
-        release.wait_for_version(PREVIOUS)
+        release.install("--set", f"image.tag={TAG}-{version},persistence.enabled=true", *WAIT)
+        release.wait_for_version(version)
+        release.chart = Release.chart
         yield release
+
+
+@pytest.fixture(scope="module")
+def release(images: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Release]:
+    with installed(PREVIOUS, tmp_path_factory.mktemp("previous")) as found:
+        yield found
+
+
+def change_version(release: Release, commands: CodeBlock, version: str) -> None:
+    """After these commands, the guide's check must show this version for each replica."""
+    old_shell = release.kubectl("get", "pods", "-l", f"app={release.name}-shell", "-o", "name")
+    release.follow(commands, tag=TAG, revision="1")
+
+    def versions() -> list[str]:
+        lines = release.follow(STATUS, check=False).splitlines()
+        return [json.loads(line)["version"] for line in lines if '"version":' in line]
+
+    seen = release.wait_for("three answers", versions, lambda seen: len(seen) == 3)
+    assert all(each.startswith(version) for each in seen), seen
+    # Until it is gone, kubectl may run commands in it.
+    release.wait_for_output("NotFound", "get", old_shell.strip())
+    release.kubectl("rollout", "status", release.client, f"--timeout={TIMEOUT_S:.0f}s")
+    release.wait_for_version(version)
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("version", [LATEST, PREVIOUS])
+def test_an_upgrade_and_a_rollback_change_the_version(
+    images: None, tmp_path: Path, version: str
+) -> None:
+    """A write of the new version survives the way back."""
+    with installed(version, tmp_path) as own:
+        change_version(own, UPGRADE, __version__)
+        own.shell("put upgraded yes")
+        change_version(own, ROLLBACK, version)
+        assert own.shell("get upgraded")[0]["value"] == "yes"
 
 
 def test_an_upgrade_keeps_data_key_and_instances(release: Release) -> None:
     """The cluster can go back until its administrator raises the feature level."""
     release.shell("put upgraded yes")
     before = release.instance_ids(), release.key()
-    old_shell = release.kubectl("get", "pods", "-l", f"app={release.name}-shell", "-o", "name")
-    release.chart = Release.chart
-    release.follow(block("guides/operate/upgrade.md", "helm upgrade"), tag=TAG)
-    # Until it is gone, kubectl may run commands in it.
-    release.wait_for_output("NotFound", "get", old_shell.strip())
-    release.kubectl("rollout", "status", release.client, f"--timeout={TIMEOUT_S:.0f}s")
-    release.wait_for_version(__version__)
+    change_version(release, UPGRADE, __version__)
     assert (release.instance_ids(), release.key()) == before
     assert release.shell("level")[0]["level"] == FLOOR
     assert release.shell("level raise --yes")[0]["level"] == LEVEL_SUPPORTED
