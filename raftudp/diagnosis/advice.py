@@ -962,7 +962,6 @@ OWN_COPY_LOST = QUORUM_LOST._replace(
 # -- why a request of a client failed -------------------------------------------------------------
 
 SILENT_ADVICE = "start the servers, or check their addresses and the key"
-RESOLVE_ADVICE = "Check the spelling and the name server, or use IP addresses"
 _ASK_WHY = "What to do: run `raftudp why`, which names the server and the cause"
 ERRORS = {
     Condition.SILENT: Case(
@@ -1022,6 +1021,9 @@ ERROR_LEADER_SILENT = Case(
 ERROR_ALL_EMPTY = ERRORS[Condition.EMPTY]._replace(
     step="No cluster was created yet, or its data is lost or on other servers."
 )
+ERROR_SILENT_IN_POD = ERRORS[Condition.SILENT]._replace(
+    step=f"What to do: {SILENT_ADVICE}. `raftudp why` in this pod shows more"
+)
 ERROR_ONE_SILENT = Case(
     "no-answer", "{asked} did not answer{no_key}. Start it, or check its address and the key"
 )
@@ -1041,7 +1043,7 @@ ERROR_NO_STATUS = Case(
     "no server answered{no_key}.",
     "Start the servers, or check their addresses (--servers) and the key (--key-file)",
 )
-ERROR_ONE_UNRESOLVED = Case("name-not-resolved", "can't resolve {unresolved}. " + RESOLVE_ADVICE)
+ERROR_ONE_UNRESOLVED = Case("name-not-resolved", "can't resolve {unresolved}. {resolve}")
 ERROR_UNRESOLVED = Case(
     "name-not-resolved", "no server could be asked: " + ERROR_ONE_UNRESOLVED.problem
 )

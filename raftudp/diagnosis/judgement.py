@@ -35,6 +35,7 @@ from raftudp.diagnosis.failed_request import (
     Condition,
     Contact,
     FailedRequest,
+    resolve_advice,
 )
 from raftudp.diagnosis.finding import Case, Finding
 from raftudp.diagnosis.path_figures import ELECTION_TIMEOUT, LAG_BYTES, ROUND_TRIP
@@ -1150,6 +1151,7 @@ def _request(failed: FailedRequest) -> Finding:
     elif condition is Condition.SILENT and failed.places.is_found_up:
         case = advice.ERROR_ONE_OF_UP_SILENT if failed.is_directed else advice.ERROR_UP_SILENT
     elif condition is Condition.SILENT:
+        case = advice.ERROR_SILENT_IN_POD if failed.is_in_pod else case
         case = advice.ERROR_ONE_SILENT if failed.is_directed else case
         case = case if failed.has_key else case._replace(cause="wrong-key")
     elif condition is Condition.EMPTY and failed.answered == asked and failed.cluster is None:
@@ -1158,6 +1160,7 @@ def _request(failed: FailedRequest) -> Finding:
         case = advice.ERROR_DATA_ELSEWHERE
         servers.append((UNKNOWN_NAME, UNKNOWN_ADDRESS))
     ours, hosts = failed.cluster and failed.cluster.cluster_id.hex(), failed.unresolved_hosts
+    resolve = resolve_advice(failed.unresolved, is_in_pod=failed.is_in_pod)
     theirs = None if failed.best is None else failed.best.told_cluster
     return case.found(
         Site(servers, failed.places),
@@ -1165,7 +1168,8 @@ def _request(failed: FailedRequest) -> Finding:
         asked=", ".join(server.address for server in asked),
         no_key="" if failed.has_key else NO_KEY,
         unresolved=hosts,
-        also=hosts and f". Can't resolve {hosts}. {advice.RESOLVE_ADVICE}",
+        also=hosts and f". Can't resolve {hosts}. {resolve}",
+        resolve=resolve,
         leader=leader,
         ours=ours,
         theirs=theirs and theirs.cluster_id.hex(),

@@ -26,6 +26,7 @@ from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer
 from raftudp.limits import CERTIFICATE_REPORT_PREFIX, CERTIFICATE_REPORTS_MAXIMUM
 from raftudp.system.kubernetes.api import KubernetesApi
 from raftudp.system.kubernetes.config_map_names import namespace_of
+from raftudp.system.kubernetes.pod_status import RECENT_RESTART_S
 from raftudp.system.kubernetes.replica_pods import stuck_pods, without_pods
 from raftudp.system.marker.locations import marker_at
 from raftudp.system.marker.search import unused_marker
@@ -124,7 +125,10 @@ def completed(evidence: Evidence) -> Evidence:
     """Add what servers can't tell, if there is a problem: ports, the marker file and pods."""
     place = evidence.places.marker
     if evidence.is_open and not evidence.silent:
-        return evidence
+        is_settled = evidence.states == {"ready"} and all(
+            answer.uptime_s >= RECENT_RESTART_S for answer in evidence.answers.values()
+        )
+        return evidence if is_settled else _with_pods(evidence)
     if evidence.processes is None:
         silent = [report.server for report in evidence.reports if report.answer is None]
         evidence = replace(evidence, listening=listening(silent))
@@ -135,10 +139,14 @@ def completed(evidence: Evidence) -> Evidence:
             evidence = replace(evidence, marker_problem=str(error))
     if evidence.marker is None and evidence.processes is None:
         evidence = replace(evidence, unused_marker=unused_marker(place, evidence.places.key_file))
-    namespace = namespace_of(place)
+    return _with_pods(evidence)
+
+
+def _with_pods(evidence: Evidence) -> Evidence:
+    namespace = namespace_of(evidence.places.marker)
     if namespace and (api := KubernetesApi.of_this_pod(timeout_s=PODS_TIMEOUT_S)):
         with suppress(KubernetesError):  # this pod may lack the right to ask
-            evidence = replace(evidence, pods=stuck_pods(api, namespace, evidence.silent))
+            evidence = replace(evidence, pods=stuck_pods(api, namespace, evidence.addresses))
             if names := without_pods(api, namespace, evidence.silent):
                 evidence = with_missing_pods(evidence, names)
     return evidence

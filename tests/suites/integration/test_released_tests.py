@@ -44,14 +44,16 @@ LATER_FILES = {
     }
 }
 """By release: its files that the previous release lacks."""
-_RUNNER_TO_SHELL = {
+_SINCE_0_11_0 = {
     "raftudp_shell.line_runner import Runner": "raftudp_shell.shell import Shell",
     "Runner(context": "Shell.with_context(context",
     'runner.run("': 'runner.onecmd("',
+    "import NOT_STARTED, StuckPod": "import StuckPod",
+    "(NOT_STARTED, False)": '("has not started yet", False)',
     "runner.status": "runner.exit_status",
     '"is new", "leader")': '"is new")',
 }
-MOVED = {"0.10.0": _RUNNER_TO_SHELL, "0.11.0": _RUNNER_TO_SHELL}
+MOVED = {"0.10.0": _SINCE_0_11_0, "0.11.0": _SINCE_0_11_0}
 """By release: replacements in the old tests, for internal names that were moved or deleted."""
 EXCEPTIONS: dict[str, dict[str, str]] = {
     "0.10.0": {
