@@ -232,6 +232,12 @@ def worker(orders: Release, applications: Cluster) -> str:
     return "deploy/worker"
 
 
+def test_why_works_in_an_application_s_pod(applications: Cluster, worker: str) -> None:
+    why = block("guides/operate/troubleshoot.md", "deploy/my-app")
+    command = changed(why, {"-n my-app deploy/my-app": worker})
+    applications.follow_until("A read works", f"{command.strip()} 2>&1 || true")
+
+
 def test_a_standby_takes_over(applications: Cluster, worker: str) -> None:
     """One pod works at a time. Its key does not allow a backup."""
 
