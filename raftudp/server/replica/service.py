@@ -284,7 +284,8 @@ class ClientService:
             self.ticks.stop()
             self.lock_queues.refuse_all(RefusalReason.NOT_LEADER)
         if status.role is Role.LEADER and (before.role, before.term) != (status.role, status.term):
-            self.lock_queues.lead(now_us)
+            if status.is_open:  # nobody has waited for the first leader of a cluster
+                self.lock_queues.lead(now_us)
             self.ttl_expiry.lead(status.last_log_index, self._keyspace.epoch)
             self.lease_expiry.lead(status.last_log_index, self._keyspace.epoch)
         return work
