@@ -56,6 +56,8 @@ spec:
           # Replicas read the marker from a file. The variable RAFTUDP_MARKER is for commands that are
           # run in this pod, as `kubectl exec ss-0 -- raftudp recover`, which also write it.
           args: [serve, --marker, /etc/raftudp/marker/marker]
+          # After a failure, the status of the pod has the end of the log, which `raftudp why` quotes.
+          terminationMessagePolicy: FallbackToLogsOnError
           env:
             - name: NAMESPACE
               valueFrom:

@@ -366,6 +366,18 @@ UNRESOLVED = Case(
 UNRESOLVED_BY_SERVER = UNRESOLVED._replace(
     problem="{name} can't resolve the name of another server: {servers}."
 )
+NAMES_OF_PODS = Case(
+    "",
+    "A pod gets its name from the StatefulSet's headless Service. That must exist, select the pods,"
+    " and have `publishNotReadyAddresses: true`. If it does, check the DNS of Kubernetes.",
+    purpose="To see the Services",
+    command=lambda it: _kubectl(it, "get", "services", "-o", "yaml"),
+)
+READY_PODS = Case(
+    "",
+    "If the pods are Ready, look for datagrams_refused in their logs: a changed Secret can take two"
+    " minutes to reach all pods. Also check that NetworkPolicies admit UDP from this pod.",
+)
 PROCESS_FAILED = Case("", "{servers} {failure}.")
 WRONG_SETTINGS = Case(
     "wrong-settings",

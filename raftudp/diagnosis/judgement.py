@@ -726,12 +726,17 @@ def _nobody_answers(evidence: Evidence) -> Finding:
     runs = {evidence.runs(name) for name in silent}
     unresolved = [r.server for r in evidence.reports if r.cause == advice.UNRESOLVED.cause]
     if unresolved:
-        return advice.UNRESOLVED.found(evidence.site, map(evidence.names.__getitem__, unresolved))
+        found = advice.UNRESOLVED.found(evidence.site, map(evidence.names.__getitem__, unresolved))
+        return found.then(_on_kubernetes(advice.NAMES_OF_PODS, evidence))
     if runs == {False}:
         case = advice.ALL_STOPPED if evidence.processes else advice.NOT_RUNNING
     else:
         case = advice.WRONG_KEY if True in runs else advice.NO_ANSWER
-    return _missing(case, evidence, silent)
+    return _missing(case, evidence, silent).then(_on_kubernetes(advice.READY_PODS, evidence))
+
+
+def _on_kubernetes(case: Case, evidence: Evidence) -> Finding | None:
+    return case.found(evidence.site) if evidence.is_on_kubernetes else None
 
 
 def _missing(case: Case, evidence: Evidence, silent: Sequence[str], **facts: object) -> Finding:
@@ -793,7 +798,8 @@ def _reason_for_silence(evidence: Evidence) -> Finding | None:
     for address, told in evidence.diagnoses.items():
         if told.unresolved and not _pod_explains(evidence, told.unresolved.partition(".")[0]):
             name = evidence.names[address]
-            return advice.UNRESOLVED_BY_SERVER.found(servers=[told.unresolved], name=name)
+            found = advice.UNRESOLVED_BY_SERVER.found(servers=[told.unresolved], name=name)
+            return found.then(_on_kubernetes(advice.NAMES_OF_PODS, evidence))
     names = [n for n, ago_us in evidence.figure("unknown_key_ago_us").items() if ago_us < RECENT_US]
     return advice.UNKNOWN_KEY.found(servers=names) if names else None
 

@@ -4,13 +4,14 @@ import pytest
 
 from raftudp.client.locks import lock_attempt
 from raftudp.client.locks.new_lock import new_lock
+from raftudp.client.requests import Get
 from raftudp.client.results import Swapped
 from raftudp.client.session.roster import AnswerSource, Roster
 from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.errors import LockHeld, NoAnswer
 from raftudp.formats.wire.client_messages import LeaderHint, RefusalReason
 from tests.client.test_lock_progress import attempt_at
-from tests.client.world import CLUSTER, SECOND
+from tests.client.world import CLUSTER, SECOND, World
 
 
 def refuse(roster: Roster, name: str, reason: RefusalReason, leader: str, now_us: int) -> None:
@@ -37,6 +38,14 @@ def test_a_server_that_died_during_the_request_is_silent() -> None:
     for text in ("b leads", "start a and b"):
         roster.went_unanswered(roster.servers["a"])
         assert text in str(roster.explain(0))
+
+
+def test_a_session_notices_that_answers_have_become_old() -> None:
+    world = World()
+    world.ask(Get(b"a"))
+    world.change("ss-0", "ss-1", "ss-2", is_up=False)
+    world.ask(Get(b"a"), 5 * SECOND)
+    assert "no server answered" in str(world.session.roster.explain(0))
 
 
 @pytest.mark.parametrize(

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import signal
 from collections.abc import Iterator
 from datetime import datetime
 from typing import Final
@@ -74,8 +76,9 @@ def _container_facts(container: Object, limits: Object, now_s: float) -> Iterato
     started = state.get("running", {}).get("startedAt")
     if (end := _last_end(container)) and (not started or _ago_s(started, now_s) < RECENT_RESTART_S):
         code, restarts = end.get("exitCode"), container.get("restartCount", 0)
+        is_killed = code == 128 + signal.SIGKILL
         details = [f"exit status {code}", f"restart count {restarts}"]
-        details += [f"{kind} limit {limit}" for kind, limit in limits.items() if code]
+        details += [f"{kind} limit {limit}" for kind, limit in limits.items() if is_killed]
         yield f"{subject} last ended with {_reason(end)} ({', '.join(details)})"
 
 
@@ -92,6 +95,8 @@ def _last_end(container: Object) -> Object:
 
 def _reason(told: Object) -> str:
     message = " ".join(told.get("message", "").split()).removesuffix(".")
+    # Without the pod's own name, equal reports of several pods can be joined.
+    message = re.sub(r" pod=\S+$", "", message)
     if len(message) > MESSAGE_MAXIMUM:
         message = "..." + message[-MESSAGE_MAXIMUM:]
     return ": ".join(filter(None, (told.get("reason"), message))) or "no reason"

@@ -265,6 +265,16 @@ def test_a_pause_is_logged_and_told_with_the_time_of_day() -> None:
     assert before_us <= figures["time_of_day_us"] <= time_of_day_us()
 
 
+def test_throttling_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(
+        "raftudp.server.runtime.status.cpu_throttling.CpuThrottling.update",
+        lambda self, _: self.figures.update(cpu_throttled_percent=80),
+    )
+    with closing(Running()) as running:
+        running.ask(Hello(1))
+        assert dict(running.ask(DiagnosisRequest(2)).figures)["cpu_throttled_percent"] == 80
+
+
 def test_a_status_is_published(running: Running) -> None:
     """For the HTTP threads, from the first iteration on."""
     running.ask(Hello(1))

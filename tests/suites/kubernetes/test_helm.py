@@ -235,7 +235,7 @@ def worker(orders: Release, applications: Cluster) -> str:
 def test_why_works_in_an_application_s_pod(applications: Cluster, worker: str) -> None:
     why = block("guides/operate/troubleshoot.md", "deploy/my-app")
     command = changed(why, {"-n my-app deploy/my-app": worker})
-    applications.follow_until("A read works", f"{command.strip()} 2>&1 || true")
+    applications.follow_until("A read works", command)
 
 
 def test_a_standby_takes_over(applications: Cluster, worker: str) -> None:

@@ -56,7 +56,7 @@ def run(context: CommandContext, *, check: str = "") -> CommandResult:
 
 def _for_application(context: CommandContext) -> CommandResult:
     """What this client can see. It fails, so that no script takes it for a check of the cluster."""
-    from raftudp.client.inspection.own_view import view_of
+    from raftudp.client.own_view import view_of
 
     view = run_blocking(view_of, context.client)
     explanation = view.explanation()
