@@ -369,7 +369,8 @@ UNRESOLVED_BY_SERVER = UNRESOLVED._replace(
 NAMES_OF_PODS = Case(
     "",
     "A pod gets its name from the StatefulSet's headless Service. That must exist, select the pods,"
-    " and have `publishNotReadyAddresses: true`. If it does, check the DNS of Kubernetes.",
+    " and have `publishNotReadyAddresses: true`. Also check the spelling, that the pods exist, and"
+    " the DNS of Kubernetes.",
     purpose="To see the Services",
     command=lambda it: _kubectl(it, "get", "services", "-o", "yaml"),
 )

@@ -234,7 +234,7 @@ def _cluster(evidence: Evidence) -> Finding:
     if found.cause in {"members-down", "members-apart", "member-down", "member-apart"}:
         if not (here and here.stopped) and (reason := _reason_for_silence(evidence)):
             # What a server has seen comes before the general advice.
-            found = found._replace(step="").then(reason._replace(step=found.step))
+            found = found._replace(step="").then(reason._replace(step=reason.step or found.step))
     found = _with_pods(_with_restart(found, evidence), evidence).then(_blocked_join(evidence))
     if here is None:
         return found
@@ -732,7 +732,8 @@ def _nobody_answers(evidence: Evidence) -> Finding:
         case = advice.ALL_STOPPED if evidence.processes else advice.NOT_RUNNING
     else:
         case = advice.WRONG_KEY if True in runs else advice.NO_ANSWER
-    return _missing(case, evidence, silent).then(_on_kubernetes(advice.READY_PODS, evidence))
+    hint = None if runs == {False} else _on_kubernetes(advice.READY_PODS, evidence)
+    return _missing(case, evidence, silent).then(hint)
 
 
 def _on_kubernetes(case: Case, evidence: Evidence) -> Finding | None:

@@ -284,7 +284,7 @@ class ClientService:
             self.ticks.stop()
             self.lock_queues.refuse_all(RefusalReason.NOT_LEADER)
         if status.role is Role.LEADER and (before.role, before.term) != (status.role, status.term):
-            if status.is_open:  # nobody has waited for the first leader of a cluster
+            if status.is_open:  # otherwise the cluster is new, or has not served for a while
                 self.lock_queues.lead(now_us)
             self.ttl_expiry.lead(status.last_log_index, self._keyspace.epoch)
             self.lease_expiry.lead(status.last_log_index, self._keyspace.epoch)

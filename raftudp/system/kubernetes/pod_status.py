@@ -77,6 +77,8 @@ def _container_facts(container: Object, limits: Object, now_s: float) -> Iterato
     if (end := _last_end(container)) and (not started or _ago_s(started, now_s) < RECENT_RESTART_S):
         code, restarts = end.get("exitCode"), container.get("restartCount", 0)
         is_killed = code == 128 + signal.SIGKILL
+        if is_killed:  # the end of its log is not the reason
+            end = {**end, "message": ""}
         details = [f"exit status {code}", f"restart count {restarts}"]
         details += [f"{kind} limit {limit}" for kind, limit in limits.items() if is_killed]
         yield f"{subject} last ended with {_reason(end)} ({', '.join(details)})"
