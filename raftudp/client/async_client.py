@@ -7,6 +7,7 @@ import builtins
 import threading
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
+from datetime import timedelta
 from functools import cached_property, partial
 from typing import Any, Final, Self, TypeVar, overload
 
@@ -269,7 +270,7 @@ class AsyncClient(ClientBase):
         key: str | bytes,
         value: str | bytes,
         *,
-        ttl: float | None = None,
+        ttl: float | timedelta | None = None,
         lease: LeaseOrId | None = None,
         keep_lease: bool = False,
         must_exist: bool = False,
@@ -320,7 +321,7 @@ class AsyncClient(ClientBase):
         expected: Expected,
         value: str | bytes,
         *,
-        ttl: float | None = None,
+        ttl: float | timedelta | None = None,
         lease: LeaseOrId | None = None,
         keep_lease: bool = False,
         timeout: float | None = None,
@@ -331,7 +332,12 @@ class AsyncClient(ClientBase):
         )
 
     async def renew(
-        self, key: str | bytes, revision: int, ttl: float, *, timeout: float | None = None
+        self,
+        key: str | bytes,
+        revision: int,
+        ttl: float | timedelta,
+        *,
+        timeout: float | None = None,
     ) -> Renewed:
         """Start the time to live of `key` again. See `Client.renew`."""
         return await methods.renew(self, key, revision, ttl, timeout=timeout)
@@ -378,7 +384,7 @@ class AsyncClient(ClientBase):
         key: str | bytes,
         by: int = 1,
         *,
-        ttl: float | None = None,
+        ttl: float | timedelta | None = None,
         timeout: float | None = None,
     ) -> int:
         """Add `by` to a counter, and return its new value. See `Client.increment`."""
@@ -481,8 +487,8 @@ class AsyncClient(ClientBase):
         kind: type[T],
         *,
         attempts: int = 3,
-        retry_delay: float = 5.0,
-        ttl: int = 10,
+        retry_delay: float | timedelta = 5.0,
+        ttl: int | timedelta = 10,
     ) -> AsyncJobQueue[T]: ...
 
     @overload
@@ -492,8 +498,8 @@ class AsyncClient(ClientBase):
         kind: object,
         *,
         attempts: int = 3,
-        retry_delay: float = 5.0,
-        ttl: int = 10,
+        retry_delay: float | timedelta = 5.0,
+        ttl: int | timedelta = 10,
     ) -> AsyncJobQueue[Any]: ...
 
     def queue(
@@ -502,8 +508,8 @@ class AsyncClient(ClientBase):
         kind: object,
         *,
         attempts: int = 3,
-        retry_delay: float = 5.0,
-        ttl: int = 10,
+        retry_delay: float | timedelta = 5.0,
+        ttl: int | timedelta = 10,
     ) -> AsyncJobQueue[Any]:
         """A queue of jobs of the type `kind`, in the keys below `prefix`. See `Client.queue`."""
         return AsyncJobQueue(
@@ -515,7 +521,7 @@ class AsyncClient(ClientBase):
         key: str | bytes,
         value: str | bytes,
         *,
-        ttl: float = LOCK_TTL_S,
+        ttl: float | timedelta = LOCK_TTL_S,
         timeout: float | None = None,
     ) -> AbstractAsyncContextManager[None]:
         """Keep a key during an `async with` block. See `Client.present`."""
@@ -527,7 +533,7 @@ class AsyncClient(ClientBase):
         name: str,
         function: Callable[[AsyncHeld], Awaitable[T]],
         *,
-        ttl: float = LOCK_TTL_S,
+        ttl: float | timedelta = LOCK_TTL_S,
         owner: str | None = None,
     ) -> T | None:
         """As `Client.run_as_leader`, but the function is cancelled when it must stop."""
@@ -537,11 +543,11 @@ class AsyncClient(ClientBase):
         self,
         name: str,
         *,
-        ttl: float = LOCK_TTL_S,
+        ttl: float | timedelta = LOCK_TTL_S,
         timeout: float | None = None,
         wait: bool = True,
         owner: str | None = None,
-        hold: float = 0.0,
+        hold: float | timedelta = 0.0,
     ) -> AsyncLock:
         """A lock that only one client can hold at a time, for `async with`. See `Client.lock`."""
         timeout_s, waits = calls.lock_timeout(timeout, self._timeout_s, wait=wait)
@@ -566,7 +572,7 @@ class AsyncClient(ClientBase):
     # -- leases -----------------------------------------------------------------------------------
 
     def lease(
-        self, ttl: int = 10, *, lease_id: int = 0, timeout: float | None = None
+        self, ttl: int | timedelta = 10, *, lease_id: int = 0, timeout: float | None = None
     ) -> AbstractAsyncContextManager[AsyncLease]:
         """A lease that is kept alive during an `async with` block. See `Client.lease`."""
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
@@ -601,7 +607,7 @@ class AsyncClient(ClientBase):
         return self._raftudp_keeper
 
     async def grant_lease(
-        self, ttl: int, *, lease_id: int = 0, timeout: float | None = None
+        self, ttl: int | timedelta, *, lease_id: int = 0, timeout: float | None = None
     ) -> LeaseInfo:
         """Create a lease that nothing renews. See `Client.grant_lease`."""
         return await methods.grant_lease(self, ttl, lease_id=lease_id, timeout=timeout)

@@ -7,6 +7,7 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
+from datetime import timedelta
 from typing import Any, Self, TypeVar, overload
 
 from raftudp.client import calls, methods
@@ -119,7 +120,7 @@ class Client(LowLevelMethods):
         key: str | bytes,
         value: str | bytes,
         *,
-        ttl: float | None = None,
+        ttl: float | timedelta | None = None,
         lease: LeaseOrId | None = None,
         keep_lease: bool = False,
         must_exist: bool = False,
@@ -132,8 +133,11 @@ class Client(LowLevelMethods):
         with `lease=0`, the key never expires.
 
         With `lease` (a lease or its ID), the key ends with that lease. Raises LeaseNotFound if it
-        has ended. With `keep_lease`, the key keeps its lease, or its time from `put` begins again.
-        An absent key has neither, so it is created and never expires: add `must_exist`.
+        has ended.
+
+        With `keep_lease`, a key that expires still expires after this write. A key with a lease,
+        and a counter, end when they would have ended. A key that was written with `ttl=60` gets
+        another 60 seconds from now. An absent key is created and never expires: add `must_exist`.
 
         With `must_exist`, raises KeyNotFound if the key is absent, and writes nothing.
         """
@@ -195,7 +199,7 @@ class Client(LowLevelMethods):
         expected: Expected,
         value: str | bytes,
         *,
-        ttl: float | None = None,
+        ttl: float | timedelta | None = None,
         lease: LeaseOrId | None = None,
         keep_lease: bool = False,
         timeout: float | None = None,
@@ -217,7 +221,12 @@ class Client(LowLevelMethods):
         )
 
     def renew(
-        self, key: str | bytes, revision: int, ttl: float, *, timeout: float | None = None
+        self,
+        key: str | bytes,
+        revision: int,
+        ttl: float | timedelta,
+        *,
+        timeout: float | None = None,
     ) -> Renewed:
         """Start the time to live of `key` again, if it still has this revision.
 
@@ -305,7 +314,7 @@ class Client(LowLevelMethods):
         key: str | bytes,
         by: int = 1,
         *,
-        ttl: float | None = None,
+        ttl: float | timedelta | None = None,
         timeout: float | None = None,
     ) -> int:
         """Add `by` to a counter, and return its new value. An absent key counts as 0.
@@ -429,8 +438,8 @@ class Client(LowLevelMethods):
         kind: type[T],
         *,
         attempts: int = 3,
-        retry_delay: float = 5.0,
-        ttl: int = 10,
+        retry_delay: float | timedelta = 5.0,
+        ttl: int | timedelta = 10,
     ) -> JobQueue[T]: ...
 
     @overload
@@ -440,8 +449,8 @@ class Client(LowLevelMethods):
         kind: object,
         *,
         attempts: int = 3,
-        retry_delay: float = 5.0,
-        ttl: int = 10,
+        retry_delay: float | timedelta = 5.0,
+        ttl: int | timedelta = 10,
     ) -> JobQueue[Any]: ...
 
     def queue(
@@ -450,8 +459,8 @@ class Client(LowLevelMethods):
         kind: object,
         *,
         attempts: int = 3,
-        retry_delay: float = 5.0,
-        ttl: int = 10,
+        retry_delay: float | timedelta = 5.0,
+        ttl: int | timedelta = 10,
     ) -> JobQueue[Any]:
         """A queue of jobs of the type `kind`, in the keys below `prefix`.
 
@@ -468,7 +477,7 @@ class Client(LowLevelMethods):
         key: str | bytes,
         value: str | bytes,
         *,
-        ttl: float = LOCK_TTL_S,
+        ttl: float | timedelta = LOCK_TTL_S,
         timeout: float | None = None,
     ) -> AbstractContextManager[None]:
         """Keep a key alive during a `with` block, and delete it at the end. If this client fails,
@@ -485,7 +494,7 @@ class Client(LowLevelMethods):
         name: str,
         function: Callable[[Held], T],
         *,
-        ttl: float = LOCK_TTL_S,
+        ttl: float | timedelta = LOCK_TTL_S,
         owner: str | None = None,
     ) -> T | None:
         """Wait for the lock `name` without a time limit, and return `function(held)`.
@@ -501,11 +510,11 @@ class Client(LowLevelMethods):
         self,
         name: str,
         *,
-        ttl: float = LOCK_TTL_S,
+        ttl: float | timedelta = LOCK_TTL_S,
         timeout: float | None = None,
         wait: bool = True,
         owner: str | None = None,
-        hold: float = 0.0,
+        hold: float | timedelta = 0.0,
     ) -> Lock:
         """A lock that only one client can hold at a time, as a context manager.
 
@@ -575,7 +584,7 @@ class Client(LowLevelMethods):
     # -- leases -----------------------------------------------------------------------------------
 
     def lease(
-        self, ttl: int = 10, *, lease_id: int = 0, timeout: float | None = None
+        self, ttl: int | timedelta = 10, *, lease_id: int = 0, timeout: float | None = None
     ) -> AbstractContextManager[Lease]:
         """A new lease that is kept alive during a `with` block, and revoked at its end.
 
@@ -618,7 +627,7 @@ class Client(LowLevelMethods):
         return keeper
 
     def grant_lease(
-        self, ttl: int, *, lease_id: int = 0, timeout: float | None = None
+        self, ttl: int | timedelta, *, lease_id: int = 0, timeout: float | None = None
     ) -> LeaseInfo:
         """Create a lease. It expires after `ttl` whole seconds, unless `renew_lease` is called.
         `lease_id` is as for `lease`.

@@ -6,6 +6,7 @@ A request that only one method needs is built there, in `methods`.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
+from datetime import timedelta
 from enum import Enum
 from math import inf, isfinite
 from typing import Any, Final, Protocol, TypeAlias, TypeGuard, TypeVar
@@ -118,27 +119,37 @@ def in_bytes(text: str | bytes) -> bytes:
         raise InvalidRequest("this text can't be encoded as UTF-8") from None
 
 
-def put(key: str | bytes, value: str | bytes, ttl: float | None = None) -> Put | PutWithTtl:
+def put(
+    key: str | bytes, value: str | bytes, ttl: float | timedelta | None = None
+) -> Put | PutWithTtl:
     if ttl is None:
         return Put(in_bytes(key), in_bytes(value))
     return PutWithTtl(in_bytes(key), in_bytes(value), in_ms(ttl), None, None)
 
 
-def check_one_lifetime(ttl: float | None, lease: LeaseOrId | None, keep_lease: bool) -> None:
+def check_one_lifetime(
+    ttl: float | timedelta | None, lease: LeaseOrId | None, keep_lease: bool
+) -> None:
     """Raise InvalidRequest if a write has several of these options."""
     if (lease is not None) + bool(keep_lease) + (ttl is not None) > 1:
         raise InvalidRequest("use only one of `ttl`, `lease` and `keep_lease`")
 
 
-def renew(key: str | bytes, revision: int, ttl: float) -> RenewTtl:
+def renew(key: str | bytes, revision: int, ttl: float | timedelta) -> RenewTtl:
     """Build the request to start the time to live of a key again."""
     if type(revision) is not int:
         raise InvalidRequest(f"a revision is an integer, not {revision!r}")
     return RenewTtl(in_bytes(key), revision, in_ms(ttl))
 
 
+def in_seconds(time: object) -> object:
+    """A `timedelta` as a number. Anything else is left for the caller to check."""
+    return time.total_seconds() if isinstance(time, timedelta) else time
+
+
 def in_ms(ttl: object) -> int:
     """Convert a time to live to milliseconds. Raises InvalidRequest if it is not a number."""
+    ttl = in_seconds(ttl)
     if is_number(ttl) and isfinite(ttl):
         return round(ttl * 1_000)
     raise InvalidRequest(f"ttl is a number of seconds, not {ttl!r}")
@@ -158,6 +169,7 @@ LeaseOrId: TypeAlias = HasLeaseId | int
 def lease_seconds(ttl: object, typed: str | None = None) -> int:
     """The time to live of a lease. Raises InvalidRequest, which names `typed` if it is given."""
     most_s = LEASE_TTL_MS_MAXIMUM // 1_000
+    ttl = in_seconds(ttl)
     if is_number(ttl) and 1 <= ttl <= most_s and ttl == int(ttl):
         return int(ttl)
     raise InvalidRequest(
@@ -188,7 +200,7 @@ def get(key: str | bytes, *, stale: bool) -> Get:
 
 
 def compare_and_set(
-    key: str | bytes, expected: Expected, value: str | bytes, ttl: float | None = None
+    key: str | bytes, expected: Expected, value: str | bytes, ttl: float | timedelta | None = None
 ) -> CompareAndSet | PutWithTtl | Transaction:
     """Build the request to write a key if it has the expected value or revision."""
     condition = expectation(expected)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
+from datetime import timedelta
 from functools import partial
 from typing import Final
 
@@ -55,7 +56,11 @@ async def count(client: ClientBase, prefix: bytes, timeout: float | None) -> int
 
 
 async def increment(
-    client: ClientBase, key: str | bytes, by: int, ttl: float | None, timeout: float | None
+    client: ClientBase,
+    key: str | bytes,
+    by: int,
+    ttl: float | timedelta | None,
+    timeout: float | None,
 ) -> int:
     """Add to a counter, and return its new value."""
     if type(by) is not int:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from datetime import timedelta
 from functools import partial
 from itertools import islice
 from typing import Any, Final, TypeVar
@@ -81,7 +82,7 @@ async def put(
     key: str | bytes,
     value: str | bytes,
     *,
-    ttl: float | None,
+    ttl: float | timedelta | None,
     lease: LeaseOrId | None,
     keep_lease: bool,
     must_exist: bool,
@@ -100,7 +101,11 @@ async def put(
 
 
 async def _replace_for(
-    client: ClientBase, key: str | bytes, value: str | bytes, ttl: float, timeout: float | None
+    client: ClientBase,
+    key: str | bytes,
+    value: str | bytes,
+    ttl: float | timedelta,
+    timeout: float | None,
 ) -> Written:
     """Write a key that exists, with a time to live. A transaction can't set one.
 
@@ -166,7 +171,7 @@ async def compare_and_set(
     expected: Expected,
     value: str | bytes,
     *,
-    ttl: float | None = None,
+    ttl: float | timedelta | None = None,
     lease: LeaseOrId | None = None,
     keep_lease: bool = False,
     timeout: float | None = None,
@@ -185,7 +190,12 @@ async def compare_and_set(
 
 
 async def renew(
-    client: ClientBase, key: str | bytes, revision: int, ttl: float, *, timeout: float | None
+    client: ClientBase,
+    key: str | bytes,
+    revision: int,
+    ttl: float | timedelta,
+    *,
+    timeout: float | None,
 ) -> Renewed:
     return await run(client, calls.renew(key, revision, ttl), Renewed, timeout)
 
@@ -229,7 +239,7 @@ async def increment(
     key: str | bytes,
     by: int,
     *,
-    ttl: float | None = None,
+    ttl: float | timedelta | None = None,
     timeout: float | None,
 ) -> int:
     return await counting.increment(client, key, by, ttl, timeout)
@@ -372,7 +382,7 @@ async def holder(client: ClientBase, name: str, *, timeout: float | None) -> Hol
 
 
 async def grant_lease(
-    client: ClientBase, ttl: int, *, lease_id: int, timeout: float | None
+    client: ClientBase, ttl: int | timedelta, *, lease_id: int, timeout: float | None
 ) -> LeaseInfo:
     return await keyspace_of(client).grant(
         calls.lease_seconds(ttl), calls.lease_id(lease_id), timeout=timeout

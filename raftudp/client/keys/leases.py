@@ -7,6 +7,7 @@ that its lease may have ended before the leader deletes the keys.
 from __future__ import annotations
 
 import threading
+from datetime import timedelta
 from math import inf
 from typing import TYPE_CHECKING, Final, TypeVar
 
@@ -264,7 +265,7 @@ class _ExistingLeaseJob(_LeaseJob):
 
 
 def new_lease(
-    kind: type[LeaseT], ttl: int, lease_id: int, timeout_s: float, own_locks: OwnLocks
+    kind: type[LeaseT], ttl: int | timedelta, lease_id: int, timeout_s: float, own_locks: OwnLocks
 ) -> tuple[KeeperJob, LeaseT]:
     """The job of `Client.lease`, and what its block gets. Raises InvalidRequest."""
     chosen = calls.lease_id(lease_id)

@@ -8,6 +8,7 @@ import threading
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from contextvars import ContextVar
+from datetime import timedelta
 from functools import partial
 from itertools import count
 from math import inf
@@ -311,9 +312,9 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         timeout_s: float,
         *,
         waits: bool,
-        ttl: float,
+        ttl: float | timedelta,
         owner: str | None,
-        hold: float,
+        hold: float | timedelta,
     ) -> None:
         # `cluster` is a method of the client, so the lock and its jobs keep the client alive.
         start = partial(new_lock, name, ttl, owner, hold)

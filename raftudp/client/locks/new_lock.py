@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import os
 import socket
+from datetime import timedelta
 from random import Random
 
-from raftudp.client.calls import in_bytes, in_ms, is_number
+from raftudp.client.calls import in_bytes, in_ms, in_seconds, is_number
 from raftudp.client.locks.lock_progress import LockProgress, key_of
 from raftudp.client.requests import check_ttl
 from raftudp.errors import InvalidRequest
 from raftudp.limits import TTL_MS_MAXIMUM
 
 
-def new_lock(name: str, ttl: float, owner: str | None, hold: float = 0.0) -> LockProgress:
+def new_lock(
+    name: str, ttl: float | timedelta, owner: str | None, hold: float | timedelta = 0.0
+) -> LockProgress:
     """The state of a lock that was not asked for yet. Raises InvalidRequest."""
     if owner is None:
         owner = f"{socket.gethostname()}:{os.getpid()}"
@@ -26,6 +29,7 @@ def new_lock(name: str, ttl: float, owner: str | None, hold: float = 0.0) -> Loc
 def _hold_ms(hold: object) -> int:
     """The least time for which a lock stays taken, in milliseconds. Raises InvalidRequest."""
     most_s = TTL_MS_MAXIMUM // 1_000
+    hold = in_seconds(hold)
     if is_number(hold) and 0 <= hold <= most_s:
         return round(hold * 1_000)
     raise InvalidRequest(f"hold is a number of seconds from 0 to {most_s:,}, not {hold!r}")

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
+from datetime import timedelta
 from functools import partial
 from math import inf
 from typing import Final
@@ -41,18 +42,19 @@ _LOG: Final = logging.getLogger(__name__)
 class Presence:
     """The requests for one key, and their times. It has no I/O."""
 
-    def __init__(self, key: str | bytes, value: str | bytes, ttl: float) -> None:
+    def __init__(self, key: str | bytes, value: str | bytes, ttl: float | timedelta) -> None:
         self._value = calls.in_bytes(value)
         self._renew = RenewTtl(calls.in_bytes(key), self._value, calls.in_ms(ttl))
         self._create = calls.compare_and_set(key, None, value, ttl)
-        self._interval_s = ttl / RENEWALS_PER_TTL
+        ttl_s = self._renew.ttl_ms / 1_000
+        self._interval_s = ttl_s / RENEWALS_PER_TTL
         self._warned: set[str] = set()
         """The warnings since the last answer. Each is logged once."""
         self.warn: Callable[..., None] = _LOG.warning
         self.first: Final = calls.put(key, value, ttl)
         self._revision: int | None = None
         """Of this client's latest write of the key. None if its outcome is unknown."""
-        self.timeout_s: Final = min(ttl, RELEASE_TIMEOUT_S)
+        self.timeout_s: Final = min(ttl_s, RELEASE_TIMEOUT_S)
         """For all requests but the first."""
         self.request: ClientOperation = self._renew
         self.pause_s = self._interval_s
@@ -97,7 +99,9 @@ class Presence:
 class PresenceJob(KeeperJob):
     """Writes, renews and deletes the key of one block. If the client is closed, the key expires."""
 
-    def __init__(self, key: str | bytes, value: str | bytes, ttl: float, timeout_s: float) -> None:
+    def __init__(
+        self, key: str | bytes, value: str | bytes, ttl: float | timedelta, timeout_s: float
+    ) -> None:
         super().__init__(timeout_s)
         self._presence = Presence(key, value, ttl)
         self._presence.warn = lambda *parts: self.log(partial(_LOG.warning, *parts))

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
+from datetime import timedelta
 from typing import Final, Generic, NamedTuple, TypeVar
 
 from raftudp.client import calls, methods
@@ -97,8 +98,8 @@ class QueueKeys(Generic[T]):
         kind: object,
         *,
         attempts: int,
-        retry_delay: float,
-        ttl: int,
+        retry_delay: float | timedelta,
+        ttl: int | timedelta,
         surroundings: Surroundings = THIS_PROCESS,
     ) -> None:
         if type(attempts) is not int or attempts < 1:
@@ -378,6 +379,7 @@ def _claim_of(offer: JobOffer, receipt: Receipt) -> JobClaim | None:
 
 def _delay_s(delay: object) -> float:
     least_s, most_s = TTL_MS_MINIMUM // 1_000, TTL_MS_MAXIMUM // 1_000
+    delay = calls.in_seconds(delay)
     if calls.is_number(delay) and (delay == 0 or least_s <= delay <= most_s):
         return delay
     raise InvalidRequest(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from datetime import timedelta
 from typing import TypeVar, overload
 
 from raftudp.client.calls import LeaseOrId
@@ -55,7 +56,7 @@ class AsyncTypedView(ViewCalls[T]):
         key: str,
         value: T,
         *,
-        ttl: float | None = None,
+        ttl: float | timedelta | None = None,
         lease: LeaseOrId | None = None,
         timeout: float | None = None,
     ) -> Written:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from datetime import timedelta
 from typing import Any, Generic, TypeVar, overload
 
 from raftudp.client import methods
@@ -100,7 +101,7 @@ class TypedView(ViewCalls[T]):
         key: str,
         value: T,
         *,
-        ttl: float | None = None,
+        ttl: float | timedelta | None = None,
         lease: LeaseOrId | None = None,
         timeout: float | None = None,
     ) -> Written:

@@ -37,7 +37,8 @@ Parameters have these types, unless a signature shows another:
 USUAL_TYPES = {
     "str | bytes": "key value prefix command query",
     "str": "name server",
-    "float | None": "timeout ttl",
+    "float | None": "timeout",
+    "float | timedelta | None": "ttl",
     "int | None": "revision limit",
     "bool": "stale wait keep_lease",
     "LeaseOrId | None": "lease",

@@ -1,0 +1,43 @@
+"""Each time to live can be a `timedelta`."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from typing import Any
+
+import pytest
+
+from raftudp import Client, InvalidRequest
+
+DAY = timedelta(days=1)
+
+
+def days_left(client: Client, key: str) -> float:
+    return round(client.lifetime(key) / DAY.total_seconds(), 1)
+
+
+def test_calls_take_a_timedelta(client: Any, other: Client, done: Any) -> None:
+    done(client.renew("a", done(client.put("a", "1", ttl=DAY)).revision, 10 * DAY))
+    done(client.compare_and_set("b", None, "1", ttl=DAY))
+    done(client.view("", int).put("c", 1, ttl=DAY))
+    done(client.put("c", "2", ttl=2 * DAY, must_exist=True))
+    done(client.increment("d", ttl=DAY))
+    done(client.put("e", "1", lease=done(client.grant_lease(30 * DAY))))
+    assert [days_left(other, key) for key in "abcde"] == [12, 1.2, 2.4, 1, 30]
+    for wrong in (-DAY, timedelta(0), timedelta.max):
+        with pytest.raises(InvalidRequest):
+            done(client.put("f", "1", ttl=wrong))
+        with pytest.raises(InvalidRequest):
+            done(client.grant_lease(wrong))
+
+
+def test_blocks_take_a_timedelta(other: Client) -> None:
+    with other.lock("day", ttl=DAY, hold=timedelta(0)), other.present("here", "", ttl=DAY):
+        assert days_left(other, "raftudp/lock/day") == days_left(other, "here") == 1.2
+    with other.lease(DAY) as lease:
+        assert lease.ttl == 86_400
+    assert other.run_as_leader("day", lambda held: held.left_s, ttl=DAY) > 80_000
+    jobs, seen = other.queue("jobs/", int, ttl=DAY, retry_delay=DAY), []
+    jobs.put(1)
+    jobs.work(lambda job: seen.append(days_left(other, f"jobs/claims/{job.id}")), until_empty=True)
+    assert seen == [1]
