@@ -30,6 +30,7 @@ TESTED_ELSEWHERE = {
     "client.watch(": "tests/suites/integration/test_watches.py",
     "report_lock": "tests/suites/integration/workers/test_workers.py",
     "class MyShell": "tests/suites/features/test_shell_class.py",
+    "# shop/": "tests/suites/integration/test_django.py",
     "class Bank": "tests/suites/integration/test_own_machines.py",
     'client.ask("alice")': "tests/suites/integration/test_own_machines.py",
 }

@@ -196,9 +196,11 @@ from fastapi.testclient import TestClient
 import locked, service
 
 @pytest.mark.parametrize("to", ["ada", "bob"])
-def test_it(to):
+def test_it(to, raftudp_client):
     with TestClient(service.app) as web:
-        assert web.get("/").json()["sent"] == 0
+        raftudp_client.put("settings/shop", '{"greeting": "hi"}')
+        web.portal.call(service.app.state.settings.sync)
+        assert web.get("/").json() == {"settings": {"greeting": "hi"}, "sent": 0}
         assert web.post("/emails", params={"to": to}).is_success
         assert any(web.get("/").json()["sent"] or time.sleep(0.1) for _ in range(300))
     with TestClient(locked.app) as web:

@@ -15,7 +15,7 @@ import sys
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from http.client import HTTPConnection
 from pathlib import Path
 
@@ -261,9 +261,16 @@ def test_the_last_good_settings_are_used_without_a_cluster(
 
 
 def test_the_rate_limit_refuses_the_request_after_the_last(start: Start, client: Client) -> None:
-    client.increment("requests/ada", 99, ttl=600)
-    start("python rate_limit.py").expect("allowed")
-    start("python rate_limit.py").expect("too many requests")
+    for in_minute, in_month, answer in (
+        (99, 9_999, "allowed"),
+        (100, 0, "many"),
+        (0, 10_000, "quota"),
+    ):
+        for minutes in range(3):  # a window may end during the test
+            at = datetime.now(UTC) + timedelta(minutes=minutes)
+            client.put(f"requests/ada/{int(at.timestamp()) // 60}", str(in_minute))
+            client.put(f"quota/ada/{at:%Y-%m}", str(in_month))
+        start("python rate_limit.py").expect(answer)
 
 
 # ---- failures
