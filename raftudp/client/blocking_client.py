@@ -136,8 +136,8 @@ class Client(LowLevelMethods):
         has ended.
 
         With `keep_lease`, a key that expires still expires after this write. A key with a lease,
-        and a counter, end when they would have ended. A key that was written with `ttl=60` gets
-        another 60 seconds from now. An absent key is created and never expires: add `must_exist`.
+        and a counter, end when they would have ended. For a key that was put with `ttl=60`, the
+        60 seconds start again. An absent key is created and never expires: add `must_exist`.
 
         With `must_exist`, raises KeyNotFound if the key is absent, and writes nothing.
         """

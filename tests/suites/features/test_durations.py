@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from raftudp import Client, InvalidRequest
+from raftudp.client.locks.presence import Presence
 
 DAY = timedelta(days=1)
 
@@ -21,9 +22,9 @@ def test_calls_take_a_timedelta(client: Any, other: Client, done: Any) -> None:
     done(client.compare_and_set("b", None, "1", ttl=DAY))
     done(client.view("", int).put("c", 1, ttl=DAY))
     done(client.put("c", "2", ttl=2 * DAY, must_exist=True))
-    done(client.increment("d", ttl=DAY))
+    done(client.increment("d", ttl=1.5 * DAY))
     done(client.put("e", "1", lease=done(client.grant_lease(30 * DAY))))
-    assert [days_left(other, key) for key in "abcde"] == [12, 1.2, 2.4, 1, 30]
+    assert [days_left(other, key) for key in "abcde"] == [12, 1.2, 2.4, 1.5, 30]
     for wrong in (-DAY, timedelta(0), timedelta.max):
         with pytest.raises(InvalidRequest):
             done(client.put("f", "1", ttl=wrong))
@@ -32,7 +33,7 @@ def test_calls_take_a_timedelta(client: Any, other: Client, done: Any) -> None:
 
 
 def test_blocks_take_a_timedelta(other: Client) -> None:
-    with other.lock("day", ttl=DAY, hold=timedelta(0)), other.present("here", "", ttl=DAY):
+    with other.lock("day", ttl=DAY), other.present("here", "", ttl=DAY):
         assert days_left(other, "raftudp/lock/day") == days_left(other, "here") == 1.2
     with other.lease(DAY) as lease:
         assert lease.ttl == 86_400
@@ -41,3 +42,19 @@ def test_blocks_take_a_timedelta(other: Client) -> None:
     jobs.put(1)
     jobs.work(lambda job: seen.append(days_left(other, f"jobs/claims/{job.id}")), until_empty=True)
     assert seen == [1]
+
+
+def test_delays_take_a_timedelta(other: Client) -> None:
+    def fail(_: object) -> None:
+        jobs.stop()
+        raise ValueError
+
+    with other.lock("held", ttl=600, hold=DAY):
+        pass
+    assert days_left(other, "raftudp/lock/held") == 1.2
+    other.delete("raftudp/lock/held")
+    jobs = other.queue("jobs/", int, retry_delay=DAY)
+    job = jobs.put(1)
+    jobs.work(fail)
+    assert days_left(other, f"jobs/claims/{job}") == 1.2
+    assert Presence("here", "", DAY).pause_s == 8 * 3_600

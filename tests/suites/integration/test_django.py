@@ -14,18 +14,22 @@ import pytest
 from raftudp import Client, LocalCluster
 from tests.suites.integration import test_recipes
 from tests.suites.integration.replicas import TIMEOUT_S, wait_until
+from tests.suites.integration.test_pytest_plugin import write_project
 from tests.suites.integration.test_recipes import Start, paused
 from tests.suites.manual import DOCS, blocks
 
 start = test_recipes.start
 PAGE = "guides/python/django.md"
 URLS = """
-from django.urls import path
-from shop import views
+from django.urls import include, path
 
-urlpatterns = [path("", views.home), path("orders/<item>", views.order)]
+urlpatterns = [path("", include("shop.views"))]
 """
-LAST_TEST = """
+LAST_TESTS = """
+    def test_y_a_lock_stays(self):
+        with store().client.lock("nightly", hold=600):
+            pass
+
     def test_z_the_keys_of_earlier_tests_are_gone(self):
         assert not store().client.list() and not store().settings
 """
@@ -106,11 +110,15 @@ def test_its_tests_leave_the_real_cluster_alone(
 ) -> None:
     """They also notice a job that fails."""
     before, tests = client.list(), tmp_path / "shop/tests.py"
-    tests.write_text(tests.read_text() + LAST_TEST)
-    assert "Ran 3 tests" in run(start, "python manage.py test shop --parallel 2")
+    tests.write_text(tests.read_text() + LAST_TESTS)
+    assert "Ran 4 tests" in run(start, "python manage.py test shop --parallel 2")
+    write_project(tmp_path, "conftest.py")
+    assert "4 passed" in run(start, "pytest --ds project.settings shop/tests.py")
     work = tmp_path / "shop/management/commands/work.py"
     work.write_text(work.read_text().replace("    job.finish", "    assert False\n    job.finish"))
     assert "FAIL: test_order" in run(start, "python manage.py test shop", 1)
+    (tmp_path / "shop/models.py").write_text("from shop.store import store\nstore()")
+    assert "at import" in run(start, "python manage.py test shop", 1)
     assert (after := client.list()) == before and after.revision == before.revision
 
 
