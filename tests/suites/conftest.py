@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import os
 from collections.abc import Iterator
 
@@ -12,11 +13,10 @@ from tests.suites.fork_server import LAUNCHER
 
 
 @pytest.fixture(scope="session", autouse=True)
-def _fork_servers() -> Iterator[None]:
+def _fork_servers() -> None:
     # `killed_processes` saves the coverage of commands only.
     LAUNCHER.may_fork = "COVERAGE_RUN" not in os.environ
-    yield
-    LAUNCHER.close()
+    atexit.register(LAUNCHER.close)  # the shared cluster of `raftudp.testing` outlives all fixtures
 
 
 @pytest.fixture(scope="module", autouse=True)

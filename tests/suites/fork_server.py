@@ -1,4 +1,4 @@
-"""Starts replicas and gateways as forks of a process that has already imported their code.
+"""Starts replicas, gateways and commands as forks of a process that has imported their code.
 
 Imports are most of the processor time of a short-lived cluster. A fork runs the same program as
 the command, with its own arguments, environment, session, log and exit status. It is killed when
@@ -17,9 +17,11 @@ import signal
 import socket
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
 from pathlib import Path
 from typing import IO, Any, TypeAlias
 
@@ -31,6 +33,7 @@ _PRELOADED = {
     "serve": ["cli.serve", "server.runtime.status.health_server"],
     "http": ["cli.http", "gateways.shared.running", "gateways.http.app"],
     "etcd": ["cli.etcd", "gateways.shared.running", "gateways.etcd.etcd_connection"],
+    "command": ["client.blocking_client", "client.connection.link", "cli.administration"],
 }
 _READ_AT_START = ("PYTHON", "LD_", "MALLOC_", "LANG", "LC_", "TZ", "PROMETHEUS_", native.VARIABLE)
 """Prefixes of the environment variables that come too late for a fork."""
@@ -63,6 +66,21 @@ class ForkServer:
             answer = ours.recv(100)
         assert answer, "the fork server has ended"
         return json.loads(answer)
+
+    def fork(
+        self,
+        command: Sequence[str],
+        environment: Mapping[str, str],
+        directory: Path,
+        streams: Sequence[IO[Any]],
+    ) -> ForkedProcess:
+        """`streams`: standard input, output and error."""
+        request = {
+            "command": [*map(str, command)],
+            "environment": dict(environment),
+            "directory": str(directory),
+        }
+        return ForkedProcess(self, command, self.ask(request, *(one.fileno() for one in streams)))
 
     def close(self) -> None:
         self._requests.close()
@@ -135,12 +153,8 @@ class Launcher:
         """
         directory = directory or Path.cwd()
         if server := self._server_for(command, environment, directory):
-            request = {
-                "command": [*map(str, command)],
-                "environment": dict(environment),
-                "directory": str(directory),
-            }
-            return ForkedProcess(server, command, server.ask(request, log.fileno()))
+            with Path(os.devnull).open("rb") as nothing:
+                return server.fork(command, environment, directory, (nothing, log, log))
         return subprocess.Popen(
             command,
             stdin=subprocess.DEVNULL,
@@ -150,6 +164,34 @@ class Launcher:
             env=environment,
             start_new_session=True,
         )
+
+    def run(
+        self, words: Sequence[str], given: str, environment: Mapping[str, str], directory: Path
+    ) -> subprocess.CompletedProcess[str]:
+        """Run `raftudp WORDS` to its end, with this input."""
+        command = [sys.executable, "-m", "raftudp", *words]
+        if not self.may_fork:
+            return subprocess.run(
+                command,
+                input=given,
+                capture_output=True,
+                text=True,
+                cwd=directory,
+                env=environment,
+                check=False,
+            )
+        with ExitStack() as stack:
+            streams = [stack.enter_context(tempfile.TemporaryFile("w+")) for _ in range(3)]
+            streams[0].write(given)
+            streams[0].seek(0)
+            process = self._server(("command", "")).fork(command, environment, directory, streams)
+            stack.callback(process.kill)
+            status = process.wait()
+            for stream in streams:
+                stream.seek(0)
+            return subprocess.CompletedProcess(
+                command, status, streams[1].read(), streams[2].read()
+            )
 
     def _server_for(
         self, command: Sequence[str], environment: Mapping[str, str], directory: Path
@@ -167,6 +209,9 @@ class Launcher:
                 key = (subcommand, "")
             case _:
                 return None
+        return self._server(key)
+
+    def _server(self, key: tuple[str, str]) -> ForkServer:
         with self._lock:
             if key not in self._servers:
                 self._servers[key] = ForkServer(key[0], self._environment)
@@ -190,7 +235,7 @@ def _serve(requests: socket.socket) -> None:
     server = os.getpid()
     statuses: dict[int, int | None] = {}
     while True:
-        data, descriptors, _, _ = socket.recv_fds(requests, _REQUEST_BYTES_MAXIMUM, 2)
+        data, descriptors, _, _ = socket.recv_fds(requests, _REQUEST_BYTES_MAXIMUM, 4)
         if not data:
             sys.exit()
         request = json.loads(data)
@@ -203,7 +248,7 @@ def _serve(requests: socket.socket) -> None:
                 statuses[child] = None
                 os.write(descriptors[0], json.dumps(child).encode())
             else:
-                _prepare_fork(server, descriptors[1], **request)
+                _prepare_fork(server, descriptors[1:], **request)
                 return
         except ConnectionError:
             pass  # the test was interrupted
@@ -220,15 +265,13 @@ def _poll(child: int, signal_number: int) -> int | None:
 
 
 def _prepare_fork(
-    server: int, log: int, command: list[str], environment: dict[str, str], directory: str
+    server: int, streams: list[int], command: list[str], environment: dict[str, str], directory: str
 ) -> None:
     """Make this process look as if the command had started it. Python reseeds `random` itself."""
     kill_after(server)
     os.setsid()
-    with Path(os.devnull).open("rb") as nothing:
-        os.dup2(nothing.fileno(), 0)
-    os.dup2(log, 1)
-    os.dup2(log, 2)
+    for number, stream in enumerate(streams):
+        os.dup2(stream, number)
     os.chdir(directory)
     os.environ.clear()
     os.environ.update(environment)

@@ -31,6 +31,7 @@ from raftudp.system.kubernetes.secret_fields import Secret, SecretName
 from tests.command_runner import CommandRunner
 from tests.suites.features.both_clients import LONG_S
 from tests.suites.features.tried import TRIED, Test, tries
+from tests.suites.fork_server import LAUNCHER
 from tests.suites.integration.http_gateway.callers import Http
 from tests.suites.integration.replicas import (
     TIMEOUT_S,
@@ -73,10 +74,10 @@ class Program:
 
     def __call__(self, line: str, given: str = "", status: int = 0) -> str:
         """The standard output, or after a failure the standard error."""
-        with self.started(line) as process:
-            out, err = process.communicate(given, timeout=4 * TIMEOUT_S)
-        assert process.returncode == status, out + err
-        return err if status else out
+        self.lines.append(line)
+        done = LAUNCHER.run(shlex.split(line), given, self.environment, self.directory)
+        assert done.returncode == status, done.stdout + done.stderr
+        return done.stderr if status else done.stdout
 
     def in_this_process(self, line: str) -> Result:
         self.lines.append(line)
