@@ -61,5 +61,12 @@ def pytest_configure(config: pytest.Config) -> None:
         config.args = folders_for(changed_files(ROOT))
 
 
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Run the changed files first. The tests of a file keep their order."""
+    changed = {ROOT / file for file in changed_files(ROOT)}
+    items.sort(key=lambda item: item.path not in changed)
+
+
 def pytest_report_header(config: pytest.Config) -> str:
     return f"selected: {' '.join(config.args)}"

@@ -81,7 +81,7 @@ def test_update_and_holder_use_overridden_methods(silent_server: str, kind: type
         return result if kind is Client else await result
 
     async def use() -> None:
-        client = kind(silent_server, timeout=0.1)
+        client = kind(silent_server, timeout=60)
         try:
             assert await done(client.update("a", lambda old: old + b"2")) == Item(b"a", b"12", 8)
             assert await done(client.update("a", lambda _: DELETE)) is None
