@@ -180,49 +180,90 @@ __all__ = [
     "__version__",
 ]
 
-_HOMES = (
-    "raftudp.errors",
-    "raftudp.core.state_machines.protocol",
-    "raftudp.client.blocking_client",
-    "raftudp.client.deletion",
-    "raftudp.client.results",
-    "raftudp.client.requests",
-    "raftudp.core.consensus.vocabulary",
-    "raftudp.diagnosis.reports",
-    "raftudp.client.locks.lock_progress",
-    "raftudp.client.keys.types",
-    "raftudp.client.locks.held_lock",
-    "raftudp.client.keys.leases",
-    "raftudp.client.watches.watch_iterator",
-    "raftudp.client.watches.mirror",
-    "raftudp.formats.wire.admin_messages",
-    "raftudp.client.inspection.comparison",
-    "raftudp.version",
-    "raftudp.client.watches.async_watches",
-    "raftudp.client.async_client",
-    "raftudp.operations.local.local_cluster",
-)
-"""They are loaded in this order until one has the name, so the cheap ones are first."""
-_TYPED_HOMES = (
-    "raftudp.errors",
-    "raftudp.client.typed.typed_watches",
-    "raftudp.client.typed.view",
-    "raftudp.client.queues.job_queue",
-    "raftudp.client.typed.async_view",
-    "raftudp.client.queues.async_queue",
-)
-"""The same for views and queues. Other programs must not load msgspec, and these not asyncio."""
+_EXPORTS = {
+    "raftudp.client.async_client": ("AsyncClient",),
+    "raftudp.client.blocking_client": ("Client",),
+    "raftudp.client.deletion": ("DELETE", "Deletion"),
+    "raftudp.client.inspection.comparison": ("Comparison", "ServerDigest"),
+    "raftudp.client.keys.leases": ("AsyncLease", "Lease"),
+    "raftudp.client.keys.types": ("LeaseInfo",),
+    "raftudp.client.locks.async_lock": ("AsyncLock",),
+    "raftudp.client.locks.held_lock": ("AsyncHeld", "Held", "Lock"),
+    "raftudp.client.locks.lock_progress": ("Holder",),
+    "raftudp.client.queues.async_queue": ("AsyncJob", "AsyncJobQueue"),
+    "raftudp.client.queues.failed_jobs": ("JobFailure",),
+    "raftudp.client.queues.job_queue": ("Job", "JobQueue"),
+    "raftudp.client.queues.queue_keys": ("JobCounts",),
+    "raftudp.client.requests": ("ConditionalChange",),
+    "raftudp.client.results": (
+        "Administered",
+        "Change",
+        "Deleted",
+        "Dump",
+        "FeatureLevel",
+        "Fetched",
+        "Found",
+        "Items",
+        "Listing",
+        "PrefixDeleted",
+        "Renewed",
+        "Reported",
+        "ServerReport",
+        "Swapped",
+        "Transacted",
+        "Written",
+    ),
+    "raftudp.client.typed.async_view": ("AsyncTypedMirror", "AsyncTypedView"),
+    "raftudp.client.typed.typed_mirror": ("TypedMirror",),
+    "raftudp.client.typed.typed_watches": ("AsyncTypedWatch", "TypedChange", "TypedWatch"),
+    "raftudp.client.typed.view": ("TypedView",),
+    "raftudp.client.watches.async_watches": ("AsyncMirror", "AsyncWatch"),
+    "raftudp.client.watches.mirror": ("Mirror",),
+    "raftudp.client.watches.watch_iterator": ("Watch",),
+    "raftudp.core.consensus.vocabulary": ("Cluster",),
+    "raftudp.core.state_machines.protocol": ("Rejected", "StateMachine"),
+    "raftudp.core.store.keys.items": ("Item",),
+    "raftudp.diagnosis.reports": ("Explanation", "ServerExplanation"),
+    "raftudp.errors": (
+        "CallRejected",
+        "ChangesLost",
+        "ClientError",
+        "Compacted",
+        "ConfigurationError",
+        "FoundingError",
+        "FutureRevision",
+        "InvalidRequest",
+        "InvalidValue",
+        "JobLost",
+        "KeyNotFound",
+        "LeaseExists",
+        "LeaseNotFound",
+        "LockHeld",
+        "LockLost",
+        "NoAnswer",
+        "NotDone",
+        "OutcomeUnknown",
+        "RaftudpError",
+        "RecoveryError",
+        "RestoreInProgress",
+        "SessionExpired",
+        "StoreFull",
+    ),
+    "raftudp.formats.wire.admin_messages": ("DiagnosisAnswer", "HistoryAnswer"),
+    "raftudp.formats.wire.client_messages": ("StatusAnswer",),
+    "raftudp.operations.local.local_cluster": ("LocalCluster",),
+    "raftudp.version": ("__version__",),
+}
+"""The names of `__all__`, by the module that defines them."""
 
 
 def __getattr__(name: str) -> object:
     """Import an exported name on its first use."""
-    # Import what is asked for when it is: a program gets ready for signals before it loads all.
-    if name in __all__:
-        is_typed = name.removeprefix("Async").startswith(("Typed", "Job"))
-        for home in map(import_module, _TYPED_HOMES if is_typed else _HOMES):
-            if hasattr(home, name):
-                globals()[name] = getattr(home, name)
-                return globals()[name]
+    # A command must get ready for signals before slow imports, and `Client` must not load asyncio.
+    for module, names in _EXPORTS.items():
+        if name in names:
+            globals()[name] = getattr(import_module(module), name)
+            return globals()[name]
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 

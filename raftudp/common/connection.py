@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import fcntl
 import os
+import shlex
 import stat
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -108,8 +109,6 @@ def _given_or(given: str | Path | None, variable: str) -> str | None:
 
 
 def _export_command(connection: ConnectionSettings) -> str:
-    import shlex  # every client loads this module, and few need this
-
     servers, key_file = shlex.quote(connection.servers), shlex.quote(connection.key_file or "")
     return f"export RAFTUDP_SERVERS={servers} RAFTUDP_KEY_FILE={key_file}"
 

@@ -9,7 +9,7 @@ import pytest
 from raftudp.client import admin_calls
 from raftudp.client.requests import AskMachine, ClientOperation, ListKeys, Question, ReadChanges
 from raftudp.client.results import Changes
-from raftudp.client.session.request_table import REQUESTS, admin_requests
+from raftudp.client.session.request_table import REQUESTS
 from raftudp.errors import ClientError, NotDone
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as wire
@@ -27,8 +27,8 @@ OPERATIONS = [
 
 def test_each_request_has_a_row() -> None:
     """Parts only carry other requests."""
-    assert set(get_args(admin_wire.RequestOfAdmin)) == set(admin_requests())
-    assert set(get_args(wire.OrdinaryRequest)) - set(REQUESTS) == {
+    requests = get_args(wire.OrdinaryRequest | admin_wire.RequestOfAdmin)
+    assert set(requests) ^ set(REQUESTS) == {
         wire.Part,
         wire.PartsArrived,
         wire.UnknownRequest,

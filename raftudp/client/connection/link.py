@@ -189,7 +189,7 @@ class Link:
 
     def _note_large(self, address: SocketAddress, size_bytes: int) -> None:
         """Start to measure the path for large datagrams."""
-        # Only a client that sends large datagrams measures its paths, and loads that module.
+        # Only a client that sends large datagrams measures its paths.
         if self._paths is None:
             self._paths = Paths(self.socket, DATAGRAM_BYTES_LOOPBACK, self._encrypt_probe)
         self._paths.note_sent(address, size_bytes)

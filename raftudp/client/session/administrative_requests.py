@@ -20,7 +20,7 @@ from raftudp.client.requests import Administer
 from raftudp.client.results import Administered, Value
 from raftudp.client.session.pending import PendingRequest, Submission
 from raftudp.client.session.refusals import NOT_THE_LEADER, OF_VERSIONS, RETRY_LATER, refusal_text
-from raftudp.client.session.request_table import kind_of
+from raftudp.client.session.request_table import REQUESTS
 from raftudp.client.session.response_timer import ResponseTimer
 from raftudp.client.session.roster import AnswerSource, KnownServer
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
@@ -80,7 +80,7 @@ class PendingAction(PendingRequest):
 
     def __init__(self, submission: Submission, operation: Administer, client_name: str) -> None:
         """Request IDs begin with `client_name`."""
-        super().__init__(submission, kind_of(Admin), operation.server)
+        super().__init__(submission, REQUESTS[Admin], operation.server)
         self.action = operation.action
         self._client_name = client_name
         self._is_challenge_due = True

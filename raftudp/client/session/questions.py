@@ -22,7 +22,7 @@ from raftudp.client.session.refusals import (
     refused_for_good,
     restore_in_progress,
 )
-from raftudp.client.session.request_table import REQUESTS, Scope, kind_of
+from raftudp.client.session.request_table import REQUESTS, Scope
 from raftudp.client.session.request_transport import Delivery
 from raftudp.client.session.roster import AnswerSource, KnownServer
 from raftudp.core.store.keys.items import Item
@@ -70,7 +70,7 @@ class PendingQuestion(PendingRequest):
     def __init__(self, submission: Submission, question: Question) -> None:
         message, server = question
         stale = getattr(message, "stale", False)
-        kind, window = kind_of(type(message)), None
+        kind, window = REQUESTS[type(message)], None
         if kind.scope is Scope.STORE and server is None:
             # Renewals and their checks have their own windows, so they never wait for others.
             name = (type(message), stale)

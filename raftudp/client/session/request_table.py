@@ -8,7 +8,6 @@ from enum import Enum, auto
 from functools import cache
 from typing import Final, NamedTuple
 
-from raftudp.core.congestion.runs import Run
 from raftudp.formats.wire import admin_messages as admin
 from raftudp.formats.wire import client_messages as wire
 
@@ -65,39 +64,20 @@ REQUESTS: Final[dict[type[wire.Request], RequestKind]] = {
     wire.Hello: RequestKind((wire.HelloAnswer,), Receiver.ANY, Scope.MEMBER),
     wire.AddressRequest: RequestKind((wire.AddressAnswer,), Receiver.ANY, Scope.MEMBER),
     wire.Status: RequestKind((wire.StatusAnswer,), Receiver.ANY, Scope.PROCESS),
+    admin.DigestRequest: RequestKind((admin.DigestAnswer,), Receiver.ANY, Scope.MEMBER),
+    admin.HistoryRequest: RequestKind((admin.HistoryAnswer,), Receiver.ANY, Scope.MEMBER),
+    admin.RestoreRequest: RequestKind((admin.RestoreAnswer,), Receiver.LEADER, Scope.MEMBER),
+    admin.DiagnosisRequest: RequestKind((admin.DiagnosisAnswer,), Receiver.ANY, Scope.PROCESS),
+    admin.ChallengeRequest: RequestKind((admin.ChallengeAnswer,), Receiver.LEADER, Scope.PROCESS),
+    admin.Admin: RequestKind((admin.AdminAnswer,), Receiver.LEADER, Scope.PROCESS),
 }
-_WITHOUT_ROW: Final = (Run, wire.Part, wire.PartsArrived, wire.WriteRefused, wire.RequestRefused)
-"""They belong to requests of any kind."""
-
-
-@cache
-def admin_requests() -> dict[type[wire.Request], RequestKind]:
-    """The rest of the table."""
-    return {
-        admin.DigestRequest: RequestKind((admin.DigestAnswer,), Receiver.ANY, Scope.MEMBER),
-        admin.HistoryRequest: RequestKind((admin.HistoryAnswer,), Receiver.ANY, Scope.MEMBER),
-        admin.RestoreRequest: RequestKind((admin.RestoreAnswer,), Receiver.LEADER, Scope.MEMBER),
-        admin.DiagnosisRequest: RequestKind((admin.DiagnosisAnswer,), Receiver.ANY, Scope.PROCESS),
-        admin.ChallengeRequest: RequestKind(
-            (admin.ChallengeAnswer,), Receiver.LEADER, Scope.PROCESS
-        ),
-        admin.Admin: RequestKind((admin.AdminAnswer,), Receiver.LEADER, Scope.PROCESS),
-    }
-
-
-def kind_of(request: type[wire.Request]) -> RequestKind:
-    """The row of a request."""
-    return REQUESTS.get(request) or admin_requests()[request]
 
 
 def _find_scope(message: type) -> Scope | None:
-    if message in _WITHOUT_ROW:
-        return None
-    return _scope_in(REQUESTS, message) or _scope_in(admin_requests(), message)
-
-
-def _scope_in(rows: dict[type[wire.Request], RequestKind], message: type) -> Scope | None:
-    return next((row.scope for one, row in rows.items() if message in (one, *row.answers)), None)
+    for request, row in REQUESTS.items():
+        if message is request or message in row.answers:
+            return row.scope
+    return None
 
 
 scope_of: Final[Callable[[type], Scope | None]] = cache(_find_scope)

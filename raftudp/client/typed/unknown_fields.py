@@ -58,7 +58,6 @@ class UnknownFields:
         self._by_identity: dict[int, _OldPart] = {}
         self._additions: dict[Any, list[tuple[Any, Any]]] = defaultdict(list)
         """By class and key: each object of the new JSON that gets the field, and its value."""
-        self._keeps_arrays = True
         self.are_dropped = False
         """Whether an item with unknown fields has gone from a collection that got a new item."""
         may_have_some = form.is_json and type(value) not in SCALARS
@@ -71,10 +70,12 @@ class UnknownFields:
         if self._whole is None:
             return data
         copy = self._form.read(data)
-        # The stored JSON of a collection is not enough if its items have got random defaults.
-        for self._keeps_arrays in (True, False):
+        # First try the stored JSON of unchanged collections. That fails if their items have got
+        # random defaults. Then carry the fields item by item.
+        for keeps_arrays in (True, False):
             self._additions.clear()
-            self._carry(self._whole, value, parsed := parse_exactly(data), ())
+            parsed = parse_exactly(data)
+            self._carry(self._whole, value, parsed, (), keeps_arrays=keeps_arrays)
             if self._add([*self._additions], parsed, copy):
                 return msgspec.json.encode(parsed)
         # A validator reads one of these fields, such as a former name. So the type knows that one.
@@ -121,9 +122,17 @@ class UnknownFields:
         return old
 
     def _carry(
-        self, old: _OldPart | None, value: Any, parsed: Any, path: tuple[PathStep, ...]
+        self,
+        old: _OldPart | None,
+        value: Any,
+        parsed: Any,
+        path: tuple[PathStep, ...],
+        *,
+        keeps_arrays: bool,
     ) -> None:
-        """Find the additions to `parsed`, and put the unchanged collections into it."""
+        """Find the additions to `parsed`. With `keeps_arrays`, put the stored JSON of unchanged
+        collections into it.
+        """
         while is_root_model(value):
             value, path = value.root, (*path, PathStep(value, "root"))
         if (nested := _nested_parts(value, parsed)) is None:
@@ -133,7 +142,7 @@ class UnknownFields:
         if isinstance(parsed, list) and _is_collection(value):
             if old and old.items is not None:
                 items = [*map(contents_of, value)]
-                if self._keeps_arrays and self._is_unchanged(old, value, items):
+                if keeps_arrays and self._is_unchanged(old, value, items):
                     parsed[:] = old.stored
                     return
                 inner = self._equal_items(old, nested, items)
@@ -153,7 +162,9 @@ class UnknownFields:
         for name, part in nested:
             if name in places:
                 below = (*path, PathStep(value, name))
-                self._carry(inner.get(name), part, parsed[places[name]], below)
+                self._carry(
+                    inner.get(name), part, parsed[places[name]], below, keeps_arrays=keeps_arrays
+                )
 
     def _is_unchanged(self, old: _OldPart, value: Any, items: list[object]) -> bool:
         if len(items) != len(old.items or ()) or _written(value) != old.written:

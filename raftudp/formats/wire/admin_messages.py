@@ -1,6 +1,6 @@
 """The messages with which a client administers and inspects servers.
 
-They follow the rules of `client_messages`. A client that only uses keys does not load this module.
+They follow the rules of `client_messages`.
 """
 
 from typing import NamedTuple, TypeAlias

@@ -15,17 +15,13 @@ from raftudp.errors import DecodeError, EncodeError
 from raftudp.formats.encoding import cbor
 from raftudp.formats.encoding.fields import integer
 from raftudp.formats.wire.admin_decoders import fields_of
-from raftudp.formats.wire.all_decoders import CODES, TABLES
-from raftudp.formats.wire.client_decoders import ANSWERS, REQUESTS
+from raftudp.formats.wire.all_decoders import ANSWERS, CODES, MESSAGES, REQUESTS, TABLES
 from raftudp.formats.wire.client_messages import Answer, Request, UnknownRequest
 from raftudp.formats.wire.envelope import Kind
-from raftudp.formats.wire.field_checks import DecoderRow, codes_in
+from raftudp.formats.wire.field_checks import DecoderRow
 from raftudp.formats.wire.native_codec import CODEC, GROWN
-from raftudp.formats.wire.replication_decoders import MESSAGES
 
 T = TypeVar("T")
-
-_CODES = codes_in(MESSAGES, REQUESTS, ANSWERS)
 
 
 def encode_message(message: Message) -> bytes:
@@ -42,11 +38,7 @@ def decode_message(data: bytes) -> Message:
 def encode_request(request: Request) -> bytes:
     """Encode a client's request."""
     encoded = None if CODEC is None else CODEC.encode(request)
-    if encoded is not None:
-        return encoded
-    if type(request) in _CODES:
-        return cbor.encode((_CODES[type(request)], *request))
-    return cbor.encode((code_of(type(request)), *fields_of(request)))
+    return encoded or cbor.encode((code_of(type(request)), *fields_of(request)))
 
 
 def decode_request(data: bytes) -> Request:
@@ -98,8 +90,6 @@ def _decode(kind: Kind, data: bytes, table: Mapping[int, DecoderRow[T]]) -> T:
     if value[0] not in table:
         if kind is Kind.REQUEST and len(value) > 1 and value[0] not in CODES.values():
             return cast("T", UnknownRequest(integer(value[1])))
-        table = TABLES[kind]
-        if value[0] not in table:
-            raise DecodeError("unknown message type")
+        raise DecodeError("unknown message type")
     _, decode = table[value[0]]
     return decode(value[1:])

@@ -38,7 +38,6 @@ from raftudp.diagnosis.places import Places
 from raftudp.diagnosis.stopped_machine import StoppedMachine
 from raftudp.errors import ConfigurationError, FoundingError
 from raftudp.formats.encoding.records import decode_command
-from raftudp.formats.wire import all_decoders  # noqa: F401 (or `codec` loads it in the event loop)
 from raftudp.limits import BODY_BYTES_MINIMUM, IDENTIFIER_BYTES
 from raftudp.server.replica.replica import Instance, Replica
 from raftudp.server.replica.self_report import Identity

@@ -34,6 +34,10 @@ _UNRELATED: Final = frozenset(
     }
 )
 """Behind a switch, these change no lock, no living lease, and no revision."""
+_SESSIONS_PER_KEY: Final = 4
+"""A shallow copy of so many sessions counts as the work for one key."""
+_CALL_RESULTS_PER_KEY: Final = 32
+"""The same for call results. Their `dict` is faster to copy than the sessions' `OrderedDict`."""
 
 
 class EarlyResult(NamedTuple):
@@ -72,7 +76,10 @@ class SwitchLookahead:
         self._changed_keys: set[bytes] = set()
         self._ended_leases: set[int] = set()
         """Requests for these keys and leases must wait."""
-        self.work = len(self._sessions) // 4 + len(self._sessions.call_results) // 32
+        self.work = (
+            len(self._sessions) // _SESSIONS_PER_KEY
+            + len(self._sessions.call_results) // _CALL_RESULTS_PER_KEY
+        )
         """The work that was done since the caller last reset this counter."""
 
     @property
@@ -98,7 +105,7 @@ class SwitchLookahead:
                     self.work += 2 * commands.decoding_work(command.operation)
                     result = self._follow(command, self.index + 1)
                     if result is not None and (self.knows_revision or not command.sequence):
-                        results[command[:3]] = result
+                        results[command.client_id, command.opened_at, command.sequence] = result
             if self.is_stopped:
                 break
             self.index += 1

@@ -180,13 +180,19 @@ class TtlExpiry:
         return work
 
     def step(self, now_us: int) -> tuple[list[Input], int]:
-        """Let some keys expire. Returns a proposal for the core, if any; and the work, with that of
-        applying the commands.
+        """Do a part of the next job. Returns a proposal for the core, if any; and the work, with
+        that of applying the commands.
         """
         if self._unused:
             return [], self._free_some()
-        if self.is_loading:
-            return [], self._load(now_us) if self._is_current() else 1
+        if not self.is_loading:
+            return self._expire_some(now_us)
+        if self._is_current():
+            return [], self._load(now_us)
+        return [], 1  # the times can't be read until the inherited log is applied
+
+    def _expire_some(self, now_us: int) -> tuple[list[Input], int]:
+        """Propose the expiry of some keys whose time has ended, and go on with a sweep."""
         expired: list[bytes] = []
         work = 1
         for queue in (self._lock_queue, *self._unswept, self._queue):
@@ -237,6 +243,7 @@ class TtlExpiry:
         self._long.pop(key, None)
 
     def _free_some(self) -> int:
+        """Free a part of what an earlier leadership has left. Returns the work."""
         unused = self._unused[-1]
         count = min(len(unused), STEP_WORK)
         remove = unused.popitem if isinstance(unused, dict) else unused.pop
