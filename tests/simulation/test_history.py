@@ -17,12 +17,9 @@ from raftudp.simulation.checks.history import (
     OperationKind,
     Recorded,
     describe,
-    from_lines,
-    load,
     revisions_violated,
-    save,
-    to_lines,
 )
+from tests.simulation.history_file import from_lines, load, save, to_lines
 from tests.simulation.test_linearizability import A, B, delete, read, write
 
 pytestmark = pytest.mark.release

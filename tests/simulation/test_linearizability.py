@@ -19,9 +19,9 @@ from raftudp.simulation.checks.history import (
     OperationKind,
     Recorded,
     describe,
-    save,
 )
-from raftudp.simulation.checks.linearizability import SearchResult, check, check_file, shrink
+from raftudp.simulation.checks.linearizability import SearchResult, check, shrink
+from tests.simulation.history_file import load, save
 
 pytestmark = pytest.mark.release
 
@@ -271,10 +271,10 @@ def test_a_file_is_judged(tmp_path: Path) -> None:
     """A history in a file gives the same result as in memory. An invalid file is refused."""
     path = tmp_path / "history.jsonl"
     save(path, BAD["stale read"])
-    assert check_file(path) == check(BAD["stale read"])
+    assert check(load(path)) == check(BAD["stale read"])
     path.write_text("nonsense\n")
     with pytest.raises(DecodeError, match="line 1"):
-        check_file(path)
+        check(load(path))
 
 
 # ---- explanations

@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
+from itertools import count
+from random import Random
 
 import pytest
 
-from raftudp.core.store.restores.commands import Source
+from raftudp.core.store.restores.commands import LeaseRule, Source
+from raftudp.operations.administration.restore_steps import RestoreStage
 from raftudp.simulation.planted_bugs import holder_bugs, restore_bugs
 from raftudp.simulation.planted_bugs.planting import PlantedBug
+from raftudp.simulation.restores.files import empty_backup
 from raftudp.simulation.runner import Report
 from raftudp.simulation.schedules.restore_schedules import (
+    RestoreWorld,
     Victim,
-    kill_at_every_step,
     kill_at_every_step_of_opening,
-    member_down,
 )
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.world import Counts, World
@@ -25,6 +29,33 @@ SCHEDULES = {
     if isinstance(bug, PlantedBug) and bug.script
 }
 KINDS = [name for name in Counts._fields if name.startswith("restores_")]
+
+
+def kill_at_every_step(seed: int, victim: Victim, source: Source, *, is_in_use: bool) -> Counts:
+    """One restore for each step, with a kill at that step. If it fails, it is run again."""
+    with RestoreWorld(seed, is_in_use=is_in_use, rate=10) as world:
+        restores, empty = world.restores, empty_backup(Random(seed))
+        file = restores.file_from(source)
+        for step in count():
+            # Otherwise the cluster may have the data of the file, and there is nothing to do.
+            world.restore(restores.file_from(Source.ETCD) if is_in_use else empty, LeaseRule.BACKUP)
+            command = restores.restore(file)
+            command.at_step[step] = partial(world.kill, victim, command.end)
+            world.wait_for_commands()
+            if command.stage is not RestoreStage.RESTORED:
+                world.restore(file)
+            if step >= command.steps:
+                break
+        return world.finish()
+
+
+def member_down(seed: int) -> None:
+    """The first restore of a cluster runs while a follower stands still."""
+    with RestoreWorld(seed, is_in_use=False) as world:
+        next(one for one in world.pods.running() if one is not world.leader).pause()
+        world.run_s(2)
+        world.restore(world.restores.file_from(Source.ETCD))
+        world.finish()
 
 
 @pytest.mark.release

@@ -32,7 +32,6 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum
-from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftudp.simulation.checks.history import (
@@ -42,7 +41,6 @@ from raftudp.simulation.checks.history import (
     Recorded,
     describe,
     effect,
-    load,
     may_matter,
     revisions_violated,
     shown,
@@ -75,11 +73,6 @@ class Verdict(NamedTuple):
     """Visited configurations, for all keys."""
     explanations: tuple[str, ...]
     """One for each key that is not linearizable or undecided, with several lines each."""
-
-
-def check_file(path: Path, *, states_maximum: int = STATES_MAXIMUM) -> Verdict:
-    """Check a history in a file of JSON lines. DecodeError names the first invalid line."""
-    return check(load(path), states_maximum=states_maximum)
 
 
 def check(operations: Iterable[Recorded], *, states_maximum: int = STATES_MAXIMUM) -> Verdict:

@@ -5,6 +5,7 @@ It simulates lost and torn writes, changed bits, misplaced data, and failing ope
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from random import Random
 from typing import Final
 
@@ -22,24 +23,24 @@ class PowerLost(Exception):
 class SimulatedFile:
     """One file: what readers see, and what is durable."""
 
-    def __init__(self, disk: SimulatedFiles) -> None:
+    def __init__(self, disk: SimulatedFiles, data: bytes = b"") -> None:
         self._disk = disk
-        self._data = bytearray()
-        self._durable = bytearray()
-        self._dirty: set[int] = set()
+        self.data = bytearray(data)
+        self.durable = bytearray(data)
+        self.dirty: set[int] = set()
         """Sectors written since the last sync."""
 
     def read(self, offset: int, length: int) -> bytes:
         """Read what was written last, whether or not it was synced."""
-        return bytes(self._data[offset : offset + length])
+        return bytes(self.data[offset : offset + length])
 
     def write(self, offset: int, data: bytes) -> None:
         """Write to the cache of the operating system."""
         self._disk.operate()
-        self._data.extend(bytes(max(0, offset - len(self._data))))
-        self._data[offset : offset + len(data)] = data
+        self.data.extend(bytes(max(0, offset - len(self.data))))
+        self.data[offset : offset + len(data)] = data
         last = (offset + len(data) - 1) // SECTOR_BYTES
-        self._dirty.update(range(offset // SECTOR_BYTES, last + 1))
+        self.dirty.update(range(offset // SECTOR_BYTES, last + 1))
 
     def sync(self) -> None:
         """Make all writes durable.
@@ -49,20 +50,20 @@ class SimulatedFile:
         try:
             self._disk.operate()
         except OSError:
-            self._dirty.clear()
+            self.dirty.clear()
             raise
-        for sector in sorted(self._dirty):
+        for sector in sorted(self.dirty):
             self._harden(sector)
-        self._dirty.clear()
+        self.dirty.clear()
 
     def _harden(self, sector: int) -> None:
         begin = sector * SECTOR_BYTES
-        self._durable.extend(bytes(max(0, begin - len(self._durable))))
-        self._durable[begin : begin + SECTOR_BYTES] = self._data[begin : begin + SECTOR_BYTES]
+        self.durable.extend(bytes(max(0, begin - len(self.durable))))
+        self.durable[begin : begin + SECTOR_BYTES] = self.data[begin : begin + SECTOR_BYTES]
 
     def size(self) -> int:
         """The size that readers see."""
-        return len(self._data)
+        return len(self.data)
 
     def reserve(self, size_bytes: int) -> bool:
         # For readers, and in a crash, this is like writing zeros.
@@ -78,19 +79,19 @@ class SimulatedFile:
 
     # ---- faults
 
-    def lose(self, random: Random, survival: float) -> None:
+    def lose(self, survives: Callable[[int], bool]) -> None:
         """The power fails: each sector that was not synced is either written or not."""
-        for sector in sorted(self._dirty):
-            if random.random() < survival:
+        for sector in sorted(self.dirty):
+            if survives(sector):
                 self._harden(sector)
-        self._data[:] = self._durable
-        self._dirty.clear()
+        self.data[:] = self.durable
+        self.dirty.clear()
 
     def rot(self, random: Random) -> None:
         """Damage the file: one bit changes, a sector has the data of another one, or the end is
         missing.
         """
-        data, kind = self._durable, random.randrange(3)
+        data, kind = self.durable, random.randrange(3)
         if not data:
             return
         if kind == 0:
@@ -104,7 +105,7 @@ class SimulatedFile:
                 data[sector : sector + SECTOR_BYTES] = data[source : source + SECTOR_BYTES]
         else:
             del data[random.randrange(len(data)) :]
-        self._data[:] = data
+        self.data[:] = data
 
 
 class SimulatedFiles:
@@ -115,8 +116,8 @@ class SimulatedFiles:
     """
 
     def __init__(self) -> None:
-        self._names: FilesByName = {}
-        self._folders: dict[str, FilesByName] = {}
+        self.files: FilesByName = {}
+        self.aside: dict[str, FilesByName] = {}
         self._history: list[tuple[FilesByName, dict[str, FilesByName]]] = []
         """The names before each change since the last sync of the directory."""
         self._operations_left: int | None = None
@@ -126,29 +127,29 @@ class SimulatedFiles:
     # ---- operations that the log uses
 
     def names(self) -> list[str]:
-        return sorted(self._names)
+        return sorted(self.files)
 
     def folders(self) -> list[str]:
-        return sorted(self._folders)
+        return sorted(self.aside)
 
     def open(self, name: str) -> SimulatedFile:
-        return self._names[name]
+        return self.files[name]
 
     def create(self, name: str) -> SimulatedFile:
         # A loss of power before `sync_names` can undo this.
         self._change()
-        file = self._names[name] = SimulatedFile(self)
+        file = self.files[name] = SimulatedFile(self)
         return file
 
     def rename(self, name: str, new_name: str) -> None:
         """Rename a file atomically."""
         self._change()
-        self._names[new_name] = self._names.pop(name)
+        self.files[new_name] = self.files.pop(name)
 
     def remove(self, name: str) -> None:
         # The file can come back if the power fails before `sync_names`.
         self._change()
-        del self._names[name]
+        del self.files[name]
 
     def sync_names(self) -> None:
         """Make all changes of names durable."""
@@ -157,24 +158,24 @@ class SimulatedFiles:
 
     def make_folder(self, folder: str) -> None:
         self._change()
-        self._folders[folder] = {}
+        self.aside[folder] = {}
 
     def move(self, name: str, folder: str) -> None:
         self._change()
-        self._folders[folder] = {**self._folders[folder], name: self._names.pop(name)}
+        self.aside[folder] = {**self.aside[folder], name: self.files.pop(name)}
 
     def remove_folder(self, folder: str) -> None:
         # Its files go with it. A loss of power before `sync_names` can undo this.
         self._change()
-        del self._folders[folder]
+        del self.aside[folder]
 
     def has(self, file: SimulatedFile) -> bool:
         """Whether this file has a name in the directory."""
-        return any(file is known for known in self._names.values())
+        return file in self.files.values()
 
     def _change(self) -> None:
         self.operate()
-        self._history.append((dict(self._names), dict(self._folders)))
+        self._history.append((dict(self.files), dict(self.aside)))
 
     # ---- faults
 
@@ -210,14 +211,14 @@ class SimulatedFiles:
         if self._history:
             kept = random.randrange(len(self._history) + 1)
             if kept < len(self._history):
-                self._names, self._folders = self._history[kept]
+                self.files, self.aside = self._history[kept]
         self._history.clear()
         survival = random.choice((0.0, 0.5, 0.9, 1.0))
         for name in self.names():
-            self._names[name].lose(random, survival)
+            self.files[name].lose(lambda _: random.random() < survival)
 
     def rot(self, random: Random) -> None:
         """Damage one of the files."""
         names = self.names()
         if names:
-            self._names[random.choice(names)].rot(random)
+            self.files[random.choice(names)].rot(random)

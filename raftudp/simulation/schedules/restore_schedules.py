@@ -5,18 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable
 from enum import Enum, auto
 from functools import partial
-from itertools import count
 from random import Random
 
 from raftudp.core.consensus.vocabulary import Role
 from raftudp.core.store.restores.commands import LeaseRule, Source
 from raftudp.formats.wire.admin_messages import OpenForRestore
-from raftudp.operations.administration.restore_steps import RestoreStage
 from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.environment.simulated_clock import MILLION
 from raftudp.simulation.restores.commands import BackupCommand, CancelCommand, RestoreCommand
-from raftudp.simulation.restores.files import SimulatedBackup, empty_backup
+from raftudp.simulation.restores.files import SimulatedBackup
 from raftudp.simulation.restores.users import AccessGateway, Reader, TokenRevoker
 from raftudp.simulation.schedules.world_schedules import ScriptedWorld
 from raftudp.simulation.settings import DrawnFaults
@@ -138,24 +136,6 @@ def kill_at_every_step_of_opening(seed: int, victim: Victim = Victim.COMMAND) ->
     return steps
 
 
-def kill_at_every_step(seed: int, victim: Victim, source: Source, *, is_in_use: bool) -> Counts:
-    """One restore for each step, with a kill at that step. If it fails, it is run again."""
-    with RestoreWorld(seed, is_in_use=is_in_use, rate=10) as world:
-        restores, empty = world.restores, empty_backup(Random(seed))
-        file = restores.file_from(source)
-        for step in count():
-            # Otherwise the cluster may have the data of the file, and there is nothing to do.
-            world.restore(restores.file_from(Source.ETCD) if is_in_use else empty, LeaseRule.BACKUP)
-            command = restores.restore(file)
-            command.at_step[step] = partial(world.kill, victim, command.end)
-            world.wait_for_commands()
-            if command.stage is not RestoreStage.RESTORED:
-                world.restore(file)
-            if step >= command.steps:
-                break
-        return world.finish()
-
-
 def restore_of_each_kind(seed: int) -> None:
     """Each kind of file is restored into a cluster in use."""
     with RestoreWorld(seed) as world:
@@ -224,15 +204,6 @@ def missing_block(seed: int) -> None:
     with RestoreWorld(seed) as world:
         world.restores.restore(world.restores.file_from(Source.ETCD), omits_block=True)
         world.wait_for_commands()
-        world.finish()
-
-
-def member_down(seed: int) -> None:
-    """The first restore of a cluster runs while a follower stands still."""
-    with RestoreWorld(seed, is_in_use=False) as world:
-        next(one for one in world.pods.running() if one is not world.leader).pause()
-        world.run_s(2)
-        world.restore(world.restores.file_from(Source.ETCD))
         world.finish()
 
 

@@ -1,4 +1,4 @@
-"""Schedules for a queue and a counter: failing workers, late messages, restores and recoveries."""
+"""Schedules for a queue and a counter: failing workers, late messages and restores."""
 
 from __future__ import annotations
 
@@ -6,9 +6,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from raftudp.core.store.keys.commands import DeleteRange, Txn
-from raftudp.core.store.restores.commands import LeaseRule, Source
+from raftudp.core.store.restores.commands import LeaseRule
 from raftudp.formats.encoding.records import decode_command
-from raftudp.formats.wire.admin_messages import OpenForRestore
 from raftudp.formats.wire.client_messages import Write
 from raftudp.simulation.applications.client_process import ClientProcess
 from raftudp.simulation.applications.records import CLAIMS, RUNNING, WAITING, JobKind
@@ -20,7 +19,6 @@ from raftudp.simulation.network.transport import RequestPacket
 from raftudp.simulation.restores.commands import BackupCommand
 from raftudp.simulation.restores.files import SimulatedBackup
 from raftudp.simulation.schedules.restore_schedules import RestoreWorld
-from raftudp.simulation.users.operators import Operator, init_after_total_loss, recovery
 from raftudp.simulation.world import RunResult
 
 
@@ -67,26 +65,6 @@ class ServiceWorld(RestoreWorld):
             self.run_until(lambda: not self.service.unsettled, step_us=50_000)
         except Stuck:
             raise Stuck(self.service.unsettled) from None
-
-    @contextmanager
-    def unnoticed(self, is_so: bool) -> Iterator[None]:
-        """If so, the workers stand still in this block. Then no replica tells them of a loss."""
-        self.service.pause_workers(is_so * 60 * MILLION)
-        yield
-        self.service.pause_workers(0)
-
-    def wait_for_operators(self) -> None:
-        """Let time pass until `init` or `recover` has ended."""
-        self.run_until(lambda: not self.administrators.running, step_us=10_000)
-
-    def replace_cluster(self) -> Operator:
-        """All replicas lose their data. Start to create a new cluster at the same addresses."""
-        assert self.checks.newest is not None, "the cluster was created"
-        lost = self.checks.newest.cluster.cluster_id
-        for process in self.pods.running():
-            process.wipe()
-        self.run_s(1)
-        return self.start_operator(init_after_total_loss(self.names, lost))
 
     @contextmanager
     def undoing(self, *, is_idle: bool) -> Iterator[None]:
@@ -188,57 +166,6 @@ def restore_in_place(seed: int, leases: LeaseRule | None, *, is_idle: bool) -> R
         backup = world.back_up()
         with world.undoing(is_idle=is_idle):
             world.restore(backup, leases)
-        return world.result()
-
-
-def restore_into_new_replicas(
-    seed: int, leases: LeaseRule | None, *, is_idle: bool, is_unnoticed: bool = False
-) -> RunResult:
-    """All replicas are lost, and a restore creates a new cluster."""
-    with ServiceWorld(seed, ttl_s=3) as world:
-        backup = world.back_up()
-        with world.undoing(is_idle=is_idle), world.unnoticed(is_unnoticed):
-            world.replace_cluster().opening = OpenForRestore
-            world.wait_for_operators()
-            world.restore(backup, leases)
-        return world.result()
-
-
-def restore_of_other_data(seed: int, source: Source) -> RunResult:
-    """A file without the queue and the counter is restored while jobs run."""
-    with ServiceWorld(seed, ttl_s=3) as world:
-        with world.undoing(is_idle=False):
-            world.restore(world.restores.file_from(source))
-        return world.result()
-
-
-def empty_new_cluster(seed: int, *, is_idle: bool, is_unnoticed: bool = False) -> RunResult:
-    """All replicas are lost, and `init` creates a new cluster."""
-    with ServiceWorld(seed, ttl_s=3) as world:
-        with world.undoing(is_idle=is_idle), world.unnoticed(is_unnoticed):
-            world.replace_cluster()
-            world.wait_for_operators()
-        return world.result()
-
-
-def recovery_of_a_stale_replica(seed: int, *, is_idle: bool, is_quick: bool) -> RunResult:
-    """Only a replica survives that was cut off while jobs ran. With `is_quick`, the workers get no
-    error, and keep their leases.
-    """
-    with ServiceWorld(seed, ttl_s=10 if is_quick else 1) as world:
-        survivor = next(one for one in world.pods.running() if one is not world.leader)
-        with world.all_busy():
-            committed = len(world.checks.committed)
-            world.run_until(lambda: survivor.replica.last_applied >= committed)
-            world.isolate(survivor.name)
-        with world.undoing(is_idle=is_idle), world.unnoticed(is_quick):
-            for process in world.pods.running():
-                if process is not survivor:
-                    process.wipe()
-            world.network.mend()
-            world.run_s(2)
-            world.start_operator(recovery(world.names, survivor.name, ()))
-            world.wait_for_operators()
         return world.result()
 
 

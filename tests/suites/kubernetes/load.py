@@ -9,14 +9,15 @@ from dataclasses import asdict
 from itertools import pairwise
 from pathlib import Path
 
-from raftudp.simulation.checks.history import KnownEffect, Recorded, from_lines
+from raftudp.simulation.checks.history import KnownEffect, Recorded
+from tests.simulation import history_file
 from tests.suites.kubernetes.cluster import TIMEOUT_S, Cluster
 from tests.suites.live.checking import check_linearizable
 from tests.suites.live.recorder import Plan
 
-_MAIN = """
+_MAIN = f"""
 import json
-from raftudp.simulation.checks.history import to_lines
+exec({Path(history_file.__file__).read_text()!r})  # the pod has no tests to import
 plan, last_timeout_s = json.loads(sys.argv[1])
 for line in to_lines(work(Plan(**plan), last_timeout_s, lambda: print("begun", flush=True))):
     print(line)
@@ -66,7 +67,7 @@ class Load:
             return
         told = self._process.communicate("\n", timeout=2 * TIMEOUT_S)[0]
         assert self._process.returncode == 0, "a client failed: see above"
-        self.operations = list(from_lines(told.splitlines()))
+        self.operations = list(history_file.from_lines(told.splitlines()))
 
     def check(self, *, all_done: bool = True) -> str:
         """Check that the results are linearizable.

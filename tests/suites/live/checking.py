@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from raftudp.simulation.checks.history import Recorded, save
-from raftudp.simulation.checks.linearizability import SearchResult, Verdict, check, check_file
+from raftudp.simulation.checks.history import Recorded
+from raftudp.simulation.checks.linearizability import SearchResult, Verdict, check
+from tests.simulation.history_file import load, save
 from tests.suites.live.corruption import with_lost_write, with_stale_read
 
 
@@ -30,4 +31,4 @@ def check_linearizable(operations: list[Recorded], path: Path, where: str) -> in
 def checked(operations: list[Recorded], path: Path) -> Verdict:
     """The result for the exported history, which has no revisions."""
     save(path, operations)
-    return check_file(path)
+    return check(load(path))

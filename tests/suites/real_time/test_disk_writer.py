@@ -17,12 +17,13 @@ from raftudp.core.consensus.outputs import Outputs
 from raftudp.core.consensus.vocabulary import HardState
 from raftudp.errors import ConfigurationError, StorageError
 from raftudp.limits import WRITTEN_AT_ONCE_BYTES_MAXIMUM
+from raftudp.simulation.environment.disk import SimulatedFiles
 from raftudp.system.disk import writer
 from raftudp.system.disk.data_directory import DataDirectory
 from raftudp.system.disk.log_records import Writing, writing_of
 from raftudp.system.disk.snapshot_file import snapshot_name
 from raftudp.system.disk.writer import DiskWriter
-from tests.system.disk.memory_files import MemoryFiles, before_sync
+from tests.system.disk.crash_points import after_crash, before_operation, before_sync
 from tests.system.disk.written_instance import (
     CLUSTER,
     ME,
@@ -51,7 +52,7 @@ class Bench:
 
     def __init__(self, patch: pytest.MonkeyPatch) -> None:
         patch.setattr(writer, "WRITTEN_AT_ONCE_BYTES_MAXIMUM", NOTHING)
-        self.files = MemoryFiles()
+        self.files = SimulatedFiles()
         self.syncs = 0
         self.may_sync = threading.Event()
         self.may_sync.set()
@@ -129,7 +130,7 @@ def test_waiting_writes_are_synced_together(bench: Bench) -> None:
     bench.may_sync.set()
     bench.wait_for(7)
     assert bench.syncs == before + 2, "the first alone, then all that came meanwhile"
-    assert len((kept_of(reopen(bench.files.copy())) or Kept()).entries) == 8
+    assert len((kept_of(reopen(after_crash(bench.files))) or Kept()).entries) == 8
 
 
 def test_a_job_between_waiting_writes_keeps_its_place(bench: Bench) -> None:
@@ -143,7 +144,7 @@ def test_a_job_between_waiting_writes_keeps_its_place(bench: Bench) -> None:
     bench.writer.write(writing_of(creation(), ME))
     bench.may_sync.set()
     bench.wait_for(3)
-    assert len((kept_of(reopen(bench.files.copy())) or Kept()).entries) == 1
+    assert len((kept_of(reopen(after_crash(bench.files))) or Kept()).entries) == 1
     (old,) = bench.files.aside["set-aside-000001"].values()
     assert entry(3).records[0].payload in old.data
 
@@ -167,7 +168,7 @@ def test_writes_that_wait_at_the_end_are_written(
     with monkeypatch.context() as patch:
         patch.setattr(threading.Thread, "join", let_sync)
         bench.writer.close()
-    assert len((kept_of(reopen(bench.files.copy())) or Kept()).entries) == 3
+    assert len((kept_of(reopen(after_crash(bench.files))) or Kept()).entries) == 3
 
 
 def test_a_snapshot_counts_after_what_was_handed_over_before_it(bench: Bench) -> None:
@@ -186,7 +187,7 @@ def test_a_snapshot_counts_after_what_was_handed_over_before_it(bench: Bench) ->
     bench.may_sync.set()
     bench.wait_for(3)
     assert stream.backlog_bytes == 0
-    assert kept_of(reopen(bench.files.copy())) == Kept(
+    assert kept_of(reopen(after_crash(bench.files))) == Kept(
         CLUSTER, HardState(2, None), 9, (command(1, b"10"),)
     )
 
@@ -202,7 +203,7 @@ def test_a_snapshot_gets_its_name_only_when_it_is_complete(bench: Bench) -> None
             assert not bench.files.files[name].dirty
             renamed.set()
 
-    bench.files.before = observe
+    before_operation(bench.files, observe)
     stream = bench.writer.stream()
     stream.write(b"x" * 1_000)
     bench.writer.adopt(stream, 1)
@@ -280,7 +281,7 @@ def test_on_a_fast_disk_the_loop_writes_by_itself(quick: Bench) -> None:
     assert quick.writer.take_durable() == 0
     assert write_directly(quick)
     assert (quick.writer.take_durable(), quick.syncs) == (2, syncs + 1)
-    assert len((kept_of(reopen(quick.files.copy())) or Kept()).entries) == 3
+    assert len((kept_of(reopen(after_crash(quick.files))) or Kept()).entries) == 3
 
 
 def test_writes_stay_in_order(quick: Bench) -> None:
@@ -317,7 +318,7 @@ def test_the_thread_waits_for_a_write_of_the_loop(quick: Bench, failure: OSError
     quick.failure = None
     quick.writer.close()
     if failure is None:
-        assert len((kept_of(reopen(quick.files.copy())) or Kept()).entries) == 3
+        assert len((kept_of(reopen(after_crash(quick.files))) or Kept()).entries) == 3
     else:
         assert quick.writer._writer.durable == 1, "only the creation"
 

@@ -17,8 +17,9 @@ from raftudp.core.consensus.outputs import Outputs
 from raftudp.core.consensus.server import Server, ServerConfiguration
 from raftudp.core.consensus.vocabulary import HardState
 from raftudp.errors import ConfigurationError
+from raftudp.simulation.environment.disk import SimulatedFiles
 from raftudp.system.disk.sectors import BEGINS, Sectors, sectors_of, to_sectors
-from tests.system.disk.memory_files import MemoryFile, MemoryFiles, before_sync
+from tests.system.disk.crash_points import after_crash, before_sync, put_file
 from tests.system.disk.written_instance import (
     ME,
     MEMBERSHIP,
@@ -35,7 +36,7 @@ from tests.system.disk.written_instance import (
 NOISE = bytes(random.Random(5).randbytes(700))
 
 
-def history(files: MemoryFiles) -> Iterator[tuple[Kept, Callable[[], None]]]:
+def history(files: SimulatedFiles) -> Iterator[tuple[Kept, Callable[[], None]]]:
     """Each step, with what must be kept after it."""
     log = reopen(files).log
     log.begin(ME)
@@ -65,9 +66,9 @@ def history(files: MemoryFiles) -> Iterator[tuple[Kept, Callable[[], None]]]:
         yield kept, step
 
 
-def whole() -> tuple[MemoryFiles, Kept]:
+def whole() -> tuple[SimulatedFiles, Kept]:
     """A directory without a write in progress, and its content."""
-    files, kept = MemoryFiles(), Kept()
+    files, kept = SimulatedFiles(), Kept()
     for kept, step in history(files):  # noqa: B007  # the last one is returned
         step()
     return files, kept
@@ -92,9 +93,9 @@ DAMAGED = sorted(name for name in WHOLE.files if name != "lock")
 LOGS = [name for name in DAMAGED if name.startswith("log-")]
 
 
-def with_file(name: str, data: bytes) -> MemoryFiles:
-    files = WHOLE.copy()
-    files.files[name] = MemoryFile(data)
+def with_file(name: str, data: bytes) -> SimulatedFiles:
+    files = after_crash(WHOLE)
+    put_file(files, name, data)
     return files
 
 
@@ -102,7 +103,7 @@ def test_an_undamaged_directory_is_recovered() -> None:
     """Every entry, the vote and the cluster are recovered after the snapshot, also after they
     were written again.
     """
-    files = WHOLE.copy()
+    files = after_crash(WHOLE)
     for _ in range(3):
         came_back = kept_of(reopen(files))
         assert came_back == KEPT._replace(entries=KEPT.entries[6:])
@@ -179,7 +180,7 @@ def test_each_truncated_file_is_detected(name: str) -> None:
 @pytest.mark.parametrize("name", DAMAGED)
 def test_a_missing_file_is_detected(name: str) -> None:
     """Either everything that was acknowledged is recovered, or nothing."""
-    files = WHOLE.copy()
+    files = after_crash(WHOLE)
     del files.files[name]
     assert holds(kept_of(reopen(files)), KEPT)
 
@@ -201,11 +202,11 @@ def test_a_torn_write_loses_nothing_that_was_acknowledged() -> None:
     continues with everything that was acknowledged before. The step itself is there completely,
     partly from its start, or not at all.
     """
-    count = len(list(history(MemoryFiles())))
+    count = len(list(history(SimulatedFiles())))
     torn = 0
     for number in range(count):
         for missing in range(64):
-            files = MemoryFiles()
+            files = SimulatedFiles()
             steps = history(files)
             before = Kept()
             for _ in range(number):
@@ -232,16 +233,16 @@ def test_a_torn_write_loses_nothing_that_was_acknowledged() -> None:
     assert torn > 50
 
 
-def crashed_within(files: MemoryFiles, step: Callable[[], None], missing: int) -> MemoryFiles:
+def crashed_within(files: SimulatedFiles, step: Callable[[], None], missing: int) -> SimulatedFiles:
     """The directory after a crash during the sync of a step's batch."""
-    left: list[MemoryFiles] = []
+    left: list[SimulatedFiles] = []
     with pytest.MonkeyPatch.context() as patch:
-        before_sync(patch, lambda: left.append(files.copy(lambda n: not missing >> n & 1)))
+        before_sync(patch, lambda: left.append(after_crash(files, lambda n: not missing >> n & 1)))
         step()
     return left[-1]
 
 
-Change = Callable[[MemoryFiles], None]
+Change = Callable[[SimulatedFiles], None]
 
 
 @st.composite
@@ -251,24 +252,24 @@ def changes(draw: st.DrawFn) -> Change:
     at = draw(st.integers(0, 2**16))
     mask = draw(st.integers(1, 255))
 
-    def flip(files: MemoryFiles) -> None:
+    def flip(files: SimulatedFiles) -> None:
         data = bytearray(bytes(files.files[name].data))
         if data:
             data[at % len(data)] ^= mask
-        files.files[name] = MemoryFile(bytes(data))
+        put_file(files, name, bytes(data))
 
-    def cut(files: MemoryFiles) -> None:
+    def cut(files: SimulatedFiles) -> None:
         data = bytes(files.files[name].data)
-        files.files[name] = MemoryFile(data[: at % (len(data) + 1)])
+        put_file(files, name, data[: at % (len(data) + 1)])
 
-    def lengthen(files: MemoryFiles) -> None:
-        files.files[name] = MemoryFile(bytes(files.files[name].data) + NOISE[:mask])
+    def lengthen(files: SimulatedFiles) -> None:
+        put_file(files, name, bytes(files.files[name].data) + NOISE[:mask])
 
-    def lose(files: MemoryFiles) -> None:
+    def lose(files: SimulatedFiles) -> None:
         del files.files[name]
 
-    def take_for_another(files: MemoryFiles) -> None:
-        files.files[name] = MemoryFile(bytes(files.files[other].data))
+    def take_for_another(files: SimulatedFiles) -> None:
+        put_file(files, name, bytes(files.files[other].data))
 
     return draw(st.sampled_from([flip, flip, cut, lengthen, lose, take_for_another]))
 
@@ -280,7 +281,7 @@ def test_a_server_resumes_with_everything_or_not_at_all(mixture: list[Change]) -
     """The directory gets several kinds of damage at once. If the replica continues, the core
     accepts the state, and the state can be read again after the next start.
     """
-    files = WHOLE.copy()
+    files = after_crash(WHOLE)
     for change in mixture:
         with contextlib.suppress(KeyError):  # of a file that is lost already
             change(files)

@@ -17,6 +17,7 @@ from raftudp.core.consensus.vocabulary import Entry, EntryKind
 from raftudp.core.store.commands import Command, OpenSession, Put
 from raftudp.formats.encoding.records import encode_command
 from raftudp.server.replica.snapshots.snapshot_steps import SnapshotSource
+from raftudp.simulation.environment.disk import SimulatedFiles
 from raftudp.system.disk.disk_log import DiskLog
 from raftudp.system.disk.files import RealFiles
 from raftudp.system.disk.inspection import inspect, read_items
@@ -25,7 +26,7 @@ from raftudp.system.disk.recovery import recover
 from raftudp.system.disk.snapshot_file import SnapshotWriter
 from tests.core.store.applying import empty_machine
 from tests.suites.released.content import apply_entries
-from tests.system.disk.memory_files import MemoryFiles, before_sync
+from tests.system.disk.crash_points import after_crash, before_sync
 from tests.system.disk.test_recovery import begun
 from tests.system.disk.written_instance import (
     ASIDE,
@@ -66,7 +67,7 @@ ENTRIES = [
 """From index 2 on."""
 
 
-def save_snapshot_at(files: MemoryFiles, log: DiskLog, index: int) -> None:
+def save_snapshot_at(files: SimulatedFiles, log: DiskLog, index: int) -> None:
     store = empty_machine()
     store.apply_other(1, 1)
     apply_entries(store, ENTRIES[: index - 1])
@@ -93,7 +94,7 @@ def test_a_snapshot_may_end_at_any_entry(index: int) -> None:
     assert list(instance.state_machine.store.items()) == inspected
 
 
-def level_in_manifest(files: MemoryFiles) -> int:
+def level_in_manifest(files: SimulatedFiles) -> int:
     manifest = read_manifest(files)
     assert manifest is not None
     return manifest.level
@@ -102,9 +103,12 @@ def level_in_manifest(files: MemoryFiles) -> int:
 def test_no_crash_leaves_a_large_entry_under_an_old_format(monkeypatch: pytest.MonkeyPatch) -> None:
     """Version 0.5.0 would take it for damage. The level entry may be in the same batch."""
     files, log = begun()
-    crashed: list[MemoryFiles] = []
+    crashed: list[SimulatedFiles] = []
     with monkeypatch.context() as patch:
-        before_sync(patch, lambda: crashed.extend([files.copy(), files.copy(lambda n: n % 2 > 0)]))
+        before_sync(
+            patch,
+            lambda: crashed.extend([after_crash(files), after_crash(files, lambda n: n % 2 > 0)]),
+        )
         write(log, Outputs(first_index=2, entries=[LEVEL]), Outputs(first_index=3, entries=[WHOLE]))
     found = {
         (any(b"2" * 100 in file.data for file in one.files.values()), level_in_manifest(one))

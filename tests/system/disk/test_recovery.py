@@ -24,6 +24,7 @@ from raftudp.core.consensus.vocabulary import (
 from raftudp.errors import ConfigurationError
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import COMMAND_BYTES_MAXIMUM, SET_ASIDE_MAXIMUM
+from raftudp.simulation.environment.disk import SimulatedFile, SimulatedFiles
 from raftudp.system.disk.disk_log import DiskLog, set_aside
 from raftudp.system.disk.files import RealFiles
 from raftudp.system.disk.log_file import Segment, segment_name
@@ -41,7 +42,7 @@ from raftudp.system.disk.recovery import recover
 from raftudp.system.disk.sectors import BEGINS, ROOM
 from raftudp.system.disk.snapshot_file import snapshot_name
 from tests.core.store.applying import empty_machine
-from tests.system.disk.memory_files import MemoryFile, MemoryFiles, before_sync
+from tests.system.disk.crash_points import after_crash, before_operation, before_sync, put_file
 from tests.system.disk.written_instance import (
     ASIDE,
     CLUSTER,
@@ -61,9 +62,9 @@ from tests.system.disk.written_instance import (
 )
 
 
-def begun() -> tuple[MemoryFiles, DiskLog]:
+def begun() -> tuple[SimulatedFiles, DiskLog]:
     """An instance that joined a new cluster."""
-    files = MemoryFiles()
+    files = SimulatedFiles()
     log = reopen(files).log
     log.begin(ME)
     write(log, creation())
@@ -78,17 +79,17 @@ def grow(log: DiskLog, first: int, count: int, term: int = 1) -> list[Entry]:
     return entries
 
 
-def logs(files: MemoryFiles) -> list[str]:
+def logs(files: SimulatedFiles) -> list[str]:
     return [name for name in files.names() if name.startswith("log-")]
 
 
-def snapshots(files: MemoryFiles) -> list[str]:
+def snapshots(files: SimulatedFiles) -> list[str]:
     return [name for name in files.names() if name.startswith("snapshot-")]
 
 
 def test_a_new_directory_has_only_a_manifest() -> None:
     """It names the server. Nothing else is written before there is something to keep."""
-    files = MemoryFiles()
+    files = SimulatedFiles()
     recovery = reopen(files)
     assert (recovery.instance, recovery.damage, recovery.set_aside) == (None, None, None)
     assert files.names() == ["manifest"]
@@ -111,7 +112,7 @@ def test_a_newer_format_is_refused_and_left_alone() -> None:
     newer = 2 + LEVEL_SUPPORTED
     facts = {"format": newer, "server": "ss-0", "something": "new"}
     check = zlib.crc32(json.dumps(facts, sort_keys=True).encode())
-    files.files["manifest"] = MemoryFile(json.dumps({**facts, "check": check}).encode())
+    put_file(files, "manifest", json.dumps({**facts, "check": check}).encode())
     names = files.names()
     with pytest.raises(ConfigurationError, match=f"has format {newer}"):
         reopen(files)
@@ -184,10 +185,10 @@ def test_a_damaged_snapshot_is_replaced_by_the_one_before_and_the_log() -> None:
     for again in range(2):
         if again:
             reopen(files)
-        damaged = files.copy()
+        damaged = after_crash(files)
         data = bytearray(damaged.files[snapshot_name(10)].data)
         data[len(data) // 2] ^= 4
-        damaged.files[snapshot_name(10)] = MemoryFile(bytes(data))
+        put_file(damaged, snapshot_name(10), bytes(data))
         recovery = reopen(damaged)
         assert kept_of(recovery) == Kept(CLUSTER, HardState(1, None), 4, tuple(entries[4:]))
         assert recovery.notes and recovery.set_aside is not None
@@ -199,9 +200,9 @@ def test_a_snapshot_of_another_log_is_not_used() -> None:
     files, log = begun()
     entries = creation().entries + grow(log, 2, 5)
     adopt(files, log, 5, term=1)
-    other = MemoryFiles()
+    other = SimulatedFiles()
     save_snapshot(other, 5, 7)
-    files.files[snapshot_name(5)] = other.files[ASIDE]
+    put_file(files, snapshot_name(5), other.files[ASIDE].data)
     assert kept_of(reopen(files)) == Kept(CLUSTER, HardState(1, None), 0, tuple(entries))
 
 
@@ -246,15 +247,15 @@ def test_an_installed_snapshot_replaces_everything() -> None:
         assert kept_of(reopen(files)) == Kept(CLUSTER, HardState(3, OTHER), 30, tuple(behind))
 
 
-def crashes_within(files: MemoryFiles, action: Callable[[], None]) -> list[MemoryFiles]:
+def crashes_within(files: SimulatedFiles, action: Callable[[], None]) -> list[SimulatedFiles]:
     """The directories that a crash at any moment can leave. Any unsynced sector may be lost."""
-    left: list[MemoryFiles] = []
+    left: list[SimulatedFiles] = []
 
     def observe(*_: object) -> None:
         choices = (range(0), range(1), range(2), range(1, 99))
-        left.extend(files.copy(survivors.__contains__) for survivors in choices)
+        left.extend(after_crash(files, survivors.__contains__) for survivors in choices)
 
-    files.before = observe
+    before_operation(files, observe)
     with pytest.MonkeyPatch.context() as patch:
         before_sync(patch, observe)
         action()
@@ -309,16 +310,16 @@ def test_an_installed_snapshot_that_is_damaged_has_no_replacement() -> None:
     files, log = begun()
     grow(log, 2, 3)
     adopt(files, log, 30, 2)
-    left: list[MemoryFiles] = []
+    left: list[SimulatedFiles] = []
 
     def observe(operation: str, name: str) -> None:
         if operation == "remove":
-            left.append(files.copy())
+            left.append(after_crash(files))
 
-    files.before = observe
+    before_operation(files, observe)
     write(log, Outputs(hard_state=HardState(3, None), installed=head_at(30, 2)))
-    for found in (left[0], files.copy()):
-        assert kept_of(reopen(found.copy())) == Kept(CLUSTER, HardState(3, None), 30)
+    for found in (left[0], after_crash(files)):
+        assert kept_of(reopen(after_crash(found))) == Kept(CLUSTER, HardState(3, None), 30)
         found.files[snapshot_name(30)].data[40] ^= 1
         recovery = reopen(found)
         assert recovery.instance is None and recovery.damage is not None
@@ -356,7 +357,7 @@ def test_a_crash_during_a_start_changes_nothing() -> None:
 
     for number in range(100):
         counted = 0
-        crashed = files.copy()
+        crashed = after_crash(files)
 
         def count(operation: str, name: str) -> None:
             nonlocal counted
@@ -364,11 +365,13 @@ def test_a_crash_during_a_start_changes_nothing() -> None:
             if counted > number:  # noqa: B023  # called within this round
                 raise Stop
 
-        crashed.before = count
+        before_operation(crashed, count)
         try:
             reopen(crashed)
         except Stop:
-            assert kept_of(reopen(crashed.copy(lambda _: False))) == expected, f"operation {number}"
+            assert kept_of(reopen(after_crash(crashed, lambda _: False))) == expected, (
+                f"operation {number}"
+            )
         else:
             break
     assert number > 10
@@ -384,7 +387,7 @@ def test_it_is_known_whether_this_instance_was_a_member() -> None:
     for _ in range(2):
         life = reopen(files).instance
         assert life is not None and life.state.was_member
-    learner = MemoryFiles()
+    learner = SimulatedFiles()
     log = reopen(learner).log
     log.begin(ME)
     write(log, Outputs(joined_cluster=CLUSTER, hard_state=HardState(1, None)))
@@ -395,19 +398,19 @@ def test_it_is_known_whether_this_instance_was_a_member() -> None:
 
 def test_a_process_that_ended_before_its_first_batch_left_nothing() -> None:
     """It had only created the segment. The next start is empty, and reports no damage."""
-    files = MemoryFiles()
+    files = SimulatedFiles()
     log = reopen(files).log
     log.begin(ME)
-    left: list[MemoryFiles] = []
-    original = MemoryFile.write
+    left: list[SimulatedFiles] = []
+    original = SimulatedFile.write
 
-    def observed(file: MemoryFile, offset: int, data: bytes) -> None:
+    def observed(file: SimulatedFile, offset: int, data: bytes) -> None:
         if offset == 512:
-            left.append(files.copy())
+            left.append(after_crash(files))
         original(file, offset, data)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(MemoryFile, "write", observed)
+        patch.setattr(SimulatedFile, "write", observed)
         write(log, creation())
     recovery = reopen(left[0])
     assert (recovery.instance, recovery.damage) == (None, None)
@@ -424,20 +427,20 @@ def test_segments_of_another_instance_or_cluster_are_damage() -> None:
         (ME._replace(instance_id=b"another-life...."), CLUSTER),
         (ME, Cluster(b"another-cluster!", 1, b"the-first-epoch!")),
     ):
-        other = MemoryFiles()
+        other = SimulatedFiles()
         log = reopen(other).log
         log.begin(identity)
         write(log, Outputs(joined_cluster=cluster, hard_state=HardState(1, None)))
         entries = [Entry(1, EntryKind.MEMBERSHIP, MEMBERSHIP)]
         write(log, Outputs(first_index=1, entries=entries))
         grow(log, 2, 12)
-        mixed = one.copy()
-        mixed.files[segment_name(2)] = other.files[segment_name(2)]
+        mixed = after_crash(one)
+        put_file(mixed, segment_name(2), other.files[segment_name(2)].data)
         recovery = reopen(mixed)
         assert recovery.instance is None and recovery.damage is not None
 
 
-def damage_of(files: MemoryFiles) -> str | None:
+def damage_of(files: SimulatedFiles) -> str | None:
     """Start, and check that the log was set aside whole and that the next start finds no damage."""
     before = {name: files.files[name].data for name in logs(files)}
     recovery = reopen(files)
@@ -466,7 +469,7 @@ def test_a_manifest_that_does_not_fit_the_log_is_damage(manifest: Manifest, dama
 
 def test_the_log_of_another_server_is_damage() -> None:
     """It was copied without its manifest. Two servers would vote as the same instance."""
-    files = MemoryFiles()
+    files = SimulatedFiles()
     log = reopen(files).log
     log.begin(OTHER)
     write(log, creation())
@@ -475,7 +478,7 @@ def test_the_log_of_another_server_is_damage() -> None:
 
 def test_a_vote_without_a_cluster_is_damage() -> None:
     """The files must not be deleted like those of a replica that never wrote anything."""
-    files = MemoryFiles()
+    files = SimulatedFiles()
     log = reopen(files).log
     log.begin(ME)
     write(log, Outputs(hard_state=HardState(1, OTHER)))
@@ -511,8 +514,8 @@ def test_a_segment_in_another_format_is_not_read(monkeypatch: pytest.MonkeyPatch
 
 def test_a_damaged_manifest_without_a_log_leaves_no_folder() -> None:
     """An empty folder would push out an older one that has data."""
-    files = MemoryFiles()
-    files.files["manifest"] = MemoryFile(b"{")
+    files = SimulatedFiles()
+    put_file(files, "manifest", b"{")
     recovery = reopen(files)
     assert (recovery.damage, recovery.set_aside, files.aside) == ("manifest is damaged", None, {})
     assert read_manifest(files) == Manifest("ss-0")
@@ -551,8 +554,8 @@ def test_a_wrong_length_does_not_make_a_record_look_torn() -> None:
     for bit in range(8 * 4):
         spoilt = bytearray(data)
         spoilt[begin + bit // 8] ^= 1 << bit % 8
-        files.files[name] = MemoryFile(bytes(spoilt))
-        recovery = reopen(files.copy())
+        put_file(files, name, bytes(spoilt))
+        recovery = reopen(after_crash(files))
         assert recovery.instance is None and recovery.damage is not None, f"bit {bit}"
 
 
