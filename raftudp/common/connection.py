@@ -15,13 +15,11 @@ import shlex
 import stat
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Final, NamedTuple
+from pathlib import Path
+from typing import Final, NamedTuple
 
 from raftudp.common.user_text import without_residue
 from raftudp.errors import ConfigurationError
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 RECORD_BYTES_MAXIMUM: Final = 16_384
 _SUFFIX: Final = ".record"
@@ -118,8 +116,6 @@ def state_directory() -> Path:
 
     Raises OSError if the user has no home directory.
     """
-    from pathlib import Path
-
     state = Path(os.environ.get("XDG_STATE_HOME", ""))
     try:
         return (state if state.is_absolute() else Path.home() / ".local" / "state") / "raftudp"
@@ -178,8 +174,6 @@ def _running_clusters() -> list[RunningUp]:
 
 def _read_record(directory: int, name: str) -> RunningUp | None:
     """Read a record, or delete it if its run has ended. Raises OSError or ValueError."""
-    from pathlib import Path
-
     flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
     with os.fdopen(os.open(name, flags, dir_fd=directory), "rb") as record:
         try:

@@ -12,7 +12,10 @@ import os
 import re
 import stat
 from collections.abc import Iterator
+from pathlib import Path
 from typing import BinaryIO, Final
+
+from raftudp.common.sizes import size_text
 
 _CHUNK_BYTES: Final = 1 << 20
 _ODD: Final = (
@@ -38,8 +41,6 @@ def why_not_new(path: str) -> str:
     What exists was meant, or an earlier version created it, so it stays usable. The same applies to
     new files in an absolute directory with such a name.
     """
-    from pathlib import Path
-
     if os.path.exists(path):  # no exception
         return ""
     parts = Path(path).parts
@@ -69,8 +70,6 @@ def read_limited(path: str | os.PathLike[str], bytes_maximum: int) -> bytes:
     with open(path, "rb") as file:
         data = read_at_most(file, bytes_maximum + 1)
     if len(data) > bytes_maximum:
-        from raftudp.common.sizes import size_text
-
         raise OSError(errno.EFBIG, f"it has more than {size_text(bytes_maximum)}", str(path))
     return data
 

@@ -14,6 +14,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
+from pathlib import Path
 from typing import Final, TypeAlias
 
 from raftudp.common.system import IS_LINUX
@@ -39,8 +40,6 @@ def own_addresses(
     ipv6_table: str = "/proc/net/if_inet6",
 ) -> list[IPv4Address | IPv6Address]:
     """The addresses of this machine's network interfaces, as far as the system reports them."""
-    from pathlib import Path
-
     found: list[IPv4Address | IPv6Address] = []
     if not IS_LINUX:
         return found
