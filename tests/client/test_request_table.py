@@ -9,7 +9,7 @@ import pytest
 from raftudp.client import admin_calls
 from raftudp.client.requests import AskMachine, ClientOperation, ListKeys, Question, ReadChanges
 from raftudp.client.results import Changes
-from raftudp.client.session.request_table import REQUESTS
+from raftudp.client.session.request_table import REQUESTS, scope_of
 from raftudp.errors import ClientError, NotDone
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as wire
@@ -23,6 +23,11 @@ OPERATIONS = [
     Question(admin_wire.DigestRequest(0, 1), "host-1:6000"),
     admin_calls.transfer(None),
 ]
+
+
+def test_an_answer_has_the_scope_of_a_request_for_it() -> None:
+    scopes = {(answer, row.scope) for row in REQUESTS.values() for answer in row.answers}
+    assert all((answer, scope_of(answer)) in scopes for answer, _ in scopes)
 
 
 def test_each_request_has_a_row() -> None:
