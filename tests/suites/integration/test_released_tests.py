@@ -110,7 +110,7 @@ def prepare(release: str, directory: Path) -> None:
     for package in ("raftudp", "shell"):
         shutil.copytree(ROOT / package, directory / package, ignore=shutil.ignore_patterns("docs"))
     unpack(release, directory, ":!raftudp", ":!shell")
-    unpack(release, directory, "raftudp/docs")
+    unpack(release, directory, "raftudp/docs", "shell/README.md")
     for old, new in MOVED.get(release, {}).items():
         users = [path for path in directory.glob("tests/**/*.py") if old in path.read_text()]
         assert users, f"no test has {old!r}"
