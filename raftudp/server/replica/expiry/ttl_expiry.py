@@ -214,7 +214,7 @@ class TtlExpiry:
                 expired += commands
                 work += proposing
             self._enqueue(key)
-        if self._unswept:
+        if self._unswept and self._first_end_us() > now_us:  # due times go first
             work += self._sweep()
         return [CommandsProposed(PROPOSAL, expired)] if expired else [], work
 
