@@ -193,5 +193,6 @@ def test_a_busy_leader_is_still_a_leader(
     served.client.before = time_out
     stream = Renewing(world, served, token=token, hasleader="true")
     while len(late) < 2:
+        world.skip(open_streams.LEADER_INTERVAL_S)
         stream.send(OWN)
         assert stream.receive() == (OWN, 60)

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import json
+import selectors
 import socket
+import time
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -33,25 +35,41 @@ from tests.in_memory_async_client import InMemoryAsyncClient
 from tests.in_memory_cluster import one_replica
 
 ADMINISTRATOR_TOKEN = "a" * 16
-STEPS_MAXIMUM = 60_000
+STEPS_MAXIMUM = 30_000
 STEPS_WITH_TIME = range(100, 2_100)
-"""These steps of a wait move the clock. The limit keeps a slow socket from causing a timeout."""
+"""These steps of a wait skip time. The limit keeps a slow socket from causing a timeout."""
 NARROW_BYTES = 65_536
 
 
 GATEWAY_API = gateway_api()
 
 
+class TimedSelector(selectors.DefaultSelector):
+    """Adds up the time in which its event loop waits for a timer."""
+
+    waited_s = 0.0
+
+    def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+        began_s = time.monotonic()
+        events = super().select(timeout)
+        self.waited_s += min(time.monotonic() - began_s, timeout or 0)
+        return events
+
+
 class World:
-    """One store, and any number of gateways."""
+    """One store, and any number of gateways.
+
+    The clock of the event loop stands still while code runs, so a busy machine fires no timer.
+    """
 
     def __init__(self, directory: Path, stack: ExitStack) -> None:
         self.directory = directory
         self.stack = stack
-        self.loop = stack.enter_context(asyncio.Runner()).get_loop()
+        selector, start_s = TimedSelector(), time.monotonic()
+        runner = asyncio.Runner(loop_factory=lambda: asyncio.SelectorEventLoop(selector))
+        self.loop = stack.enter_context(runner).get_loop()
         self.skipped_s = 0.0
-        clock = self.loop.time
-        self.loop.time = lambda: clock() + self.skipped_s
+        self.loop.time = lambda: start_s + selector.waited_s + self.skipped_s
         self.store = one_replica()
         self.log_file = directory / "log"
         self.log = GatewayLog("json", "info", stack.enter_context(self.log_file.open("a")).fileno())
@@ -64,7 +82,10 @@ class World:
         for step in range(STEPS_MAXIMUM):
             if condition():
                 return
-            self.pause(0.001 if step in STEPS_WITH_TIME else 0)
+            if step < STEPS_WITH_TIME.stop:
+                self.pause(0.001 if step in STEPS_WITH_TIME else 0)
+            else:  # threads and the client's deadlines need real time
+                self.run(asyncio.sleep(0.001))
         raise AssertionError("the condition was never met")
 
     def skip(self, seconds: float) -> None:
