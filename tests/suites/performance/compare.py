@@ -37,10 +37,11 @@ from tests.suites.performance.comparison.group import Group, alternate
 from tests.suites.performance.ethernet import HOST, enter_ethernet, replica_host
 from tests.suites.performance.figures import table
 from tests.suites.performance.measuring import AbsentError, parser_for, tell
+from tests.suites.performance.release import RELEASE
 from tests.suites.performance.report import data
 from tests.suites.performance.report.data import Measured, Rounds, spread_text
-from tests.suites.performance.report.rows import Compared
-from tests.suites.performance.report.sections import MAIN_ROWS, ROWS
+from tests.suites.performance.report.rows import Compared, Row
+from tests.suites.performance.report.sections import RELEASE_ROWS, ROWS
 from tests.suites.performance.report.verdict import ROUNDS_MINIMUM, Estimate, Verdict
 from tests.suites.repository.generated import render
 
@@ -62,8 +63,6 @@ LOADS = [name for group in GROUPS for name in group.loads]
 PUBLISHED = {row.load for row in ROWS}
 ROUND_LIMIT_S = 90
 """With the default options. A load that hangs must not stop the others."""
-MINOR_SHARE = 1 / 3
-"""The part of `--limit` for rows that are not in `MAIN_ROWS`."""
 
 
 def parse_options(words: Sequence[str]) -> argparse.Namespace:
@@ -72,8 +71,8 @@ def parse_options(words: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("--list", action="store_true", help="print the names of all loads")
     length = parser.add_mutually_exclusive_group()
     length.add_argument("--rounds", type=int, help="for each side; default: until a verdict")
-    about_limit = "the seconds after which a load ends without a verdict; default: %(default)s"
-    length.add_argument("--limit", type=float, default=75, help=about_limit)
+    about_limit = "seconds for a row of the README to get a verdict; default: %(default)s"
+    length.add_argument("--limit", type=float, default=300, help=about_limit)
     parser.add_argument("--seconds", type=float, default=1, help="of a usual round; default: 1")
     parser.add_argument("--scale", type=float, default=1, help="a factor for the prepared data")
     where = parser.add_mutually_exclusive_group()
@@ -89,7 +88,7 @@ def parse_options(words: Sequence[str]) -> argparse.Namespace:
             "give at least 1 for --rounds, 0.1 to 60 --seconds, and a --scale of 0.01 to 100"
         )
     if not 0 <= options.limit < math.inf:
-        parser.error("--limit takes a number of seconds, such as 300")
+        parser.error("--limit takes a number of seconds, such as 600")
     if options.save and (rounds < ROUNDS_MINIMUM or options.seconds < 0.5 or options.scale != 1):
         parser.error(f"--save needs at least {ROUNDS_MINIMUM} rounds of 0.5 s, and no --scale")
     if options.output and not options.output.parent.is_dir():
@@ -102,13 +101,18 @@ def parse_options(words: Sequence[str]) -> argparse.Namespace:
     return options
 
 
+def share_of_limit(row: Row) -> float:
+    """The README needs verdicts most. Next come the rows that would show a regression."""
+    if row.headline:
+        return 1
+    return 1 / 4 if row in RELEASE_ROWS else 1 / 12
+
+
 def stopping_rule(load: str, options: argparse.Namespace) -> Callable[[Rounds, Rounds], bool]:
     """Tells whether a load that begins now has enough rounds."""
     began_s = time.monotonic()
     ends_s = {
-        row: began_s + options.limit * (1 if row in MAIN_ROWS else MINOR_SHARE)
-        for row in ROWS
-        if row.load == load
+        row: began_s + options.limit * share_of_limit(row) for row in ROWS if row.load == load
     }
 
     def is_enough(ours: Rounds, theirs: Rounds) -> bool:
@@ -130,6 +134,12 @@ def peers_of(load: str) -> list[str]:
     return [row.peer for row in ROWS if row.load == load and row.peer]
 
 
+def release_of(load: str) -> list[str]:
+    """It is saved with the figures, because "previous release" later means another one."""
+    is_compared = any(row.load == load for row in RELEASE_ROWS)
+    return [f"previous release {RELEASE}"] if is_compared else []
+
+
 def measure(group: Group, options: argparse.Namespace) -> Iterator[tuple[str, Measured]]:
     """The selected loads that succeed. After one that fails, the next gets new clusters."""
     waiting = [name for name in group.loads if name in options.loads]
@@ -148,7 +158,8 @@ def measure(group: Group, options: argparse.Namespace) -> Iterator[tuple[str, Me
                     is_enough = stopping_rule(name, options)
                     load, peers = group.loads[name], peers_of(name)
                     sides = alternate(pair, load, is_enough, options.seconds, limit_s, peers)
-                    yield name, Measured(*sides, options.seconds, *where, versions)
+                    used = versions + release_of(name)
+                    yield name, Measured(*sides, options.seconds, *where, used)
         except Exception as error:  # the other loads can still be measured
             if not isinstance(error, AbsentError):
                 traceback.print_exc()

@@ -16,6 +16,7 @@ import json
 import threading
 import time
 from collections.abc import Awaitable, Callable
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -116,7 +117,10 @@ def with_raftudp(options: argparse.Namespace, measurement: Measurement) -> Figur
     servers, is_read = options.servers.split(","), options.kind == "read"
     value = "v" * options.value_bytes
     if options.style == "threads":
-        with Client(servers, key_file=options.key_file) as client:
+        with (
+            Client(servers, key_file=options.key_file) as client,
+            client.mirror(options.mirror) if options.mirror else nullcontext(),
+        ):
             client.put(KEYS[0], value)
 
             def call(number: int) -> object:
@@ -129,7 +133,10 @@ def with_raftudp(options: argparse.Namespace, measurement: Measurement) -> Figur
             return run_threads(call, options.outstanding, measurement)
 
     async def run() -> Figure:
-        async with AsyncClient(servers, key_file=options.key_file) as client:
+        async with (
+            AsyncClient(servers, key_file=options.key_file) as client,
+            client.mirror(options.mirror) if options.mirror else nullcontext(),
+        ):
             await client.put(KEYS[0], value)
 
             def call(number: int) -> Awaitable[object]:
@@ -194,6 +201,7 @@ def main() -> None:
     parser.add_argument("--outstanding", type=int, default=1)
     parser.add_argument("--value-bytes", type=int, default=len(VALUE))
     parser.add_argument("--keys", type=int, default=len(KEYS))
+    parser.add_argument("--mirror", help="a prefix that raftudp's client mirrors meanwhile")
     parser.add_argument("--seconds", type=float, default=2)
     options = parser.parse_args()
     servers = [int(process) for process in options.processes.split(",")]

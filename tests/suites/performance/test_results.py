@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import signal
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from itertools import count
 from pathlib import Path
 from random import Random
 from xml.etree import ElementTree
 
 import pytest
+from freezegun import freeze_time
 
 from tests.suites.performance import compare
 from tests.suites.performance.comparison.group import Group, Pair, Values, alternate
@@ -23,6 +24,7 @@ from tests.suites.performance.report.page import headlines_text, page_text
 from tests.suites.performance.report.rows import RATE, Compared
 from tests.suites.performance.report.sections import ROWS
 from tests.suites.performance.report.verdict import Verdict, student_t
+from tests.suites.released.sources import LATEST
 
 pytestmark = pytest.mark.release
 
@@ -85,12 +87,45 @@ def test_a_load_without_a_verdict_ends_at_its_limit() -> None:
         assert compare.stopping_rule("own-read-one", options)(*sides) == is_enough
 
 
+@pytest.mark.parametrize(
+    ("load", "limit_s"), [("own-read-one", 300), ("release-jobs", 75), ("own-lease", 25)]
+)
+def test_the_rows_of_the_readme_get_most_time(load: str, limit_s: int) -> None:
+    unclear = RESULTS["own-read-one"][:2]
+    with freeze_time() as clock:
+        is_enough = compare.stopping_rule(load, compare.parse_options([]))
+        clock.tick(limit_s - 1)
+        assert not is_enough(*unclear)
+        clock.tick(2)
+        assert is_enough(*unclear)
+
+
 def test_each_row_has_its_own_machine() -> None:
     results = RESULTS | {"own-read-clients": measured(RATE, [1, 2], "third")}
     page, table = (" ".join(text(results).split()) for text in (page_text, headlines_text))
     assert "commit third with `--seconds 1` on third machine: reads from 64 clients." in page
-    assert "Machine B has second machine." in table
-    assert "| etcd: 14.1 s | raftudp | B |" in table
+    assert "The rows are from different machines" in table
+
+
+def test_the_readme_names_its_one_machine() -> None:
+    table = " ".join(headlines_text({"failover": RESULTS["failover"]}).split())
+    assert "share one machine: second machine." in table
+
+
+def test_the_published_figures_are_complete_and_from_one_machine() -> None:
+    results = data.read()
+    assert [row for row in ROWS if row.compared(results) is None] == []
+    assert len({one.machine for one in results.values()}) == 1
+
+
+@pytest.mark.parametrize(
+    ("load", "names_it"), [("release-jobs", True), ("watch-delay", True), ("failover", False)]
+)
+def test_a_comparison_with_a_release_saves_its_version(load: str, names_it: bool) -> None:
+    pair = Pair(None, dict.fromkeys(compare.peers_of(load)))
+    group = Group(lambda _: nullcontext(pair), {load: lambda *_: {RATE: 1}})
+    [(_, one)] = compare.measure(group, compare.parse_options(["--rounds=1"]))
+    assert (f"previous release {LATEST}" in one.versions) == names_it
 
 
 def test_several_peers_take_turns_and_the_readme_has_the_fastest_other_system() -> None:
@@ -104,9 +139,7 @@ def test_several_peers_take_turns_and_the_readme_has_the_fastest_other_system() 
     sides = alternate(pair, one_round, lambda *_: len(order) > 4, 1, 1e4, compare.peers_of(load))
     assert order == [2, 1, 3, 4, 4, 3, 1, 2]
     table = headlines_text({load: Measured(*sides, 1, "", "", []).only([RATE])})
-    assert table.endswith(
-        "- |\n| one lock, 8 callers in turn | 2/s | ZooKeeper: 3/s | ZooKeeper | A |"
-    )
+    assert table.endswith("- |\n| one lock, 8 callers in turn | 2/s | ZooKeeper: 3/s | ZooKeeper |")
 
 
 def test_a_round_of_locks_counts_whole_turns_and_finds_a_stale_token() -> None:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from functools import cache, partial
 from typing import Any
 
 from tests.suites.performance.api_loads import EtcdTarget, Generated
-from tests.suites.performance.comparison.group import Group, Measure, Values, pair_of
+from tests.suites.performance.comparison.group import Group, Measure, Pair, Values, pair_of
 from tests.suites.performance.figures import ROOT
 from tests.suites.performance.release import with_release
 from tests.suites.performance.sides import (
@@ -51,10 +53,20 @@ def _by_generator(load: Load, side: Any, seconds: float) -> Values:
     return _etcd_generator(load)(side.target, seconds)
 
 
-def _by_program(style: str, load: Load, side: Raftudp | Etcd, seconds: float) -> Values:
+def _by_program(
+    style: str, load: Load, side: Raftudp | Etcd, seconds: float, options: Sequence[str] = ()
+) -> Values:
     system, source = ("etcd", ROOT) if isinstance(side, Etcd) else ("raftudp", side.source)
     words = [f"--system={system}", f"--style={style}", *generator_options(side, load, seconds)]
-    return figure_of("python_program", source, *words).values()
+    return figure_of("python_program", source, *words, *options).values()
+
+
+@contextmanager
+def _with_and_without_mirror(_scale: float) -> Iterator[Pair]:
+    """Each side is a `Round`. They share a cluster, because two clusters differ in speed."""
+    with on_disk() as cluster:
+        read = partial(_by_program, "threads", LOADS["read-one"], cluster)
+        yield Pair(partial(read, options=["--mirror=settings/"]), read, cluster.processes())
 
 
 def _generated(prefix: str, *names: str) -> dict[str, Measure]:
@@ -71,6 +83,7 @@ GROUPS = (
             "threads-read-1MB": partial(_by_program, "threads", LOADS["read-1MB"]),
         },
     ),
+    Group(_with_and_without_mirror, {"mirror-read": lambda read, seconds: read(seconds)}),
     Group(
         lambda _: pair_of(Raftudp(), PySyncObj(), package_version("PySyncObj")),
         _generated("pysyncobj", "write-64B"),

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import textwrap
 from collections import defaultdict
-from string import ascii_uppercase
 
 from tests.suites.performance.report.data import Results, mean_text, spread_text
 from tests.suites.performance.report.sections import SECTIONS, Section, headlines
@@ -63,7 +62,8 @@ same code have differed by 7%, and four runs of one comparison gave ratios from 
 Another machine can change a ratio by more.
 
 A load runs at least {rounds} rounds. By default it continues, two rounds at a time, until its rows
-have a verdict or its time is over.
+have a verdict or its time is over. A ratio near {lowest:.2f} or {margin:.2f} stays unclear
+even after many rounds.
 
 - Unless a table says otherwise, each store has three servers that sync to disk, with default
   settings. Only etcd's quota is raised. Packets have at most 1,500 bytes, as on Ethernet.
@@ -97,28 +97,27 @@ def page_text(results: Results) -> str:
 
 
 def headlines_text(results: Results) -> str:
-    machines = dict(
-        zip(sorted({row.machine for row in headlines(results)}), ascii_uppercase, strict=False)
-    )
     rows = [
         [
             title,
             mean_text(one.ours, one.unit),
             f"{other}: {mean_text(one.theirs, one.unit)}",
             _winner(one.verdict, other),
-            machines[machine],
         ]
-        for title, other, one, machine in headlines(results)
+        for title, other, one, _machine in headlines(results)
     ]
     if not rows:
         return NOTHING
+    machines = {row.machine for row in headlines(results)}
     about = (
         "Each store has three servers with disks, except Redis, which has one. If several systems"
-        " were measured, the row shows the fastest. The servers and clients of a row share one"
-        " machine."
+        " were measured, the row shows the fastest."
     )
-    about += "".join(f" Machine {letter} has {machine}." for machine, letter in machines.items())
-    heads = ["figure", "raftudp", "other system", "better", "machine"]
+    if len(machines) == 1:
+        about += f" All servers and clients share one machine: {machines.pop()}."
+    else:
+        about += " The rows are from different machines, which the results name."
+    heads = ["figure", "raftudp", "other system", "better"]
     return f"{_wrapped(about)}\n\n{table(heads, rows)}"
 
 

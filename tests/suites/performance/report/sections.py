@@ -100,6 +100,14 @@ SECTIONS = (
         ),
     ),
     Section(
+        "A client with a mirror",
+        "One thread calls `get` of a blocking `Client`. Both sides use the same cluster of raftudp."
+        " The first client also has an open mirror of other keys, which do not change. A read of"
+        " the mirror itself needs no request, and is not measured.",
+        (Row("mirror-read", "median of reads by a client that has a mirror", "p50_ms"),),
+        "without a mirror",
+    ),
+    Section(
         "Transactions, leases and watches",
         "raftudp gets 64 requests at a time from one `AsyncClient`, and etcd from 64 clients of"
         " its load generator. Neither store replicates the renewal of a lease.",
@@ -235,8 +243,7 @@ SECTIONS = (
     ),
     Section(
         "Compared with the previous release",
-        "The other side is the last release before the measured commit."
-        " Each side has its own replicas, gateways and clients. Under the steady load, 48 clients"
+        "Each side has its own replicas, gateways and clients. Under the steady load, 48 clients"
         " write about 500 times a second at random moments, and three watch all keys.",
         (
             Row("release-write-one", "writes from one client"),
@@ -267,8 +274,7 @@ SECTIONS = (
     ),
 )
 ROWS = [row for section in SECTIONS for row in section.rows]
-MAIN_ROWS = [row for one in SECTIONS for row in one.rows if row.headline or one.other == RELEASE]
-"""These need a verdict most, so they get more time."""
+RELEASE_ROWS = [row for one in SECTIONS for row in one.rows if RELEASE in (row.peer, one.other)]
 
 
 class Headline(NamedTuple):
