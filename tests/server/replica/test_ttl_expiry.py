@@ -267,6 +267,24 @@ def test_a_sweep_has_small_steps_and_changes_no_end(prefix: bytes, steps: int) -
     assert proposal.commands == [ttl_expiry.leader_command(ExpireKey(keys[0], 7))]
 
 
+def test_a_sweep_waits_while_keys_are_due() -> None:
+    machine = one_replica().leader().state
+    expiry = ttl_expiry.TtlExpiry(machine, mock.Mock(LogWork))
+    expiry.lead()
+    expiry.step(0)
+    for number in range(SMALL_WORK):
+        machine.ttls.begin(b"due-%d" % number, 7, TTL_MS)
+    for ttl_ms in range(10 * TTL_MS + 1_000, 10 * TTL_MS, -1):
+        machine.ttls.begin(b"shortened", 7, ttl_ms)
+        expiry.note_renewals(0)
+    assert expiry._unswept
+    with mock.patch.object(expiry, "_sweep", wraps=expiry._sweep) as sweep:
+        while expiry.is_late(LATEST_US):
+            assert not sweep.called
+            expiry.step(LATEST_US)
+        assert sweep.called
+
+
 def test_a_former_leader_ends_its_sweep() -> None:
     machine = one_replica().leader().state
     expiry = ttl_expiry.TtlExpiry(machine, mock.Mock(LogWork))
