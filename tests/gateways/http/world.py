@@ -59,7 +59,8 @@ class TimedSelector(selectors.DefaultSelector):
 class World:
     """One store, and any number of gateways.
 
-    The clock of the event loop stands still while code runs, so a busy machine fires no timer.
+    The clock of the event loop stands still while code runs, so slow code fires none of its timers.
+    Other clocks, such as that of the client's deadlines, are real.
     """
 
     def __init__(self, directory: Path, stack: ExitStack) -> None:

@@ -1,0 +1,11 @@
+"""The gateway tests must not depend on the speed of the machine."""
+
+from __future__ import annotations
+
+from tests.gateways.http.world import World
+
+
+def test_running_code_takes_no_time(world: World) -> None:
+    before_s = world.loop.time()
+    world.pause(0)
+    assert world.loop.time() == before_s
