@@ -71,7 +71,10 @@ def parse_options(words: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("--list", action="store_true", help="print the names of all loads")
     length = parser.add_mutually_exclusive_group()
     length.add_argument("--rounds", type=int, help="for each side; default: until a verdict")
-    about_limit = "seconds for a row of the README to get a verdict; default: %(default)s"
+    about_limit = (
+        "the seconds after which a row of the top README ends without a verdict. A comparison with"
+        " the previous release gets a quarter, and other rows a twelfth; default: %(default)s"
+    )
     length.add_argument("--limit", type=float, default=300, help=about_limit)
     parser.add_argument("--seconds", type=float, default=1, help="of a usual round; default: 1")
     parser.add_argument("--scale", type=float, default=1, help="a factor for the prepared data")

@@ -149,18 +149,18 @@ def _section(section: Section, results: Results) -> str:
     for row in section.rows:
         if one := row.compared(results):
             sides = (spread_text(side, one.unit) for side in (one.ours, one.theirs))
-            winner = _winner(one.verdict, row.peer or section.other)
+            winner = _winner(one.verdict, row.peer or section.other, section.ours)
             rows.append([row.title, *sides, one.ratio.text(), str(len(one.ours)), winner])
         else:
             rows.append([row.title, "not measured", "", "", "", ""])
-    heads = ["figure", "raftudp", section.other, "ratio", "rounds", "better"]
+    heads = ["figure", section.ours, section.other, "ratio", "rounds", "better"]
     text = "\n\n".join(map(_wrapped, section.text.split("\n\n")))
     parts = [f"### {section.title}", text, table(heads, rows), *_circumstances(section, results)]
     return "\n\n".join(parts)
 
 
-def _winner(verdict: Verdict, other: str) -> str:
-    return {Verdict.BETTER: "raftudp", Verdict.WORSE: other}.get(verdict, verdict.name.lower())
+def _winner(verdict: Verdict, other: str, ours: str = "raftudp") -> str:
+    return {Verdict.BETTER: ours, Verdict.WORSE: other}.get(verdict, verdict.name.lower())
 
 
 def _circumstances(section: Section, results: Results) -> list[str]:

@@ -27,6 +27,7 @@ class Section(NamedTuple):
     text: str
     rows: Sequence[Row]
     other: str = ETCD
+    ours: str = "raftudp"
 
 
 def _beside(row: Row, *peers: str) -> list[Row]:
@@ -102,10 +103,11 @@ SECTIONS = (
     Section(
         "A client with a mirror",
         "One thread calls `get` of a blocking `Client`. Both sides use the same cluster of raftudp."
-        " The first client also has an open mirror of other keys, which do not change. A read of"
+        " The first client also has an open mirror of a prefix that has no keys. A read of"
         " the mirror itself needs no request, and is not measured.",
         (Row("mirror-read", "median of reads by a client that has a mirror", "p50_ms"),),
         "without a mirror",
+        "with a mirror",
     ),
     Section(
         "Transactions, leases and watches",
