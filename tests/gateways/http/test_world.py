@@ -7,5 +7,7 @@ from tests.gateways.http.world import World
 
 def test_running_code_takes_no_time(world: World) -> None:
     before_s = world.loop.time()
-    world.pause(0)
+    world.add_token("app", read=["a"])
     assert world.loop.time() == before_s
+    world.pause(0)
+    assert world.loop.time() > before_s

@@ -6,7 +6,6 @@ import asyncio
 import json
 import selectors
 import socket
-import time
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -38,6 +37,9 @@ ADMINISTRATOR_TOKEN = "a" * 16
 STEPS_MAXIMUM = 30_000
 STEPS_WITH_TIME = range(100, 2_100)
 """These steps of a wait skip time. The limit keeps a slow socket from causing a timeout."""
+START_S = 1_000
+ITERATION_S = 1e-6
+"""So later events have later times. The gateway orders its connections by them."""
 NARROW_BYTES = 65_536
 
 
@@ -50,9 +52,10 @@ class TimedSelector(selectors.DefaultSelector):
     waited_s = 0.0
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
-        began_s = time.monotonic()
         events = super().select(timeout)
-        self.waited_s += min(time.monotonic() - began_s, timeout or 0)
+        self.waited_s += ITERATION_S
+        if timeout and not events:
+            self.waited_s += timeout
         return events
 
 
@@ -66,11 +69,11 @@ class World:
     def __init__(self, directory: Path, stack: ExitStack) -> None:
         self.directory = directory
         self.stack = stack
-        selector, start_s = TimedSelector(), time.monotonic()
+        selector = TimedSelector()
         runner = asyncio.Runner(loop_factory=lambda: asyncio.SelectorEventLoop(selector))
         self.loop = stack.enter_context(runner).get_loop()
         self.skipped_s = 0.0
-        self.loop.time = lambda: start_s + selector.waited_s + self.skipped_s
+        self.loop.time = lambda: START_S + selector.waited_s + self.skipped_s
         self.store = one_replica()
         self.log_file = directory / "log"
         self.log = GatewayLog("json", "info", stack.enter_context(self.log_file.open("a")).fileno())
