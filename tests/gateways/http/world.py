@@ -39,7 +39,7 @@ STEPS_WITH_TIME = range(100, 2_100)
 """These steps of a wait skip time. The limit keeps a slow socket from causing a timeout."""
 START_S = 1_000
 ITERATION_S = 1e-6
-"""So later events have later times. The gateway orders its connections by them."""
+"""Each iteration of the loop takes this long, because the gateway orders connections by time."""
 NARROW_BYTES = 65_536
 
 

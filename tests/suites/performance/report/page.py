@@ -49,7 +49,7 @@ column. p99 is the time within which 99% of the requests were answered.
 ## Method
 
 Each round gives one ratio. A row has their geometric mean, and its {confidence:.0%} confidence
-interval (Student's t, on the logarithms). One rule gives all verdicts:
+interval (Student's t, on the logarithms). One rule gives all verdicts, before any rounding:
 
 | verdict | the whole interval lies |
 | --- | --- |
@@ -63,7 +63,8 @@ Another machine can change a ratio by more.
 
 A load runs at least {rounds} rounds. By default it continues, two rounds at a time, until its rows
 have a verdict or its time is over. A ratio near {lowest:.2f} or {margin:.2f} stays unclear
-even after many rounds.
+even after many rounds. To get as many rounds as a row has, use `--rounds`. The load
+`release-kubernetes` needs that for a verdict.
 
 - Unless a table says otherwise, each store has three servers that sync to disk, with default
   settings. Only etcd's quota is raised. Packets have at most 1,500 bytes, as on Ethernet.
