@@ -41,7 +41,13 @@ LATER_FILES = {
         "client": "claims counting",
         "suites/real_time": "repeated_signals",
         "suites/integration": "signals_at_exit",
-    }
+    },
+    "0.11.1": {
+        "client": "claims counting",
+        "suites/features": "durations shell_class",
+        "suites/real_time": "repeated_signals",
+        "suites/integration": "django signals_at_exit",
+    },
 }
 """By release: its files that the previous release lacks."""
 _SINCE_0_11_0 = {

@@ -31,9 +31,12 @@ from raftudp.simulation.planted_bugs.all_bugs import (
 from raftudp_shell.parsing.arguments import Node
 from raftudp_shell.parsing.command_table import command_tree
 from raftudp_shell.program.shell_program import main as shell
+from raftudp_shell.shell import Shell
 
 RECORD = Path(__file__).with_name("released_names.json")
 SIGNATURES = RECORD.with_name("released_signatures.json")
+PUBLIC = {name: getattr(raftudp, name) for name in raftudp.__all__}
+PUBLIC["raftudp_shell.shell.Shell"] = Shell
 PROTOCOLS = re.compile("__(init|new|a?(enter|exit|iter|next)|bool|len|getitem)__")
 MADE_BY_CLIENTS = re.compile(r"(Async)?(Held|Lease|Lock|Mirror|Watch)\.__init__")
 """Programs get these objects from a client. Their constructors take internal ones."""
@@ -75,8 +78,8 @@ def variables_in_source() -> Iterator[str]:
 
 def members() -> Iterator[tuple[str, object]]:
     """The exported objects, and what their classes offer."""
-    for name in raftudp.__all__:
-        yield name, (exported := getattr(raftudp, name))
+    for name, exported in PUBLIC.items():
+        yield name, exported
         for base in reversed(getattr(exported, "__mro__", ())):
             if base.__module__.startswith("raftudp"):
                 for member in (*vars(base), *inspect.get_annotations(base)):
@@ -93,9 +96,9 @@ def tuples() -> Iterator[str]:
 
 def bases() -> Iterator[str]:
     """What `except` and `isinstance` find for each exported class."""
-    for name in raftudp.__all__:
-        for base in getattr(getattr(raftudp, name), "__mro__", ())[1:-1]:
-            if base.__name__ in raftudp.__all__ or base.__module__ == "builtins":
+    for name, exported in PUBLIC.items():
+        for base in getattr(exported, "__mro__", ())[1:-1]:
+            if base.__name__ in PUBLIC or base.__module__ in ("builtins", "cmd"):
                 yield f"{name}({base.__name__})"
 
 
@@ -155,8 +158,8 @@ def message_labels() -> Iterator[str]:
 
 
 CURRENT: dict[str, set[str]] = {
-    "exports": set(raftudp.__all__),
-    "members": {name for name, _ in members() if "." in name},
+    "exports": set(PUBLIC),
+    "members": {name for name, _ in members() if name not in PUBLIC},
     "tuples": set(tuples()),
     "bases": set(bases()),
     "commands": set(COMMANDS),

@@ -18,6 +18,7 @@ COMMITS = {
     "0.9.0": "8eacce50",
     "0.10.0": "796795cf",
     "0.11.0": "ec826568",
+    "0.11.1": "135dedaa",
 }
 RELEASES = tuple(COMMITS)
 PREVIOUS = "0.10.0"
