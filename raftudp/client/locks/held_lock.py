@@ -12,7 +12,6 @@ from datetime import timedelta
 from functools import partial
 from itertools import count
 from math import inf
-from types import FrameType
 from typing import TYPE_CHECKING, Final, Generic, TypeAlias, TypeVar
 from weakref import ref
 
@@ -48,7 +47,8 @@ IN_USE: Final = (
 NOT_ENTERED: Final = "this thread or task did not enter this lock, and no other one holds it"
 NOT_ACQUIRED: Final = (
     "nothing was released, because the caller's own `acquire` has failed. Call `release`"
-    " only after `acquire` has returned True. For a task, run both with `asyncio.to_thread`"
+    " only after `acquire` has returned True. For a task, run both with `asyncio.to_thread`. For a"
+    " second attempt in another thread, get a new object from `client.lock`"
 )
 FORKED_HOLDER: Final = (
     "the lock {!r} belongs to the parent process. A forked process can't see whether it is still"
@@ -285,9 +285,9 @@ class AcquireCall:
         self.lock = ref(lock)
         self.lacks_lock = True
         """False once the caller has the lock, by this call or a later one."""
-        self.is_pool_job = False
-        """Whether the result goes to a caller in another thread. See `_is_pool_job`."""
-        self.has_returned = False
+        self.pool_job = _pool_job()
+        self.is_poll = False
+        """Whether it has raised no error, and no `release` of its caller was refused."""
         self.holder = ref(holder) if holder else None
         """The job that had the lock instead."""
         self.has_ended: Callable[[], bool] = lambda: True
@@ -296,6 +296,10 @@ class AcquireCall:
 
     def lost_to(self, job: KeeperJob | None) -> bool:
         return job is not None and self.holder is not None and self.holder() is job
+
+    def was_poll_of_another_job(self) -> bool:
+        """A False from `acquire` counts only within the pool's job that got it."""
+        return self.is_poll and self.pool_job not in (None, _pool_job())
 
 
 class LockObject(NotCopied, Generic[KeeperT, HeldT]):
@@ -341,7 +345,7 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
     @property
     def held(self) -> HeldT:
         """After `acquire`: what a `with` block gets. Raises ClientError before that."""
-        job, call = self._running_job, self._failed_call()
+        job, call = self._running_job, self._counting_failure()
         is_of_another = call is not None and call.lost_to(job) and not self._is_holder()
         if job is None or job.held is None or is_of_another:
             raise NotHeld("this lock object is not held: call `acquire` first")
@@ -392,6 +396,10 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         call = self._own_call()
         return call if call and call.lacks_lock and call.has_ended() else None
 
+    def _counting_failure(self) -> AcquireCall | None:
+        call = self._failed_call()
+        return None if call is None or call.was_poll_of_another_job() else call
+
     def _is_holder(self) -> bool:
         return (job := self._running_job) is not None and job.caller is self._caller()
 
@@ -412,7 +420,7 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
             raise
         finally:
             call.holder = ref(job) if (job := self._running_job) else None
-        call.has_returned = True
+        call.is_poll = True
         # `threading.Condition` tries the lock that it holds.
         call.lacks_lock = not (is_taken or self._is_holder())
         if is_taken and previous:
@@ -441,18 +449,17 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
             raise
         return True
 
-    def _may_release(self, *, is_pool_job: bool = False) -> bool:
+    def _may_release(self, pool_job: object | None = None) -> bool:
         """False, or an error, if this call of `release` belongs to an `acquire` that has failed."""
-        call, error = self._failed_call(), sys.exception()
-        if call and call.is_pool_job and call.has_returned:
-            call = None  # this thread has only polled for another caller
-        if call and is_pool_job and not call.lost_to(self._running_job):
+        call, error = self._counting_failure(), sys.exception()
+        if call and pool_job not in (None, call.pool_job) and not call.lost_to(self._running_job):
             call = None  # it was an earlier job of this thread, and the holder has changed since
         if self._is_holder():
             if call is None or not self._is_from_acquire(error):
                 return True
             call.lacks_lock = False  # its next call belongs to the `acquire` that has succeeded
         if call and error is None:
+            call.is_poll = False
             raise NothingToRelease(NOT_ACQUIRED)
         # A new error would hide the one that is being handled.
         return not (call or self._is_from_acquire(error))
@@ -510,12 +517,17 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
             job.held.check_time()
 
 
-def _is_pool_job(frame: FrameType | None) -> bool:
-    """Whether a thread pool itself made this call, as after `pool.submit(lock.release)`. All jobs
-    of its thread share one context, although they have different callers.
+def _pool_job() -> object | None:
+    """Identifies the job of a `ThreadPoolExecutor` in which the caller runs, if any. All jobs of a
+    thread share one context, although they have different callers.
     """
-    caller = frame.f_back if frame else None
-    return caller is not None and caller.f_globals.get("__name__") == "concurrent.futures.thread"
+    frame = inspect.currentframe()
+    # Sentry, a decorator or a lambda puts further frames between the pool and the lock.
+    while frame is not None and frame.f_globals.get("__name__") != "concurrent.futures.thread":
+        frame = frame.f_back
+    # The frame gets a mark, as debuggers do it (PEP 667). The frame itself would keep the job's
+    # client alive, and its `id` is used again.
+    return None if frame is None else frame.f_locals.setdefault("raftudp_job", object())
 
 
 class Lock(LockObject[ThreadKeeper, Held]):
@@ -536,7 +548,6 @@ class Lock(LockObject[ThreadKeeper, Held]):
         and then raises `LockHeld`. If no server answers in time, it raises `NotDone`.
         """
         call, previous = self._note_acquire()
-        call.is_pool_job = _is_pool_job(inspect.currentframe())
         return run_blocking(self._acquire, call, previous, self._enter, blocking, timeout)
 
     def release(self) -> None:
@@ -545,7 +556,7 @@ class Lock(LockObject[ThreadKeeper, Held]):
         Any thread may release it, except a caller whose own `acquire` has failed, by an error or
         with False.
         """
-        if self._may_release(is_pool_job=_is_pool_job(inspect.currentframe())):
+        if self._may_release(_pool_job()):
             self.__exit__(None, None)
 
     async def _enter(self, who: LockUser, timeout: float | None) -> Held:

@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import gc
+import subprocess
+import sys
 import threading
+import weakref
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -190,6 +194,69 @@ def test_a_pool_thread_can_poll_and_release_for_different_callers(servers: Scrip
             assert lock.acquire() and not pool.submit(lock.acquire, False).result()
             pool.submit(release).result()
             assert not taken(servers)
+
+
+UNDER_SENTRY = """
+import asyncio, sys, sentry_sdk
+from concurrent.futures import ThreadPoolExecutor
+from raftudp import Client
+
+async def work(loop):
+    while not await loop.run_in_executor(None, lock.acquire, False):
+        await asyncio.sleep(0.001)
+    await loop.run_in_executor(None, lock.release)
+    print("done")
+
+async def main():
+    loop = asyncio.get_running_loop()
+    loop.set_default_executor(ThreadPoolExecutor(2))
+    await asyncio.gather(*(work(loop) for _ in range(12)))
+
+sentry_sdk.init(dsn="", auto_enabling_integrations=False)  # without a DSN, it sends nothing
+with Client(sys.argv[2:], key=bytes.fromhex(sys.argv[1])) as client:
+    lock = client.lock("n")
+    asyncio.run(main())
+"""
+
+
+def test_tasks_can_poll_under_sentry(servers: ScriptedServers) -> None:
+    """It wraps the jobs of all pools for good, so this needs another process."""
+    command = [sys.executable, "-c", UNDER_SENTRY, KEY.hex(), *servers.addresses]
+    assert subprocess.check_output(command, text=True) == "done\n" * 12
+
+
+@pytest.mark.parametrize("blocking", [False, True])
+def test_a_lambda_around_a_job_changes_nothing(servers: ScriptedServers, blocking: bool) -> None:
+    with Client(servers.addresses, key=KEY) as client, ThreadPoolExecutor(1) as pool:
+        lock = client.lock("n", ttl=TTL_S, wait=False)
+        with lock, suppress(LockHeld):
+            assert not pool.submit(lambda: lock.acquire(blocking)).result()
+            assert pool.submit(hasattr, lock, "held").result()
+        assert lock.acquire()
+        pool.submit(lambda: Lock.release(lock)).result()
+        assert not taken(servers)
+
+
+def test_a_refused_job_frees_no_later_holder(servers: ScriptedServers) -> None:
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(
+            test_a_thread_that_was_turned_away_frees_no_later_holder, servers, True
+        ).result()
+
+
+def test_an_event_loop_can_run_in_a_job(servers: ScriptedServers) -> None:
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(test_a_task_can_poll_in_threads, servers).result()
+
+
+def test_a_pool_thread_keeps_no_client_alive(servers: ScriptedServers) -> None:
+    with ThreadPoolExecutor(1) as pool:
+        with Client(servers.addresses, key=KEY) as client, (lock := client.lock("n", ttl=TTL_S)):
+            assert not pool.submit(lock.acquire, False).result()
+        dropped = weakref.ref(client)
+        del client, lock
+        pool.submit(gc.collect).result()
+        assert dropped() is None
 
 
 def test_the_tasks_of_one_thread_are_different_callers(servers: ScriptedServers) -> None:
