@@ -295,7 +295,7 @@ def _progress(what: str, as_json: bool) -> Progress:
         TimeRemainingColumn(),
         console=console,
         transient=True,
-        disable=as_json or not console.is_terminal,
+        disable=as_json or not sys.stderr.isatty(),
     )
 
 

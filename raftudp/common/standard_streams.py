@@ -7,8 +7,8 @@ import io
 import os
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, NoReturn, TextIO
+from contextlib import ExitStack, contextmanager, suppress
+from typing import IO, TYPE_CHECKING, NoReturn, TextIO
 
 from raftudp.common.start import end_at_once_by_interrupts, raise_interrupts
 
@@ -135,3 +135,14 @@ def _text(binary: io.BufferedWriter, before: TextIO | None) -> TextIO:
         errors="backslashreplace",
         line_buffering=binary.isatty() or binary.fileno() == _ERRORS,
     )
+
+
+@contextmanager
+def without_waiting(file: IO[str]) -> Iterator[None]:
+    """In this block, an open pipe seems to end after the data that has arrived."""
+    with ExitStack() as until_end:
+        with suppress(AttributeError, OSError, ValueError):  # it has no descriptor
+            descriptor = file.fileno()
+            until_end.callback(os.set_blocking, descriptor, os.get_blocking(descriptor))
+            os.set_blocking(descriptor, False)
+        yield

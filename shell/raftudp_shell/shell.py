@@ -10,12 +10,13 @@ import cmd
 import inspect
 import sys
 import threading
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from contextlib import nullcontext
+from functools import partial
 from typing import IO, TYPE_CHECKING, Any, Self
 
 from raftudp.client.blocking_client import Client
-from raftudp.client.client_base import settings_of
+from raftudp.common.standard_streams import without_waiting
 from raftudp.common.user_text import Undecodable
 from raftudp_shell.parsing.arguments import first_word
 from raftudp_shell.parsing.command_lines import (
@@ -28,7 +29,7 @@ from raftudp_shell.parsing.command_lines import (
 from raftudp_shell.parsing.command_table import add_command
 from raftudp_shell.parsing.words import Words
 from raftudp_shell.printing.command_results import ExitStatus
-from raftudp_shell.printing.output import Output
+from raftudp_shell.printing.output import Output, is_terminal
 from raftudp_shell.running.context import CommandContext, context_of
 from raftudp_shell.running.line_runner import CommandCode, Runner
 from raftudp_shell.running.signals import Ended
@@ -316,10 +317,9 @@ class Shell(cmd.Cmd):
         self.client = client
         if runner is None:
             output = Output()
-            places, timeout_s = settings_of(client)
-            context = context_of(client, output)._replace(places=places, timeout_s=timeout_s)
-            runner = Runner(context, output)
+            runner = Runner(context_of(client, output).with_client(client), output)
         self._runner = runner
+        runner.wanted_client = lambda: self.client
         runner.output.results_file = lambda: self.stdout
         self._tree = runner.context.command_tree
         self._session: TerminalSession | None = None
@@ -423,28 +423,51 @@ class Shell(cmd.Cmd):
         if self._can_edit_lines():
             self._run_at_terminal()
         else:
-            self._show_intro()
-            self.run_all(joined_lines(self._prompted_lines()), "line")
+            self._run_without_editor()
         self.postloop()
 
-    def run_all(self, lines: Iterable[str | Words | Undecodable], place: str = "") -> None:
+    def run_all(
+        self, lines: Iterable[str | Words | Undecodable], place: str = "", *, is_typed: bool = False
+    ) -> None:
         """Run the lines of a pipe or of `-c`, until `exit` or Ctrl-C.
 
-        `place`: the word for a line, which errors name with its number. Ctrl-C between two lines is
-        a normal end, unless more lines are known to follow.
+        `place`: the word for a line, which errors name with its number. An interrupted script has
+        failed. If a user types the lines (`is_typed`), Ctrl-C between them is a normal end.
         """
-        number = 0
+        number, rest = 0, iter(lines)
         try:
             if self._run_queued():
                 return
-            for number, given in enumerate(lines, start=1):
+            for number, given in enumerate(rest, start=1):
                 line = script_line(given, f"{place} {number}" if place else "")
                 if self._run_line(line) or self._runner.was_interrupted or self._run_queued():
-                    return
-            self._run_line(END_OF_INPUT)
+                    break
+            else:
+                self._run_line(END_OF_INPUT)
+            # Ctrl-C is the normal end of an endless `watch`, but not of the lines after it.
+            seems_done = self._runner.was_interrupted and self.exit_status is ExitStatus.DONE
+            is_unfinished = seems_done and not is_typed and self._has_work(rest)
         except (KeyboardInterrupt, Ended):
-            if isinstance(lines, Sequence) and number < len(lines):
-                self._runner.skip_rest(f" from {place} {number + 1} on" if place else "")
+            is_unfinished = not is_typed
+        if is_unfinished:
+            self._runner.end_unfinished(f"{place} {number + 1}" if place else "")
+
+    def _has_work(self, lines: Iterator[str | Words | Undecodable]) -> bool:
+        """Whether a command is among the lines that have arrived."""
+        with without_waiting(self.stdin):
+            parsed = (self.parseline(script_line(line, "").text) for line in lines)
+            return any(text and name not in ("exit", "quit") for name, _, text in parsed)
+
+    def _run_without_editor(self) -> None:
+        runner, is_typed = self._runner, is_terminal(self.stdin)
+        before = runner.context.ask
+        if is_typed:
+            runner.context = runner.context._replace(ask=partial(runner.output.ask, self.stdin))
+        try:
+            self._show_intro()
+            self.run_all(joined_lines(self._prompted_lines()), "line", is_typed=is_typed)
+        finally:
+            runner.context = runner.context._replace(ask=before)
 
     def _run_at_terminal(self) -> None:
         from raftudp_shell.reading.prompt.session import TerminalSession
@@ -483,7 +506,7 @@ class Shell(cmd.Cmd):
             return False
         # The editor handles signals, which only the main thread can do.
         is_main_thread = threading.current_thread() is threading.main_thread()
-        return is_main_thread and self.stdin.isatty() and self.stdout.isatty()
+        return is_main_thread and is_terminal(self.stdin) and is_terminal(self.stdout)
 
     def _show_intro(self) -> None:
         if self.intro:

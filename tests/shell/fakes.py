@@ -481,3 +481,7 @@ def run_piped(
     with mock.patch.object(sys, "stdin", io.TextIOWrapper(io.BytesIO(data))):
         status = run_shell(cluster, named=ADDRESSES, commands=(), as_json=False, encoding=encoding)
     return status, {key: value for key, (value, _) in cluster.values.items()}
+
+
+def as_at_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("raftudp_shell.printing.output.is_terminal", lambda _: True)

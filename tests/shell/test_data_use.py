@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftudp.client.inspection.data_use import DataUse
-from tests.shell.fakes import Captured, FakeCluster, printed, printed_json, run
+from tests.shell.fakes import Captured, FakeCluster, as_at_a_terminal, printed, printed_json, run
 
 MIB = 1024**2
 USE = DataUse(1_234, 2 * MIB, 3 * MIB, 300 * MIB)
@@ -20,7 +20,7 @@ def test_the_leaders_limit_is_shown(capsys: Captured, monkeypatch: pytest.Monkey
     assert "keys use" not in printed(capsys, FakeCluster(data_uses={"ss-0": USE}), "status")
     run(FakeCluster(data_uses={"ss-0": FULL}), "status")
     assert "1 key uses 100 MiB of 125 MiB" in capsys.readouterr().out
-    monkeypatch.setenv("FORCE_COLOR", "1")  # as at a terminal
+    as_at_a_terminal(monkeypatch)
     monkeypatch.setenv("COLUMNS", "400")
     shown = printed(capsys, FakeCluster(data_uses={"ss-0": USE, "ss-1": FULL}), "status")
     assert "1,234 keys use 3.00 MiB of 300 MiB" in shown

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import re
 from pathlib import Path
 
 import pytest
@@ -11,7 +12,7 @@ from raftudp.limits import VALUE_BYTES_MAXIMUM
 from raftudp_shell.printing.command_results import ExitStatus
 from raftudp_shell.program.session import run_shell
 from raftudp_shell.running.value_files import as_utf8, paths_beginning
-from tests.shell.fakes import Captured, FakeCluster, run
+from tests.shell.fakes import Captured, FakeCluster, as_at_a_terminal, run
 
 BINARY = bytes(range(256)) + b"\n"
 
@@ -109,7 +110,44 @@ def test_no_control_character_reaches_a_terminal(
     capsys: Captured, monkeypatch: pytest.MonkeyPatch, line: str
 ) -> None:
     """Another user's value could otherwise control it."""
-    monkeypatch.setenv("FORCE_COLOR", "1")  # as at a terminal
+    as_at_a_terminal(monkeypatch)
     run(FakeCluster(values={b"k": (b"a\x1b[2Jb", 1)}), line)
     out = capsys.readouterr().out
     assert "a\\x1b[2Jb" in out and "\x1b" not in out
+
+
+@pytest.mark.parametrize("variable", ["FORCE_COLOR", "TTY_COMPATIBLE"])
+@pytest.mark.parametrize(
+    "line",
+    ["get k --raw", "ls --values", "export", "get k", "ls", "status", "members", "help", "x"],
+)
+def test_a_variable_for_colours_changes_only_colours(
+    capsysbinary: pytest.CaptureFixture[bytes],
+    monkeypatch: pytest.MonkeyPatch,
+    variable: str,
+    line: str,
+) -> None:
+    cluster = FakeCluster(values={b"k": (bytes(range(256)), 1)})
+    monkeypatch.setenv("TERM", "xterm")
+    monkeypatch.delenv(variable, raising=False)
+    run(cluster, line)
+    plain = capsysbinary.readouterr()
+    monkeypatch.setenv(variable, "1")
+    run(cluster, line)
+    coloured = capsysbinary.readouterr()
+    assert [re.sub(rb"\x1b\[[\d;]*m", b"", text) for text in coloured] == [*plain]
+    if line in ("get k --raw", "ls --values", "export"):
+        assert coloured.out == plain.out
+    if line in ("ls", "status", "x") and variable == "FORCE_COLOR":
+        assert coloured != plain
+
+
+@pytest.mark.parametrize("value", [b"", b"\n"])
+def test_an_empty_pipe_gets_a_warning(
+    capsys: Captured, monkeypatch: pytest.MonkeyPatch, value: bytes
+) -> None:
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(value)))
+    cluster = FakeCluster()
+    assert run_shell(cluster, named={}, commands=["put a --file -"], as_json=False) == 0
+    assert cluster.values[b"a"][0] == value
+    assert ("standard input was empty" in capsys.readouterr().err) == (not value)

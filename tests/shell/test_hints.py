@@ -17,6 +17,7 @@ from tests.shell.fakes import (
     Captured,
     FakeCluster,
     FakeProcessManager,
+    as_at_a_terminal,
     context_for,
     printed,
     printed_json,
@@ -190,6 +191,6 @@ def test_a_write_says_that_it_has_made_a_key_stay(
 ) -> None:
     """Only at a terminal, because that takes another request."""
     if is_terminal:
-        monkeypatch.setenv("FORCE_COLOR", "1")
+        as_at_a_terminal(monkeypatch)
     assert run(FakeCluster(), "put a 1 --ttl 30", line) is ExitStatus.DONE
     assert ("now never expires" in capsys.readouterr().err) is is_told

@@ -316,9 +316,9 @@ def test_member_and_members_can_both_be_shortened(line: str, words: tuple[str, .
 
 
 @pytest.mark.parametrize("action", ["add", "remove"])
-@pytest.mark.parametrize("options", [[], ["--timeout", "10"], ["--timeout", "3"]])
+@pytest.mark.parametrize("options", [[], ["--timeout", "5"], ["--timeout", "60"]])
 @pytest.mark.parametrize("is_single", [True, False])
-def test_a_given_timeout_replaces_that_of_the_client(
+def test_no_timeout_ends_before_the_leader_refuses(
     monkeypatch: pytest.MonkeyPatch, action: str, options: list[str], is_single: bool
 ) -> None:
     cluster, line = FakeCluster(), f"member {action} ss-7"
@@ -331,4 +331,4 @@ def test_a_given_timeout_replaces_that_of_the_client(
     words = ["--servers", "127.0.0.1:1", *options, *(line.split() if is_single else ["-c", line])]
     with pytest.raises(SystemExit):
         launcher.launch(separate(words), "raftudp-shell")
-    assert change.call_args.kwargs == ({"timeout": float(options[1])} if options else {})
+    assert change.call_args.kwargs == ({"timeout": 60} if "60" in options else {})

@@ -15,7 +15,14 @@ from raftudp_shell.parsing.texts import VALUE_CHARACTERS_SHOWN
 from raftudp_shell.printing.command_results import TableLayout
 from raftudp_shell.printing.long_results import item_texts
 from raftudp_shell.printing.output import Output
-from tests.shell.fakes import Captured, FakeCluster, FakeProcessManager, printed, run
+from tests.shell.fakes import (
+    Captured,
+    FakeCluster,
+    FakeProcessManager,
+    as_at_a_terminal,
+    printed,
+    run,
+)
 
 
 def test_status_in_80_columns(capsys: Captured) -> None:
@@ -299,7 +306,7 @@ def test_at_a_terminal_words_and_commands_stay_whole(
     monkeypatch.setenv("COLUMNS", "40")
     monkeypatch.setenv("TERM", "xterm")
     if is_terminal:
-        monkeypatch.setenv("FORCE_COLOR", "1")
+        as_at_a_terminal(monkeypatch)
     Output().note(f"{SENTENCE}{pod}{COMMAND}\nwhatever")
     assert [line.rstrip() for line in capsys.readouterr().err.splitlines()] == [
         line.replace(COMMAND, pod + COMMAND).rstrip() for line in lines

@@ -117,19 +117,18 @@ def test_ctrl_c_ends_a_script() -> None:
 
 
 @pytest.mark.parametrize("interruption", [KeyboardInterrupt, Ended])
-def test_an_interruption_between_two_lines_is_an_end_of_input(
-    capsys: Captured, interruption: type[BaseException]
+@pytest.mark.parametrize("is_typed", [True, False])
+def test_an_interruption_between_two_lines_fails_only_a_script(
+    capsys: Captured, interruption: type[BaseException], is_typed: bool
 ) -> None:
-    """The commands before it count, and no error is reported."""
-
     def lines() -> Iterator[str]:
         yield "servers"
         raise interruption
 
     shell = Shell.with_context(context_for(FakeCluster()), Output())
-    shell.run_all(lines(), "line")
-    assert shell.exit_status is ExitStatus.DONE
-    assert capsys.readouterr().err == ""
+    shell.run_all(lines(), "line", is_typed=is_typed)
+    expected = (0, "") if is_typed else (1, "interrupted: nothing was run from line 2 on\n")
+    assert (shell.exit_status, capsys.readouterr().err) == expected
 
 
 class Interrupted(tuple[str, ...]):

@@ -121,7 +121,7 @@ class ShellCommand(NamedTuple):
     starts_or_stops: bool = False
     """Whether it starts or stops servers. While it waits, their silence is no reason to show."""
     is_endless: bool = False
-    """Whether it runs until it is interrupted. Then the interruption is not a failure."""
+    """Whether it runs until it is interrupted, unless it gets --count. That is no failure."""
     has_low_priority: bool = False
     """An abbreviation that also fits another command means the other one: `sta` is `status`, not
     `start`.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, contextmanager, suppress
 from functools import cached_property
 from itertools import chain
 from threading import Timer
@@ -34,19 +34,34 @@ PROGRESS_DELAY_S = 1.0
 REASON_DELAY_S = 0.2
 
 
+def is_terminal(file: IO[str]) -> bool:
+    """Like `cmd` and `print`, this accepts an object that can only read or write."""
+    return hasattr(file, "isatty") and file.isatty()
+
+
 class _Stream:
     """Standard output or standard error. Plain lines are printed without loading `rich`."""
 
     def __init__(self, file: IO[str]) -> None:
         self.file = file
-        is_forced = "FORCE_COLOR" in os.environ or "TTY_COMPATIBLE" in os.environ
-        self.is_terminal = self.console.is_terminal if is_forced else file.isatty()
+
+    @cached_property
+    def is_terminal(self) -> bool:
+        return is_terminal(self.file)
 
     @cached_property
     def console(self) -> Console:
         from raftudp_shell.printing.rendering import console
 
         return console(self.file)
+
+    def styled(self, text: str, style: str) -> str:
+        """The text in a style such as `bold`, at a terminal or if a variable asks for colours."""
+        if not (self.is_terminal or "FORCE_COLOR" in os.environ or "TTY_COMPATIBLE" in os.environ):
+            return text
+        with self.console.capture() as captured:
+            self.console.out(text, style=style, end="")
+        return captured.get()
 
     def write(self, text: str) -> None:
         self.file.write(text)
@@ -71,7 +86,7 @@ class Output:
         self._results = _Stream(sys.stdout)
         self.results_file: Callable[[], IO[str]] = lambda: self._results.file
         """A program can replace the `stdout` of its shell at any time."""
-        self._errors = _Stream(sys.stderr)
+        self._messages = _Stream(sys.stderr)
         self._waiting: _Spinner | None = None
         self._is_line_open = False
         """Whether a long result ended within its `items`, because it could not all be read."""
@@ -81,6 +96,12 @@ class Output:
         if (file := self.results_file()) is not self._results.file:
             self._results = _Stream(file)
         return self._results
+
+    @property
+    def _errors(self) -> _Stream:
+        if sys.stderr is not self._messages.file:  # as within `redirect_stderr`
+            self._messages = _Stream(sys.stderr)
+        return self._messages
 
     @contextmanager
     def with_pager(
@@ -163,9 +184,11 @@ class Output:
 
     def _show_long(self, result: LongResult) -> None:
         """Print a result while it is read. What is read before the first line may take long."""
-        layout = TableLayout(PIPE_WIDTH, is_terminal=False)
-        if self.is_terminal:
-            layout = TableLayout(self.width(), head=self._highlighted)
+        layout = TableLayout(
+            self.width() if self.is_terminal else PIPE_WIDTH,
+            is_terminal=self.is_terminal,
+            head=lambda text: self._out.styled(text, "bold"),
+        )
         texts = iter(result.json_texts if self._as_json else result.texts(layout))
         if result.is_raw and self.is_terminal:
             texts = map(visible_lines, texts)
@@ -186,10 +209,6 @@ class Output:
                 self._out.write(text)
             self._is_line_open = self._as_json and not text.endswith("\n")
 
-    def _highlighted(self, text: str) -> str:
-        """The text in bold, if the terminal can print it."""
-        return text if self._out.console.color_system is None else f"\x1b[1m{text}\x1b[0m"
-
     def error(self, message: str, *, place: str = "") -> None:
         """Print an error on standard error."""
         self._say(message, f"{place or 'Error'}: ")
@@ -205,7 +224,19 @@ class Output:
 
             print_text(text, self._errors.console, head)
         else:
-            self._errors.write(f"{head}{text}\n")
+            self._errors.write(f"{self._errors.styled(head, 'bold red')}{text}\n")
+
+    def ask(self, answers: IO[str], question: str) -> str:
+        """Read an answer without the line editor. Empty after Ctrl-C or Ctrl-D."""
+        self.end_progress()
+        stream = self._out if self.is_terminal else self._errors
+        answer = ""
+        with suppress(KeyboardInterrupt):
+            stream.write(question)
+            answer = answers.readline()
+        if not answer:
+            stream.write("\n")
+        return answer.removesuffix("\n")
 
     def new_line(self) -> None:
         """End the line of the prompt, after Ctrl-C and Ctrl-D."""

@@ -19,7 +19,8 @@ OVERVIEW_WIDTH_MINIMUM = 60
 """In a narrower terminal, tables of servers have fewer columns."""
 _UNLIMITED_WIDTH = 100_000
 """In a pipe, nothing is wrapped, so that `grep` finds it."""
-_TRAILING_SPACES = re.compile(" +$", re.MULTILINE)
+_TRAILING_SPACES = re.compile(r" (?: |\x1b\[[\d;]*m)*+$", re.MULTILINE)
+"""With the changes of style among them."""
 _COMMAND = re.compile(
     r"^(kubectl \w+|(\S*/|'.*/)?raftudp'? [\w-]+) .*[^.:]$|"
     r"(?<![`'])(kubectl exec (-n \S+ )?-ti \S+ -- )?"
@@ -53,7 +54,7 @@ def rendered(part: RenderableType, console: Console) -> str:
             print_text(part, console)
         else:
             console.print(part)
-    return _TRAILING_SPACES.sub("", captured.get())
+    return _TRAILING_SPACES.sub(lambda end: end[0].replace(" ", ""), captured.get())
 
 
 def print_text(text: str, console: Console, head: str = "") -> None:
@@ -83,6 +84,9 @@ def console(stream: IO[str]) -> Console:
             environment.pop(name, None)
     return Console(
         file=stream,
+        # With FORCE_COLOR, rich would take a file for a terminal. It only gets the colours.
+        force_terminal=is_terminal,
+        color_system="standard" if Console(file=stream).color_system else None,
         width=None if has_width else _UNLIMITED_WIDTH,
         markup=False,
         highlight=False,

@@ -91,9 +91,8 @@ def _run_directly(given: ProgramArguments, name: str) -> ExitStatus | None:
     if not as_json and JSON.name not in given.words:
         if (status := _answer_without_cluster(given.words, name)) is not None:
             return status
-    timeout = options.get("--timeout") or os.getenv("RAFTUDP_TIMEOUT")
     try:
-        timeout_s = float(timeout or TIMEOUT_S)
+        timeout_s = float(options.get("--timeout") or os.getenv("RAFTUDP_TIMEOUT") or TIMEOUT_S)
         connection = connection_in(given)
         if not 0 < timeout_s <= TIMEOUT_OPTION_S_MAXIMUM:
             return None
@@ -103,8 +102,7 @@ def _run_directly(given: ProgramArguments, name: str) -> ExitStatus | None:
     cluster = [f"{option}={value}" for option, value in options.items() if value is not None]
     typed = () if name == _SHELL else (*name.split(), *cluster)
     commands = [words_of(given.words)]
-    given_s = timeout_s if timeout else None
-    return run_connected(client, connection, given_s, commands, as_json=as_json, program=typed)
+    return run_connected(client, connection, timeout_s, commands, as_json=as_json, program=typed)
 
 
 def connection_in(given: ProgramArguments) -> ConnectionSettings:

@@ -13,7 +13,6 @@ from raftudp.errors import RaftudpError
 from raftudp_shell.parsing.arguments import CommandCall, WrongUsage
 from raftudp_shell.printing.command_results import CommandResult, ExitStatus, FailedCommand
 from raftudp_shell.printing.output import Output
-from raftudp_shell.program.session import ask_user
 from raftudp_shell.running.commands import export
 from raftudp_shell.running.signals import ending_by_signals
 from raftudp_shell.running.value_files import input_once
@@ -29,7 +28,7 @@ def run_export(call: CommandCall, *, as_json: bool) -> ExitStatus:
         return ExitStatus.WRONG_USAGE
     output = Output(as_json=as_json)
     can_ask = sys.stdin.isatty() and sys.stdout.isatty() and not as_json
-    ask = partial(ask_user, output) if can_ask else None
+    ask = partial(output.ask, sys.stdin) if can_ask else None
     streams = export.Streams(output.note, ask, input_once(), output.show)
     try:
         with ending_by_signals(), output.progress("reading the backup (Ctrl-C interrupts it)"):

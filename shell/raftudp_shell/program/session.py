@@ -45,7 +45,7 @@ def connect(connection: ConnectionSettings, timeout_s: float) -> Client:
 def run_connected(
     client: Client,
     connection: ConnectionSettings,
-    timeout_s: float | None,
+    timeout_s: float,
     commands: Sequence[str | Words],
     *,
     as_json: bool,
@@ -82,30 +82,30 @@ def run_shell(
     processes: ProcessManager | None = None,
     controls: Controls | None = None,
     places: Places = NOWHERE,
-    timeout_s: float | None = None,
+    timeout_s: float = TIMEOUT_S,
 ) -> ExitStatus:
     """Run the commands, or those from standard input. Returns the exit status.
 
     `named`: the addresses of servers whose names are known. `encoding`: the encoding of standard
     input, if it is not UTF-8, or UTF-16 with a byte-order mark. `processes` and `controls`: add the
-    commands of `raftudp up`. `places` and `program`: for recommended commands. `timeout_s`: None
-    if the user has given none.
+    commands of `raftudp up`. `places` and `program`: for recommended commands.
     """
     start_collecting()
     if processes is not None:
         places = places._replace(prompt=Prompt.SHELL_OF_UP, programs=programs_directory())
-    has_screen = sys.stdin.isatty() and sys.stdout.isatty() and not as_json
-    can_ask = has_screen and all(isinstance(command, Words) for command in commands)  # no -c
+    can_ask = sys.stdin.isatty() and not as_json
+    has_screen = can_ask and sys.stdout.isatty()
+    if commands:
+        can_ask = has_screen and all(isinstance(command, Words) for command in commands)  # no -c
     output, servers = Output(as_json=as_json), Servers(client, named, processes, controls)
     context = context_of(client, output, servers, with_start=processes is not None)._replace(
         processes=processes,
         controls=controls,
         places=places,
-        ask=partial(ask_user, output) if can_ask else None,
+        ask=partial(output.ask, sys.stdin) if can_ask else None,
         read_input=input_once() if commands else None,
         take_screen=output.whole_screen if has_screen else None,
-        timeout_s=timeout_s or TIMEOUT_S,
-        is_timeout_given=timeout_s is not None,
+        timeout_s=timeout_s,
         program=program,
     )
     shell = Shell.with_context(context, output)
@@ -122,7 +122,7 @@ def run_shell(
         return shell.exit_status
     try:
         lines = read_lines(cast("Chunks", sys.stdin.buffer), encoding)
-        shell.run_all(joined_lines(lines), "line")
+        shell.run_all(joined_lines(lines), "line", is_typed=sys.stdin.isatty())
     except TextError as error:
         output.error(f"standard input can't be read ({error}); {ENCODING_ADVICE}")
         return max(shell.exit_status, ExitStatus.WRONG_USAGE)
@@ -130,15 +130,3 @@ def run_shell(
         output.error(f"standard input can't be read ({error.strerror})")
         return max(shell.exit_status, ExitStatus.FAILED)
     return shell.exit_status
-
-
-def ask_user(output: Output, question: str) -> str:
-    """Read the answer to the question of a single command. Empty after Ctrl-C or Ctrl-D."""
-    output.end_progress()
-    try:
-        sys.stdout.write(question)  # `input` would write it to standard error
-        sys.stdout.flush()
-        return input()
-    except (EOFError, KeyboardInterrupt):
-        output.new_line()
-        return ""

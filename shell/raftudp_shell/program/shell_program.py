@@ -79,6 +79,4 @@ def main(
     except (ConfigurationError, ClientError) as error:
         raise WrongSettings(str(error)) from error
     lines: Sequence[str | Words] = [*commands, words_of(words)] if words else commands
-    source = click.get_current_context().get_parameter_source("timeout")
-    given_s = None if source is click.core.ParameterSource.DEFAULT else timeout
-    sys.exit(run_connected(client, connection, given_s, lines, as_json=as_json, encoding=encoding))
+    sys.exit(run_connected(client, connection, timeout, lines, as_json=as_json, encoding=encoding))

@@ -8,7 +8,8 @@ from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, NamedTuple
 
 from raftudp.client.calls import TIMEOUT_S
-from raftudp.diagnosis.places import NOWHERE, Places
+from raftudp.client.client_base import settings_of
+from raftudp.diagnosis.places import NOWHERE, Places, Prompt
 from raftudp.errors import NotDone
 from raftudp_shell.parsing.arguments import YES, Node, WrongUsage
 from raftudp_shell.parsing.command_table import command_tree
@@ -65,8 +66,20 @@ class CommandContext(NamedTuple):
     """The name of the running command as the user chose it: `get` or `submit read`."""
     controls: Controls | None = None
     """Only under `raftudp up`. The live page uses the same object."""
-    is_timeout_given: bool = False
-    """Whether the user has chosen `timeout_s`. Otherwise changes of members wait longer."""
+
+    def with_client(self, client: Client) -> CommandContext:
+        """The context for a program's own client. It knows nothing of an earlier cluster."""
+        servers = Servers(client, {}, None)
+        places, timeout_s = settings_of(client)
+        if self.places.prompt is Prompt.SHELL:
+            places = places._replace(prompt=Prompt.SHELL, programs=self.places.programs)
+        return self._replace(
+            client=client,
+            servers=servers,
+            lookups=Lookups(client, servers),
+            places=places,
+            timeout_s=timeout_s,
+        )
 
     def in_terminal(self) -> str:
         """`raftudp` and its options, as they reach this cluster from another terminal."""

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import TypeAlias
 
+from raftudp.client.blocking_client import Client
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.common.user_text import unusual_characters
 from raftudp.errors import NotDone, OutcomeUnknown, RaftudpError
@@ -50,6 +51,8 @@ class Runner:
     def __init__(self, context: CommandContext, output: Output) -> None:
         self.context = context
         self.output = output
+        self.wanted_client: Callable[[], Client | None] = lambda: self.context.client
+        """A program can replace the `client` of its shell at any time."""
         self.status = ExitStatus.DONE
         """The highest exit status of the commands so far."""
         self.was_interrupted = False
@@ -86,6 +89,7 @@ class Runner:
         try:
             yield
         except RaftudpError as error:
+            self.follow_client()
             status = ExitStatus.UNKNOWN if isinstance(error, OutcomeUnknown) else ExitStatus.FAILED
             self._finish(FailedCommand(self._text_of(error), status), {})
         except (KeyboardInterrupt, Ended) as interruption:
@@ -103,9 +107,15 @@ class Runner:
 
     def run(self, name: str, arguments: str, code: CommandCode) -> bool:
         """Run a command and print its result. Returns True if the shell ends."""
+        self.follow_client()
         # Advice quotes the line as it was typed, unless a subclass has changed it.
         parsed = self._parsed(self._typed.get((name, arguments), f"{name} {arguments}"))
         return parsed is not None and self._finish(parsed, code)
+
+    def follow_client(self) -> None:
+        """Continue with the client that the shell names now."""
+        if (client := self.wanted_client()) is not None and client is not self.context.client:
+            self.context, self._epoch = self.context.with_client(client), None
 
     def refuse(self, line: str) -> None:
         """Print why a line is no command."""
@@ -114,9 +124,10 @@ class Runner:
             parsed = FailedCommand("this command is not available here", ExitStatus.WRONG_USAGE)
         self._finish(parsed, {})
 
-    def skip_rest(self, which: str) -> None:
-        """Called when an interruption has kept lines from running."""
-        self.output.note(f"interrupted: nothing was run{which}")
+    def end_unfinished(self, next_place: str) -> None:
+        """Called when an interruption has ended a script. `next_place`: such as `line 3`."""
+        rest = f": nothing was run from {next_place} on" if next_place else ""
+        self.output.note(f"interrupted{rest}")
         self.status = max(self.status, ExitStatus.FAILED)
 
     def _finish(self, parsed: CommandCall | HelpWanted | FailedCommand, code: CommandCode) -> bool:
@@ -145,6 +156,8 @@ class Runner:
         """Follow a restarted `raftudp up`. Returns an error if it has ended."""
         if call.command.full_words in (("help",), ("exit",)):
             return None
+        if self.wanted_client() is None:
+            return self._failed(call, "not done: the shell's `client` is None", ExitStatus.FAILED)
         try:
             places = places_after_restart(self.context.client, self.context.places)
         except NotDone as error:
@@ -247,7 +260,8 @@ class Runner:
                 return function(context, *call.values, **call.options)
         except (KeyboardInterrupt, Ended) as interruption:
             self._note_interruption(interruption)
-            return CommandResult() if call.command.is_endless else self._interrupted(call, function)
+            is_endless = call.command.is_endless and "count" not in call.options
+            return CommandResult() if is_endless else self._interrupted(call, function)
         except OutcomeUnknown as error:
             text = self._text_of(error)
             return self._failed(call, text, ExitStatus.UNKNOWN, error.request_id or None)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import sys
+from contextlib import redirect_stderr
 from importlib import import_module
 from pathlib import Path
 
@@ -170,6 +171,32 @@ def test_the_example_of_the_guide_at_a_terminal(
             terminal.send(keys)
             terminal.expect(answer)
         assert terminal.wait() == 0
+
+
+def test_commands_use_the_client_that_the_shell_names(other: Client, tmp_path: Path) -> None:
+    with RealCluster(tmp_path, 1) as cluster, cluster.client(timeout=TIMEOUT_S) as second:
+        shell = Shell(other)
+        for client in (other, second):
+            client.put("a", "1")
+        first_servers = printed(shell, "servers")
+        shell.client = None
+        assert printed(shell, "del a") == "" and shell.exit_status == 1
+        shell.client = second
+        printed(shell, "del a")
+        assert other.get("a") and not second.get("a")
+        assert first_servers != printed(shell, "servers") == printed(Shell(second), "servers")
+
+
+def test_errors_follow_standard_error(other: Client) -> None:
+    shell = Shell(other)
+    with redirect_stderr(io.StringIO()) as errors:
+        shell.onecmd("nonsense")
+    assert "nonsense" in errors.getvalue()
+
+
+def test_parseline_names_each_spelling_of_a_write(other: Client) -> None:
+    names = {Shell(other).parseline(f"{word} a 1")[0] for word in ("PUT", "pu", "write")}
+    assert names == {"put"}
 
 
 def test_the_old_paths_give_the_same_modules() -> None:

@@ -18,6 +18,7 @@ from raftudp.client import calls, many_keys
 from raftudp.client.keys import Keyspace
 from raftudp.limits import VALUE_BYTES_MAXIMUM
 from raftudp_shell.running.commands import export
+from tests.shell.fakes import as_at_a_terminal
 from tests.suites.integration import test_shell_revisions
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment
 from tests.suites.integration.test_shell_revisions import Shell
@@ -123,7 +124,7 @@ def test_a_transaction_names_the_keys_that_now_stay(
     shell: Shell, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """At a terminal, as the commands for one key do."""
-    monkeypatch.setenv("FORCE_COLOR", "1")
+    as_at_a_terminal(monkeypatch)
     monkeypatch.setattr("raftudp_shell.running.lifetimes.EXPIRY_HINT_TIMEOUT_S", TIMEOUT_S)
     shell("put a 1 --ttl 600", "submit transaction 'write b 2' 'write a 2'")
     assert "'a'" in shell.errors and "'b'" not in shell.errors

@@ -50,7 +50,11 @@ LATER_FILES = {
     },
 }
 """By release: its files that the previous release lacks."""
-_SINCE_0_11_0 = {
+_SINCE_0_11_1 = {
+    # These tests fake a terminal.
+    'setenv("FORCE_COLOR", "1")': 'setattr("raftudp_shell.printing.output.is_terminal", bool)',
+}
+_SINCE_0_11_0 = _SINCE_0_11_1 | {
     "raftudp_shell.line_runner import Runner": "raftudp_shell.shell import Shell",
     "Runner(context": "Shell.with_context(context",
     'runner.run("': 'runner.onecmd("',
@@ -59,10 +63,23 @@ _SINCE_0_11_0 = {
     "runner.status": "runner.exit_status",
     '"is new", "leader")': '"is new")',
 }
-MOVED = {"0.10.0": _SINCE_0_11_0, "0.11.0": _SINCE_0_11_0}
+MOVED = {"0.10.0": _SINCE_0_11_0, "0.11.0": _SINCE_0_11_0, "0.11.1": _SINCE_0_11_1}
 """By release: replacements in the old tests, for internal names that were moved or deleted."""
+_UP_TO_0_11_1 = {
+    "shell/test_runner.py::test_an_interruption_between_two_lines_is_an_end_of_input": (
+        "expects that an interrupted script succeeds"
+    ),
+}
 EXCEPTIONS: dict[str, dict[str, str]] = {
+    "0.11.1": {
+        **_UP_TO_0_11_1,
+        "shell/test_membership.py::test_a_given_timeout_replaces_that_of_the_client": (
+            "expects a timeout that ends before the leader's refusal"
+        ),
+    },
+    "0.11.0": _UP_TO_0_11_1,
     "0.10.0": {
+        **_UP_TO_0_11_1,
         "client/test_typed_updates.py"
         "::test_a_changed_copy_of_an_item_has_the_fields_of_its_position": (
             "expects that items are matched by position or similarity"
@@ -102,7 +119,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         "::test_a_fork_while_another_thread_imports_for_its_first_call": (
             "expects imports on first use"
         ),
-    }
+    },
 }
 """By release: the tests that are not run (`client/test_x.py::test_y`), each with its reason."""
 NEW_WARNINGS = {"0.10.0": ["the function of `update` returned None"]}

@@ -37,10 +37,10 @@ class TerminalSession:
         self._keyboard = Keyboard(self._terminal.descriptor)
         self._history = SharedHistory(self._output.note)
         self._loses_keys = context.processes is not None and not context.processes.has_disks
-        suggestions = Suggestions(
+        self._suggestions = Suggestions(
             context.command_tree, context.lookups, choices, loses_keys=self._loses_keys
         )
-        self._editor = LineEditor(self._terminal, self._keyboard, self._history, suggestions)
+        self._editor = LineEditor(self._terminal, self._keyboard, self._history, self._suggestions)
         self._is_leaving = False
         """Whether the last key was Ctrl-C on an empty line."""
 
@@ -74,6 +74,8 @@ class TerminalSession:
 
     def read(self, prompt: str) -> InputLine:
         """The next command. Ctrl-D ends the input, and so does Ctrl-C twice on an empty line."""
+        self._runner.follow_client()
+        self._suggestions.lookups = self._runner.context.lookups
         if self._runner.was_interrupted:
             self._runner.was_interrupted = False
             self._keyboard.discard()

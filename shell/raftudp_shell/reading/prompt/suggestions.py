@@ -40,7 +40,7 @@ class Suggestions:
         """`loses_keys`: the data of the cluster ends with this shell."""
         self._loses_keys = loses_keys
         self._root = root
-        self._lookups = lookups
+        self.lookups = lookups
         self._choices = choices
 
     def hint(self, line: str) -> str:
@@ -79,7 +79,7 @@ class Suggestions:
 
     def completions(self, line: str) -> list[Completion]:
         """The choices for the last word, with their help. It may wait a second for the cluster."""
-        lookups = self._lookups
+        lookups = self.lookups
         before, word = last_word(line)
         if (choices := self._choices(line)) is None:
             start, texts = complete(self._root, line, lookups.names, lookups.keys, lookups.leases)

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from rich.table import Table
 
+from raftudp.client.calls import MEMBER_TIMEOUT_S
 from raftudp.client.inspection.directory import numbers_in_order
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.results import ServerReport
@@ -139,8 +140,8 @@ def remove(context: CommandContext, name: str, *, yes: str = "") -> CommandResul
 
 
 def _timeout(context: CommandContext) -> dict[str, float]:
-    """By default, these calls wait long enough for the leader's reason of a refusal."""
-    return {"timeout": context.timeout_s} if context.is_timeout_given else {}
+    """A shorter timeout would end before the leader refuses, and leave the outcome unknown."""
+    return {"timeout": context.timeout_s} if context.timeout_s > MEMBER_TIMEOUT_S else {}
 
 
 def _tolerated(voters: int) -> str:
