@@ -19,7 +19,7 @@ OVERVIEW_WIDTH_MINIMUM = 60
 """In a narrower terminal, tables of servers have fewer columns."""
 _UNLIMITED_WIDTH = 100_000
 """In a pipe, nothing is wrapped, so that `grep` finds it."""
-_TRAILING_SPACES = re.compile(r" (?: |\x1b\[[\d;]*m)*+$", re.MULTILINE)
+_TRAILING_SPACES = re.compile(r" (?: |\x1b\[[\d;]*m)*$", re.MULTILINE)
 """With the changes of style among them."""
 _COMMAND = re.compile(
     r"^(kubectl \w+|(\S*/|'.*/)?raftudp'? [\w-]+) .*[^.:]$|"
