@@ -492,6 +492,9 @@ class Shell(cmd.Cmd):
                 return False
             text = self.precmd(line.text)
             stop = self.postcmd(self.onecmd(text), text)
+        if self._runner.was_interrupted and self.cmdqueue:
+            self.cmdqueue.clear()
+            self._runner.end_unfinished("the next queued line")
         self.stdout.flush()
         return stop
 
@@ -499,6 +502,8 @@ class Shell(cmd.Cmd):
         while self.cmdqueue:
             if self._run_line(InputLine(self.cmdqueue.pop(0))):
                 return True
+            if self._runner.was_interrupted:
+                return self._session is None  # only a prompt goes on after Ctrl-C
         return False
 
     def _can_edit_lines(self) -> bool:

@@ -12,6 +12,7 @@ from datetime import timedelta
 from functools import partial
 from itertools import count
 from math import inf
+from types import FrameType
 from typing import TYPE_CHECKING, Final, Generic, TypeAlias, TypeVar
 from weakref import ref
 
@@ -70,6 +71,7 @@ _OWN_CALLS: Final[ContextVar[tuple[AcquireCall, ...]]] = ContextVar("acquire", d
 They are not kept by thread, because a thread of a pool has many callers.
 """
 _ORDER: Final = count()
+_POOL: Final = "concurrent.futures.thread"
 
 
 class NothingToRelease(ClientError, RuntimeError):
@@ -297,9 +299,8 @@ class AcquireCall:
     def lost_to(self, job: KeeperJob | None) -> bool:
         return job is not None and self.holder is not None and self.holder() is job
 
-    def was_poll_of_another_job(self) -> bool:
-        """A False from `acquire` counts only within the pool's job that got it."""
-        return self.is_poll and self.pool_job not in (None, _pool_job())
+    def was_in_another_job(self) -> bool:
+        return self.pool_job not in (None, _pool_job())
 
 
 class LockObject(NotCopied, Generic[KeeperT, HeldT]):
@@ -397,8 +398,9 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         return call if call and call.lacks_lock and call.has_ended() else None
 
     def _counting_failure(self) -> AcquireCall | None:
+        """A False from `acquire` counts only within the pool's job that got it."""
         call = self._failed_call()
-        return None if call is None or call.was_poll_of_another_job() else call
+        return None if call and call.is_poll and call.was_in_another_job() else call
 
     def _is_holder(self) -> bool:
         return (job := self._running_job) is not None and job.caller is self._caller()
@@ -449,10 +451,17 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
             raise
         return True
 
-    def _may_release(self, pool_job: object | None = None) -> bool:
-        """False, or an error, if this call of `release` belongs to an `acquire` that has failed."""
+    def _may_release(self, *, is_whole_job: bool = False) -> bool:
+        """False, or an error, if this call of `release` belongs to an `acquire` that has failed.
+
+        `is_whole_job`: whether a pool itself made the call, as after `pool.submit(lock.release)`.
+        """
         call, error = self._counting_failure(), sys.exception()
-        if call and pool_job not in (None, call.pool_job) and not call.lost_to(self._running_job):
+        if (
+            call
+            and (is_whole_job or call.was_in_another_job())
+            and not call.lost_to(self._running_job)
+        ):
             call = None  # it was an earlier job of this thread, and the holder has changed since
         if self._is_holder():
             if call is None or not self._is_from_acquire(error):
@@ -517,17 +526,28 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
             job.held.check_time()
 
 
+def _is_called_by_pool(frame: FrameType | None) -> bool:
+    caller = frame.f_back if frame else None
+    return caller is not None and caller.f_globals.get("__name__") == _POOL
+
+
 def _pool_job() -> object | None:
     """Identifies the job of a `ThreadPoolExecutor` in which the caller runs, if any. All jobs of a
     thread share one context, although they have different callers.
     """
     frame = inspect.currentframe()
     # Sentry, a decorator or a lambda puts further frames between the pool and the lock.
-    while frame is not None and frame.f_globals.get("__name__") != "concurrent.futures.thread":
+    while frame is not None and frame.f_globals.get("__name__") != _POOL:
         frame = frame.f_back
+    if frame is None:
+        return None
+    variables = frame.f_locals
+    if sys.version_info < (3, 13):  # a copy, which would keep a job with an error in a cycle
+        variables.pop("self", None)
     # The frame gets a mark, as debuggers do it (PEP 667). The frame itself would keep the job's
     # client alive, and its `id` is used again.
-    return None if frame is None else frame.f_locals.setdefault("raftudp_job", object())
+    mark: object = variables.setdefault("raftudp_job", object())
+    return mark
 
 
 class Lock(LockObject[ThreadKeeper, Held]):
@@ -556,7 +576,7 @@ class Lock(LockObject[ThreadKeeper, Held]):
         Any thread may release it, except a caller whose own `acquire` has failed, by an error or
         with False.
         """
-        if self._may_release(_pool_job()):
+        if self._may_release(is_whole_job=_is_called_by_pool(inspect.currentframe())):
             self.__exit__(None, None)
 
     async def _enter(self, who: LockUser, timeout: float | None) -> Held:

@@ -75,15 +75,16 @@ def read_value(
     *,
     is_exact: bool = False,
 ) -> bytes:
-    """The value in a file. `say` gets a message if it differs from the file's bytes, or if a
-    pipe had nothing.
+    """The value in a file. `say` gets a message if it differs from the file's bytes, or is
+    empty, as after a failed command in a pipe.
     """
     data = b"".join(read_chunks(name, read_input, _READ_BYTES, release_terminal))
     value = data if is_exact else as_utf8(data)
     if len(value) > VALUE_BYTES_MAXIMUM:
         raise NotDone(f"{name} is larger than a value may be (1.5 MiB); nothing was written")
-    if not data and name == STANDARD_INPUT:
-        say("Warning: standard input was empty, so the value is empty. Check the command before it")
+    if not data:
+        source = "standard input" if name == STANDARD_INPUT else name
+        say(f"Warning: {source} was empty, so the value is empty")
     if value != data:
         say(
             f"{name} is text with a byte-order mark; it is stored as UTF-8 without the mark."

@@ -187,6 +187,18 @@ def test_commands_use_the_client_that_the_shell_names(other: Client, tmp_path: P
         assert first_servers != printed(shell, "servers") == printed(Shell(second), "servers")
 
 
+def test_ctrl_c_ends_the_queued_lines_and_the_script(other: Client) -> None:
+    class Queueing(Shell):
+        def do_play(self, _: str) -> None:
+            self.cmdqueue += ["wait", "put a 1"]
+
+        def do_wait(self, _: str) -> None:
+            raise KeyboardInterrupt
+
+    (shell := Queueing(other)).run_all(["play", "put a 2"])
+    assert other.get("a") is None and not shell.cmdqueue and shell.exit_status
+
+
 def test_errors_follow_standard_error(other: Client) -> None:
     shell = Shell(other)
     with redirect_stderr(io.StringIO()) as errors:

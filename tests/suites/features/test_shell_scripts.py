@@ -67,3 +67,12 @@ def test_typed_commands_ask_without_a_screen(
         terminal.sendline("yes\nexit")
         terminal.expect(pexpect.EOF)
         assert terminal.wait() == 0 and other.get("app/a") is None
+
+
+def test_json_asks_nothing_at_a_terminal(other: Client, settings: dict[str, str]) -> None:
+    other.put("app/a", "1")
+    command = ["-m", "raftudp", "shell", "--json"]
+    with pexpect.spawn(sys.executable, command, env=settings, timeout=4 * TIMEOUT_S) as terminal:
+        terminal.sendline("del --prefix app/\nexit")
+        terminal.expect(pexpect.EOF)
+        assert terminal.wait() == 0 and other.get("app/a") is None

@@ -183,6 +183,9 @@ def test_a_thread_that_was_turned_away_frees_no_later_holder(
         other.release()
         with pytest.raises(RuntimeError, match="own `acquire` has failed"):
             lock.release()
+        if threading.current_thread() is threading.main_thread():
+            with pytest.raises(RuntimeError, match="own `acquire` has failed"):
+                asyncio.run(asyncio.to_thread(lambda: Lock.release(lock)))
         assert lock.locked() and taken(servers)
         pool.submit(lock.release).result()
 
@@ -194,6 +197,19 @@ def test_a_pool_thread_can_poll_and_release_for_different_callers(servers: Scrip
             assert lock.acquire() and not pool.submit(lock.acquire, False).result()
             pool.submit(release).result()
             assert not taken(servers)
+
+
+def test_a_failed_job_is_freed_without_the_collector(servers: ScriptedServers) -> None:
+    def job(_argument: object) -> None:
+        lock.acquire(False)
+        raise ValueError
+
+    with Client(servers.addresses, key=KEY) as client, (lock := client.lock("n", ttl=TTL_S)):
+        dropped = weakref.ref(argument := threading.Event())
+        with ThreadPoolExecutor(1) as pool:
+            pool.submit(job, argument)
+        del argument
+        assert dropped() is None
 
 
 UNDER_SENTRY = """
