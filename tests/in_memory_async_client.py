@@ -6,7 +6,7 @@ The clock of the cluster stands still, so no key expires before `InMemoryCluster
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 from raftudp import AsyncClient
@@ -30,9 +30,15 @@ Fault = Callable[[Any], Awaitable[None]]
 class InMemoryLink(Link):
     """A real session, whose datagrams go straight to the replicas."""
 
-    def __init__(self, replicas: InMemoryCluster, places: Any, wake: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        replicas: InMemoryCluster,
+        places: Any,
+        wake: Callable[[], None],
+        servers: Sequence[str] = (),
+    ) -> None:
         self._node_names = {node.address: node.name for node in replicas.nodes.values()}
-        super().__init__([*self._node_names], None, places, wake, lambda _: None)
+        super().__init__(servers or [*self._node_names], None, places, wake, lambda _: None)
         self._replicas, self._wake = replicas, wake
         port = len(replicas.receivers) + 1
         self._origin = Origin(("127.0.0.1", port), self._identity.instance_id)
@@ -83,8 +89,11 @@ class InMemoryAsyncClient(AsyncClient):
         self.after: Fault = no_fault
         """Runs on the way back."""
 
+    def new_link(self, wake: Callable[[], None]) -> Link:
+        return InMemoryLink(self.replicas, self._places, wake)
+
     def _start(self) -> Link:
-        self._open_link = lambda wake: InMemoryLink(self.replicas, self._places, wake)
+        self._open_link = self.new_link
         return super()._start()
 
     async def status(self, **_: Any) -> list[Any]:

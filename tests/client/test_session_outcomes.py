@@ -29,6 +29,7 @@ from raftudp.errors import (
 from raftudp.formats.encoding.records import decode_command
 from raftudp.formats.wire import client_messages as messages
 from raftudp.formats.wire.client_messages import (
+    NO_PROCESS,
     Answer,
     Hello,
     HelloAnswer,
@@ -231,6 +232,8 @@ def expiring(world: World, answers: int) -> None:
 
     def script(write: Write) -> list[Answer] | None:
         if decode_command(write.commands[0]).client_id != b"client-id-000000":
+            return None
+        if write.process == NO_PROCESS:  # a probe does not count
             return None
         return [] if next(numbers) < answers else [result_of(write, Outcome.SESSION_EXPIRED)]
 

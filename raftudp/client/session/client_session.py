@@ -53,6 +53,7 @@ from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
 from raftudp.client.session.timers import Deadlines, Timers
 from raftudp.client.session.writes import RECOVERED, RENEWALS, PendingWrite, Writes
 from raftudp.common.compat.releases import RECENT_PROTOCOL, is_too_old
+from raftudp.core.congestion.path import NEVER
 from raftudp.core.congestion.runs import Run
 from raftudp.core.store.commands import Outcome, Put, Transaction
 from raftudp.core.store.keys.commands import Increment, PlainPut, Txn
@@ -64,6 +65,7 @@ from raftudp.formats.wire.client_messages import (
     Ask,
     Called,
     CalledBatch,
+    Hello,
     HelloAnswer,
     Part,
     PartsArrived,
@@ -126,7 +128,7 @@ class Session:
             timers=self._timers,
             random=random,
             numbers=self._numbers,
-            send_hello=self._transport.send,
+            send_hello=self._send_hello,
             is_wanted=self._is_leader_wanted,
             on_leader=self._leader_changed,
             on_lost=self._give_up_leader,
@@ -152,6 +154,19 @@ class Session:
         self._watched: WatchedServers | None = None
         self._endings = LockEndings()
         self._read_ahead = ReadAhead(self._timers, self.submit, self._drop_own)
+
+    def _send_hello(self, address: str, hello: Hello, now_us: int) -> None:
+        server, early = self.roster.servers.get(address), self._response_timers.early
+        delivery = self._transport.send(address, hello, now_us)
+        if server is None or server.process is not None:
+            return  # only a new client repeats it: during an election, a crowd must not ask more
+
+        def repeat(now_us: int) -> None:
+            if self._search.leader is None and self._search.asked(hello.request):
+                early.repeat(server, delivery, now_us)
+
+        if (due_us := early.plan(server, delivery, now_us)) < NEVER:
+            self._timers.schedule(due_us, repeat)
 
     def _drop_own(self, handle: int) -> None:
         """End a request that reads ahead, without a result."""
@@ -283,12 +298,26 @@ class Session:
             case RequestRefused():
                 self._receive_refusal(source, answer, now_us)
             case _:
-                self._learn(server, source, answer, now_us)
-                if server is None or server.checked_process != source.process:
-                    if self._old_replicas.takes(server, source, answer, now_us):
-                        return
-                if request := self._requests.by_number.get(answer.request):
-                    request.receive(source, answer, now_us)
+                self._pass_answer(server, source, answer, answer.request, now_us)
+
+    def _pass_answer(
+        self,
+        server: KnownServer | None,
+        source: AnswerSource,
+        answer: Answer,
+        number: int,
+        now_us: int,
+    ) -> None:
+        self._learn(server, source, answer, now_us)
+        if server is None or server.checked_process != source.process:
+            if self._old_replicas.takes(server, source, answer, now_us):
+                return
+        if request := self._requests.by_number.get(number):
+            if timer := request.response_timer:
+                self._response_timers.early.receive(timer.server, timer.delivery, answer, now_us)
+            request.receive(source, answer, now_us)
+        else:
+            self._response_timers.early.receive_again(number, now_us)
 
     def _learn(
         self, server: KnownServer | None, source: AnswerSource, answer: Answer, now_us: int

@@ -58,6 +58,7 @@ class _Request:
         "deadline_us",
         "due_us",
         "handle",
+        "message",
         "number",
         "operation",
         "submitted_us",
@@ -78,6 +79,7 @@ class _Request:
         """When the ordinary session must take over."""
         self.asked_us: int | None = None
         """When it was sent, or None."""
+        self.message: messages.Request | None = None
         self.number = 0
         """The number in the answer: the sequence number of a write, or the number of a read."""
         self.attempt = 0
@@ -201,8 +203,9 @@ class FastPathSession(Session):
             request.number = next(self._numbers)
             get = GetRequest(request.number, operation.key)
             message = Read(stale=False, gets=(get,))
-        request.asked_us = now_us
-        request.due_us = min(now_us + self._response_timers.soonest_us, request.deadline_us)
+        request.asked_us, request.message, timers = now_us, message, self._response_timers
+        early_us = now_us + timers.early.calls.wait_us(type(message), now_us)
+        request.due_us = min(early_us, now_us + timers.soonest_us, request.deadline_us)
         return path.leader.address, cluster, message
 
     def receive_answer(self, source: AnswerSource, answer: Answer, now_us: int) -> None:
@@ -245,6 +248,8 @@ class FastPathSession(Session):
         seen.highest = max(seen.highest, revision)
         leader.answered_us, leader.unanswered_count = now_us, 0
         self._response_timers.answered(leader, request.asked_us)
+        calls = self._response_timers.early.calls
+        calls.note_answer(type(request.message), request.asked_us, now_us)
         self._request = None
         self._completions.append((request.handle, value))
         return True
@@ -285,12 +290,14 @@ class FastPathSession(Session):
         self._deadlines.add(handle, request.deadline_us)
         if request.asked_us is None:
             self._start(handle, operation, submitted_us)
-        elif not isinstance(operation, Get):
-            asked = SentRequest(path.leader, request.number, request.asked_us)
+            return
+        delivery = Delivery(request.message, path.sender[2], request.asked_us)
+        if not isinstance(operation, Get):
+            asked = SentRequest(path.leader, request.number, delivery)
             self._writes.take_over(handle, operation, submitted_us, asked, request.attempt)
         else:
             submission = Submission(self._requests, handle, submitted_us)
             get = PendingGet(submission, operation, self._gets, request.number)
             assert get.window is not None
             get.window.take_over(get)
-            expect_answers([get], path.leader, Delivery(request.asked_us), request.asked_us)
+            expect_answers([get], path.leader, delivery, request.asked_us)

@@ -107,7 +107,7 @@ class PendingLockWait(PendingRequest):
     ) -> None:
         """Ask again if that can help."""
         server, reason = self._server, answer.reason
-        if server is None:
+        if server is None or self.response_timer is None:  # an early repetition is refused too
             return
         self.note_refusal(server, reason)
         if reason in PERMANENT:

@@ -161,6 +161,9 @@ class PendingQuestion(PendingRequest):
         roster, timer, reason = self.requests.roster, self.response_timer, answer.reason
         if timer is None or roster.server_of(source) not in (None, timer.server):
             return  # another server was asked since
+        if self.is_pausing and reason in RETRY_LATER:
+            return  # an early repetition is refused too
+        timer.delivery.request = None
         server, is_on_store = timer.server, self.kind.scope is Scope.STORE
         self.note_refusal(server, reason)
         # The refusal named the new recovery epoch, so the next message names it too.

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from functools import cached_property
 from itertools import count
 from random import Random
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftudp.client.session.pulled_parts import PulledParts
 from raftudp.client.session.request_table import Scope, scope_of
@@ -19,7 +19,9 @@ from raftudp.formats.wire.codec import encode_request
 from raftudp.formats.wire.compat.parts import FIRST_TRANSFER, PartReceiver, Unacknowledged
 from raftudp.formats.wire.part_sender import OutgoingParts, PartSender
 from raftudp.formats.wire.parts import first_part
-from raftudp.limits import TRANSFER_BYTES_PER_PEER_MAXIMUM, TRANSFER_SILENCE_US
+from raftudp.limits import KIB, TRANSFER_BYTES_PER_PEER_MAXIMUM, TRANSFER_SILENCE_US
+
+REPEATED_BYTES_MAXIMUM: Final = 8 * KIB
 
 
 class Outgoing(NamedTuple):
@@ -38,10 +40,13 @@ class Outgoing(NamedTuple):
 class Delivery:
     """A request that was sent to one server, by default in one datagram."""
 
-    __slots__ = ("_sent_us",)
+    __slots__ = ("_sent_us", "cluster", "request")
 
-    def __init__(self, now_us: int) -> None:
+    def __init__(self, request: Request | None, cluster: Cluster | None, now_us: int) -> None:
         self._sent_us = now_us
+        self.request = request
+        """For an early repetition. None if it is too large for one, or needs none any more."""
+        self.cluster = cluster
 
     @property
     def progress_us(self) -> int:
@@ -77,8 +82,16 @@ class Delivery:
 class _PartedDelivery(Delivery):
     __slots__ = ("_message", "_sender")
 
-    def __init__(self, sender: PartSender, message: OutgoingParts, now_us: int) -> None:
-        super().__init__(now_us)
+    def __init__(
+        self,
+        sender: PartSender,
+        message: OutgoingParts,
+        request: Request,
+        cluster: Cluster | None,
+        now_us: int,
+    ) -> None:
+        is_short = message.size_bytes <= REPEATED_BYTES_MAXIMUM
+        super().__init__(request if is_short else None, cluster, now_us)
         self._sender = sender
         self._message = message
 
@@ -173,14 +186,14 @@ class RequestTransport:
         body = self._encode(request)
         if len(body) <= budget:
             self._out.append(Outgoing(server, body, cluster, request))
-            return Delivery(now_us)
+            return Delivery(request, cluster, now_us)
         sender = self._senders.get(server)
         if sender is None:
             sender = self._senders[server] = PartSender(budget)
         self._resize(sender, budget, now_us)
         transfer = next(self._numbers)
         self._clusters[transfer] = cluster
-        return _PartedDelivery(sender, sender.add(transfer, body, now_us), now_us)
+        return _PartedDelivery(sender, sender.add(transfer, body, now_us), request, cluster, now_us)
 
     def _resize(self, sender: PartSender, body_bytes: int, now_us: int) -> None:
         if sender.body_bytes != body_bytes:

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from random import Random
 from typing import NamedTuple
 
+from raftudp.client.session.early_requests import EarlyRequests
 from raftudp.client.session.leadership import LeaderSearch
 from raftudp.client.session.request_transport import Delivery, RequestTransport
 from raftudp.client.session.roster import KnownServer
@@ -19,7 +20,7 @@ class SentRequest(NamedTuple):
     server: KnownServer
     number: int
     """The sequence number of a write."""
-    when_us: int
+    delivery: Delivery
 
 
 class ResponseTimer:
@@ -62,9 +63,23 @@ class ResponseTimer:
     def cancel(self) -> None:
         """Stop waiting, and send no more parts of the request."""
         self.delivery.cancel()
+        self._shared.early.note_end(self.server, self.delivery)
+        self.delivery.request = None
         if self._timer is not None:
             self._timer.cancel()
             self._end()
+
+    def start(self, now_us: int) -> None:
+        early_us = self._shared.early.plan(self.server, self.delivery, now_us)
+        if early_us < now_us + self._wait_us:
+            self._timer = self._shared.timers.schedule(early_us, self._repeat_early)
+        else:
+            self.wait_until(now_us + self._wait_us)
+
+    def _repeat_early(self, now_us: int) -> None:
+        if now_us < self.delivery.progress_us + self._wait_us:
+            self._shared.early.repeat(self.server, self.delivery, now_us)
+        self._check(now_us)
 
     def wait_until(self, when_us: int) -> None:
         """Check at this time for an answer."""
@@ -88,6 +103,7 @@ class ResponseTimer:
             self.wait_until(now_us + wait_us)
         else:
             on_timeout, self.checked_us = self._on_timeout, now_us
+            delivery.request = None
             self._end()
             on_timeout()
 
@@ -125,6 +141,7 @@ class ResponseTimers:
         self.timers = timers
         self.transport = transport
         self.search = search
+        self.early = EarlyRequests(transport)
         self._random = random
         self._round_trips = RoundTrips()
 
@@ -154,7 +171,7 @@ class ResponseTimers:
         response_timer = ResponseTimer(
             self, server, delivery, wait_us, on_timeout, is_held=held_us > 0
         )
-        response_timer.wait_until(now_us + wait_us)
+        response_timer.start(now_us)
         return response_timer
 
     @property

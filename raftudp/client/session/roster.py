@@ -64,6 +64,8 @@ class KnownServer:
         self.answered_us: int | None = None
         self.unanswered_count = 0
         """Requests in a row that were not answered."""
+        self.repeated_us = 0
+        """When it last got an early repetition."""
         self.told_cluster: Cluster | None = None
         """The cluster of its latest answer."""
         self.told_leader: LeaderHint | None = None

@@ -30,6 +30,7 @@ from raftudp.client.results import (
     Value,
     Written,
 )
+from raftudp.client.session.early_requests import PROBE_OFFSET
 from raftudp.client.session.feature_gate import FeatureGate, FeatureRequest
 from raftudp.client.session.pending import PendingOperation, PendingRequests
 from raftudp.client.session.refusals import (
@@ -392,14 +393,14 @@ class Writes:
         attempt: int,
     ) -> None:
         """Add a write that was already sent in the idle session."""
-        server, sequence, asked_us = asked
+        server, sequence, delivery = asked
         assert server.process is not None, "it was sent to some process"
         write = PendingWrite(self, handle, operation, submitted_us)
         self._requests.by_handle[handle] = write
         self._count += 1
         write.window.take_over(write)
         self._current.add(write, sequence)
-        delivery = Delivery(asked_us)
+        asked_us = delivery.progress_us
         self._start_timer(
             server, Attempt(attempt, server.process, delivery, {sequence: write}), asked_us
         )
@@ -761,6 +762,13 @@ class Writes:
         """Process a refusal. With PENDING_LOST, the replica does not know the outcome."""
         session = self._sessions.get(answer.client_id)
         if session is None:
+            return
+        if answer.attempt > PROBE_OFFSET:
+            # If the attempt was refused too, that answer has come first, and the attempt is gone.
+            lost = self._attempts.get(answer.attempt - PROBE_OFFSET)
+            if lost is not None and lost.process == source.process:
+                writes = [lost.writes[one] for one in answer.sequences if one in lost.writes]
+                self._queue_again([write for write in writes if write.latest is lost])
             return
         # A request that arrived twice may be refused twice in one answer.
         sequences = dict.fromkeys(answer.sequences)

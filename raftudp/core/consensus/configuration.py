@@ -43,6 +43,8 @@ class ServerConfiguration(NamedTuple):
     floor: int = FLOOR
     """A leader raises its log to this level, or to `level` if that is lower. Only tests change it.
     """
+    has_early_heartbeats: bool = True
+    """False for scripts that name each message."""
 
     @property
     def membership_bytes_maximum(self) -> int:

@@ -12,6 +12,7 @@ from __future__ import annotations
 from enum import IntEnum
 
 from raftudp.core.congestion.path import Path
+from raftudp.core.consensus.early_heartbeat import EarlyHeartbeat
 from raftudp.core.consensus.entry_transfer import EntryTransfer
 from raftudp.core.consensus.snapshot_transfer import Cut, SnapshotTransfer
 from raftudp.core.consensus.vocabulary import Index
@@ -37,6 +38,7 @@ class Progress:
         "body_bytes",
         "caught_up_us",
         "delay_us",
+        "early",
         "entries",
         "has_lost_data",
         "is_outdated",
@@ -99,6 +101,7 @@ class Progress:
         self.path = Path(body_bytes)
         self.entries = EntryTransfer(self.path)
         """In replicate mode: the messages that are not acknowledged yet."""
+        self.early = EarlyHeartbeat()
         self.rewound_at_round = next_round
         """Ignore rejections of earlier rounds.
 
@@ -110,6 +113,11 @@ class Progress:
         0.
         """
         return not level or (self.level is not None and self.level >= level)
+
+    @property
+    def has_unacknowledged(self) -> bool:
+        """Whether entries are on their way to it."""
+        return self.mode is Mode.REPLICATE and self.match_index + 1 < self.next_index
 
     def is_buffer_full(self, size_bytes: int) -> bool:
         """Whether the follower would drop one more message with entries of this size, if the oldest

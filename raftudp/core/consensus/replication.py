@@ -2,8 +2,8 @@
 (paper, sections 5.3 and 5.4.2).
 
 Datagrams are not acknowledged separately. A lost AppendEntries is noticed as a mismatch at the next
-one, which may be a heartbeat. `entry_transfer` decides what is sent again, and the follower's
-`Path` when. An entry that does not fit into a datagram travels in pieces, which
+one, which may be an `early_heartbeat`. `entry_transfer` decides what is sent again, and the
+follower's `Path` when. An entry that does not fit into a datagram travels in pieces, which
 `incoming_entries` joins into an AppendEntries again.
 
 A *round* numbers the messages that a leader sends in one step. An answer repeats the number, so the
@@ -352,8 +352,11 @@ def flush(
     sent: list[tuple[ServerId, ToFollower]] = []
     leadership.send_deadline_us = NEVER
     for follower, progress in leadership.progress.items():
-        transfer = progress.entries
-        if heartbeat:
+        transfer, early = progress.entries, progress.early
+        is_late = early.round > 0 and early.take(
+            progress.acknowledged_round, progress.has_unacknowledged, now_us
+        )
+        if beats := heartbeat or is_late:
             progress.probe_sent = False
         if transfer.flight.may_have_losses:
             transfer.find_losses(now_us)
@@ -367,31 +370,26 @@ def flush(
         messages: list[ToFollower] = []
         if needed_index <= last_index and progress.can_read(level):
             messages = _entries_for(state, leadership, progress, built, now_us)
-        if not messages and (
-            heartbeat
+        # Nobody waits for the answer to a mere heartbeat, so an idle cluster repeats nothing.
+        is_awaited = (
+            messages
             or (asked and follower in asked)
             or (
                 progress.sent_commit_index < commit_index
-                and _is_notice_due(state, leadership, progress, now_us)
+                and (beats or _is_notice_due(state, leadership, progress, now_us))
             )
-        ):
-            previous = progress.next_index - 1
-            if not progress.can_read(level) and _is_member_left_behind(state, follower):
-                # One that is too old has said no level, and gets nothing. If it supports this
-                # level, it would take the message for a heartbeat, and be ready.
-                if progress.level is not None:
-                    committed = state.log.level_at(state.commit_index)
-                    messages.append(LeftBehind(state.current_term, round_, committed))
-            else:
-                messages.append(_build(state, previous, previous))
-                if heartbeat:
-                    transfer.watch(round_, 1, now_us)
+        )
+        if not messages and (beats or is_awaited):
+            messages = _without_entries(state, follower, progress, beats, now_us)
         elif progress.path.loss and _wants_copy(state, progress, messages):
             messages *= 2
             transfer.watch(round_, 2, now_us)
         for message in messages:
             sent.append((follower, message))
             progress.sent_commit_index, progress.notice_us = commit_index, None
+        if is_awaited and not is_late and state.configuration.has_early_heartbeats:
+            early.expect(round_, progress.has_unacknowledged, now_us)
+        leadership.send_deadline_us = min(leadership.send_deadline_us, early.due_us)
     if sent or asked is not None:
         state.replication.round = round_
         leadership.rounds_sent_us.append(now_us)
@@ -399,6 +397,22 @@ def flush(
     if heartbeat:
         leadership.heartbeat_deadline_us = now_us + state.configuration.heartbeat_us
     return sent
+
+
+def _without_entries(
+    state: State, follower: ServerId, progress: Progress, is_heartbeat: bool, now_us: int
+) -> list[ToFollower]:
+    """The message of the next round for a follower that gets no entries in it."""
+    round_, previous = state.replication.round + 1, progress.next_index - 1
+    if not progress.can_read(state.log.level) and _is_member_left_behind(state, follower):
+        # One that is too old has said no level, and gets nothing. If it supports this level, it
+        # would take the message for a heartbeat, and be ready.
+        if progress.level is None:
+            return []
+        return [LeftBehind(state.current_term, round_, state.log.level_at(state.commit_index))]
+    if is_heartbeat:
+        progress.entries.watch(round_, 1, now_us)
+    return [_build(state, previous, previous)]
 
 
 def _is_member_left_behind(state: State, follower: ServerId) -> bool:

@@ -68,7 +68,7 @@ class Leadership:
     """The commit index when each of these rounds was sent."""
     heartbeat_deadline_us: int
     send_deadline_us: int = NEVER
-    """When the pace of a path allows more, or a datagram counts as lost."""
+    """When the pace of a path allows more, a datagram counts as lost, or an answer is late."""
     own_snapshot: OwnSnapshot | None = None
 
     # The beginning and the end of the leadership

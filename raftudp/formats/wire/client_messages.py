@@ -148,6 +148,12 @@ class Write(NamedTuple):
     commands: tuple[bytes, ...]
 
 
+NO_PROCESS: Final = bytes(16)
+"""A Write that names it is a *probe*: no replica executes its commands. It gets their results if
+they are known, nothing if they are in the log, and otherwise the refusal OTHER_PROCESS.
+"""
+
+
 class WriteResult(NamedTuple):
     """The result of one command after it was committed and applied."""
 

@@ -139,6 +139,8 @@ class Dispatcher:
     def _write(
         self, origin: Origin, write: Write, cluster: Cluster | None, now_us: int, may_be_long: bool
     ) -> int:
+        if write.process == wire.NO_PROCESS and self.intake:
+            return CHANGE_WORK  # the write itself may wait for its turn, and would seem to be lost
         self._begin_writes()
         availability = self._availability
         refusal = None if availability.serves(cluster) else availability.refusal_of(write, cluster)

@@ -192,6 +192,8 @@ class ClientService:
         schedule.answers.add(
             responses.alarm, _with_fraction(2, lambda allowance, _: responses.add_some(allowance))
         )
+        for early in (self.watches.early, self.lock_queues.early):
+            schedule.answers.add(early.alarm, _with_fraction(8, early.repeat_late))
         schedule.reads.add(self.reading.alarm, self._read)
         schedule.sending.add(self.sender.large_messages.alarm, self.sender.send)
 
@@ -232,6 +234,9 @@ class ClientService:
             self.watches.alarm.set()
         if self.lock_queues.by_key:
             self.lock_queues.alarm.set()
+        for early in (self.watches.early, self.lock_queues.early):
+            if early.parked:
+                early.alarm.set()
 
     def note_step(self, server: Server, *, is_total_loss: bool) -> None:
         """Call this after the core's steps. The log may have room for more long commands."""

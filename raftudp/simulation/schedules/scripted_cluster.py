@@ -208,7 +208,9 @@ class ScriptedCluster:
             self.names = (*self.names, name)
         identity = ServerId(name, f"{name}{life}".encode().ljust(16, b"."))
         peers = tuple((peer, f"{peer}:6000") for peer in self.names)
-        configuration = ServerConfiguration(identity, peers, commit_notice_us=0, **self._settings)
+        configuration = ServerConfiguration(
+            identity, peers, commit_notice_us=0, has_early_heartbeats=False, **self._settings
+        )
         random = Random(f"{self._seed} {name} {life}")
         self._keys[identity] = key
         server = WatchedServer(self.checks, configuration, random, self.now_us)

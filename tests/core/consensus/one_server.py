@@ -98,7 +98,9 @@ class OneServer:
         peers = tuple((name.lower(), address if name == "a" else f"{name}:6000") for name in names)
         # Feature levels have tests of their own.
         settings = {"body_bytes": BODY_BYTES, "level": 0, "floor": 0, **settings}
-        configuration = ServerConfiguration(self.identity, peers, commit_notice_us=0, **settings)
+        configuration = ServerConfiguration(
+            self.identity, peers, commit_notice_us=0, has_early_heartbeats=False, **settings
+        )
         self.server = Server(configuration, Random(0), 0, disk)
         self.last = Outputs()
         """The outputs of the latest step."""

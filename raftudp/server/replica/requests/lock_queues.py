@@ -24,6 +24,7 @@ from raftudp.core.store.work import CHANGE_WORK, PASSED_PER_KEY, REFUSAL_WORK, S
 from raftudp.formats.wire.client_messages import LockTurn, LockWait, RefusalReason, WatchPage
 from raftudp.limits import WATCHES_MAXIMUM
 from raftudp.server.replica.received import Origin
+from raftudp.server.replica.requests.early_answers import EarlyAnswers
 from raftudp.server.replica.requests.watch_requests import TICK_US
 from raftudp.server.replica.response_batcher import ResponseBatcher
 from raftudp.server.replica.scheduling.alarms import NOW, Alarm
@@ -70,6 +71,7 @@ class LockQueues:
         self._budget = budget
         self._state_machine = state_machine
         self._responses = responses
+        self.early: Final = EarlyAnswers(state_machine, responses)
         self.by_key: dict[bytes, _Queue] = {}
         """By the key of the lock."""
         self._failed_us: OrderedDict[bytes, int] = OrderedDict()
@@ -102,6 +104,8 @@ class LockQueues:
         """Called when a client waits for its turn. It is told in this iteration if the lock is
         free.
         """
+        if not self.early.admit(origin, request, now_us):
+            return
         if self._count >= WATCHES_MAXIMUM:
             self._budget.dropped += 1
             self._responses.add_refused(origin, RefusalReason.OVERLOADED, request.request)
@@ -225,7 +229,8 @@ class LockQueues:
         first = min(queue.waiting.values(), key=attrgetter("request.after"))
         place = (first.origin.process, first.request.request)
         self._work += len(queue.waiting) // PASSED_PER_KEY
-        self._responses.add(queue.waiting.pop(place).origin, LockTurn(place[1]))
+        del queue.waiting[place]
+        self.early.send(first.origin, first.request, LockTurn(place[1]), now_us, has_news=True)
         self._count -= 1
         queue.next_us = now_us + ATTEMPT_US
         self._look_at(key, queue.next_us)
@@ -247,7 +252,7 @@ class LockQueues:
             self._count -= 1
             self._work += CHANGE_WORK
             empty = WatchPage(place[1], Loss.NONE, request.after, Place(request.after), b"")
-            self._responses.add(origin, empty)
+            self.early.send(origin, request, empty, now_us, has_news=False)
         if not queue.waiting:
             # An empty queue is kept for a moment. A new one would tell the next client at once,
             # while the attempt of the previous one is still on its way.

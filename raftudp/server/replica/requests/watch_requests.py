@@ -25,6 +25,7 @@ from raftudp.formats.wire.client_messages import RefusalReason, Watch
 from raftudp.limits import LIST_ITEMS_MAXIMUM, WATCHES_MAXIMUM
 from raftudp.server.replica.guards.restore_refusals import refuses_read
 from raftudp.server.replica.received import Origin
+from raftudp.server.replica.requests.early_answers import EarlyAnswers
 from raftudp.server.replica.requests.history_release import HistoryRelease
 from raftudp.server.replica.requests.watch_answers import (
     Search,
@@ -82,6 +83,7 @@ class Watches:
         self._release = release
         self._state_machine = state_machine
         self._responses = responses
+        self.early: Final = EarlyAnswers(state_machine, responses)
         self._turns = turns
         self._budget = budget
         self.pending: dict[tuple[bytes, int], _Watch] = {}
@@ -112,6 +114,8 @@ class Watches:
 
     def receive(self, origin: Origin, request: Watch, now_us: int) -> None:
         """Handle a request. If there are changes, it is answered when it has its turn."""
+        if not self.early.admit(origin, request, now_us):
+            return
         watch = self.pending.get((origin.process, request.request))
         if watch is not None and watch.request[:-1] == request[:-1]:
             # A repetition, perhaps from a new address. The search so far is not lost.
@@ -257,7 +261,8 @@ class Watches:
                 self._refuse(watch, refusal)
             else:
                 self._end(watch)
-                self._responses.add(watch.origin, answer._replace(request=request.request))
+                answer, now_us = answer._replace(request=request.request), self._turns.now_us
+                self.early.send(watch.origin, request, answer, now_us, has_news=quiet_until is None)
                 return encoding_work(answer)
         return 0
 

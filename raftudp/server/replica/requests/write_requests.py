@@ -66,6 +66,7 @@ from raftudp.feature_level import SERVING_LEVEL
 from raftudp.formats.encoding.keyspace import encode_result
 from raftudp.formats.encoding.records import decode_command, encode_command
 from raftudp.formats.wire.client_messages import (
+    NO_PROCESS,
     Called,
     RefusalReason,
     SessionOpened,
@@ -308,7 +309,7 @@ class WriteRequests:
             elif write.process != self._process:
                 # The earlier process may have refused this write, so that its client reported "not
                 # done". A late copy of the datagram must not execute it now.
-                self._refuse(origin, key, write.attempt, RefusalReason.OTHER_PROCESS, 0)
+                self._refuse_for_other_process(origin, key, write)
             elif refusal_of_new and type(operation) is not OpenSession:
                 self._refuse(origin, key, write.attempt, refusal_of_new, 0)
             else:
@@ -369,6 +370,8 @@ class WriteRequests:
             self._audit.begin(origin, key, operation or decode_command(data).operation)
         if operation is not None and isinstance(origin, UnversionedOrigin):
             self._note_unversioned(origin, key, operation, now_us)
+        if type(operation) is PutWithTtl:
+            self._lock_queues.early.confirm(origin, operation.key, now_us)
         self._gathered.append(data if operation is None else self._prepare(data, operation, now_us))
         if apply_work <= SMALL_WORK:
             return apply_work
@@ -644,6 +647,12 @@ class WriteRequests:
         self._responses.add_write_refused(origin, client_id, attempt, reason, sequence)
         if reason not in _NOT_REPORTED:
             self._report(origin, key, reason.label, duration_us)
+
+    def _refuse_for_other_process(self, origin: Origin, key: CommandKey, write: Write) -> None:
+        (client_id, _, sequence), reason = key, RefusalReason.OTHER_PROCESS
+        self._responses.add_write_refused(origin, client_id, write.attempt, reason, sequence)
+        if write.process != NO_PROCESS:  # one lost datagram is not worth a line
+            self._report(origin, key, reason.label, 0)
 
     def _report(self, origin: Origin, key: CommandKey, outcome: str, duration_us: int) -> None:
         client_id, _, sequence = key

@@ -1,4 +1,4 @@
-"""Small writes and a backup between test hosts, on links with delay and loss."""
+"""Calls, watches, locks and a backup between test hosts, on links with delay and loss."""
 
 from __future__ import annotations
 
@@ -7,8 +7,9 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
+from math import ceil
 from pathlib import Path
-from statistics import fmean
+from statistics import fmean, median
 from subprocess import Popen
 from typing import NamedTuple
 
@@ -25,6 +26,7 @@ from tests.suites.performance.links.measurements import (
 )
 
 LINK = Link(30, 100)
+LOCAL = Link(0, 1_000)
 CLIENTS = 16
 LENGTH = 4
 """A round is so many times as long as usual, to have enough writes that lose a packet."""
@@ -33,9 +35,10 @@ LIMIT_S = 86_400
 """For all rounds together. Each round has a limit of its own."""
 
 
-class Writers(NamedTuple):
+class Callers(NamedTuple):
     hosts: Hosts
-    begin: Callable[[], Popen[bytes]]
+    begin: Callable[..., Popen[bytes]]
+    """Starts a task for this system."""
 
 
 @contextmanager
@@ -48,28 +51,34 @@ def _hosts() -> Iterator[Hosts]:
 
 
 @contextmanager
-def _with_etcd(_scale: float) -> Iterator[Pair]:
+def _with_etcd(_scale: float, *, lacks_follower: bool = False) -> Iterator[Pair]:
     peers = [f"{address_of(host)}:2380" for host in ETCD_MEMBERS]
     members = [f"{address_of(host)}:2379" for host in ETCD_MEMBERS]
 
-    def theirs() -> Popen[bytes]:
-        begin = partial(hosts.begin_task, SECOND_CLIENT)
-        leader = hosts.result_of(begin("etcd_leader", servers=members))
-        return begin("small_writes", system="etcd", place={"leader": leader}, clients=CLIENTS)
+    def etcd_leader() -> str:
+        return hosts.result_of(hosts.begin_task(SECOND_CLIENT, "etcd_leader", servers=members))
+
+    def theirs(task: str, **arguments: object) -> Popen[bytes]:
+        place = {"leader": etcd_leader()}
+        return hosts.begin_task(SECOND_CLIENT, task, system="etcd", place=place, **arguments)
 
     with _hosts() as hosts:
-        for place, host in enumerate(ETCD_MEMBERS):
+        processes = [
             hosts.start(host, *member_command(place, members, peers, hosts.directory))
+            for place, host in enumerate(ETCD_MEMBERS)
+        ]
         cluster = Cluster(hosts, on_disk=True)
-        ours = partial(cluster.begin, "small_writes", system="raftudp", clients=CLIENTS)
-        yield Pair(Writers(hosts, ours), Writers(hosts, theirs))
+        if lacks_follower:
+            cluster.processes[cluster.run("leader") - 1].kill()
+            processes[members.index(etcd_leader()) - 1].kill()
+        yield Pair(Callers(hosts, partial(cluster.begin, system="raftudp")), Callers(hosts, theirs))
 
 
-def _write(loss_percent: float, writers: Writers, seconds: float) -> Values:
+def _write(loss_percent: float, writers: Callers, seconds: float) -> Values:
     """The clients connect without loss, so that a lost handshake does not set their timeouts."""
     hosts = writers.hosts
     hosts.set_links(LINK)
-    hosts.result_of(task := writers.begin())
+    hosts.result_of(task := writers.begin("small_writes", clients=CLIENTS))
     hosts.set_links(LINK._replace(loss_percent=loss_percent))
     hosts.tell(task)
     time.sleep(LENGTH * seconds)
@@ -78,6 +87,19 @@ def _write(loss_percent: float, writers: Writers, seconds: float) -> Values:
     values = {f"p{share}_ms": sorted_s[len(sorted_s) * share // 100] * 1e3 for share in (50, 99)}
     # At 1% loss, about 1% of the writes wait for a timeout. So p99 jumps between two values.
     return values | {"slowest_ms": fmean(sorted_s[len(sorted_s) * 95 // 100 :]) * 1e3}
+
+
+def _one_caller(operation: str, link: Link, times: int, callers: Callers, seconds: float) -> Values:
+    """Both sides make equally many operations, so that they meet about as many losses."""
+    hosts = callers.hosts
+    hosts.set_links(link)
+    task = callers.begin("one_caller", operation=operation, times=ceil(times * seconds))
+    hosts.result_of(task)
+    hosts.set_links(link._replace(loss_percent=1))
+    hosts.tell(task)
+    sorted_s = hosts.result_of(task)
+    slowest_s = sorted_s[len(sorted_s) * 98 // 100 :]
+    return {"p50_ms": median(sorted_s) * 1e3, "slowest_ms": fmean(slowest_s) * 1e3}
 
 
 @contextmanager
@@ -95,6 +117,21 @@ def _with_tcp(scale: float) -> Iterator[Pair]:
 
 
 GROUPS = (
-    Group(_with_etcd, {"loss-1": partial(_write, 1), "loss-5": partial(_write, 5)}),
+    Group(
+        _with_etcd,
+        {
+            "loss-1": partial(_write, 1),
+            "loss-5": partial(_write, 5),
+            "loss-put": partial(_one_caller, "put", LOCAL, 400),
+            "loss-get": partial(_one_caller, "get", LOCAL, 400),
+            "loss-watch": partial(_one_caller, "watch", LOCAL, 200),
+            "loss-lock": partial(_one_caller, "lock", LOCAL, 100),
+            "loss-distant-watch": partial(_one_caller, "watch", LINK, 100),
+        },
+    ),
+    Group(
+        partial(_with_etcd, lacks_follower=True),
+        {"loss-follower-down": partial(_one_caller, "put", LOCAL, 400)},
+    ),
     Group(_with_tcp, {"distant-backup": lambda side, _: {"time_s": side()}}),
 )

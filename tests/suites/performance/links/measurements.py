@@ -31,8 +31,7 @@ class Cluster:
         named = ",".join(f"ss-{host}={self.servers[host]}" for host in REPLICAS)
         marker = hosts.directory / "marker"
         self._options = (f"--servers={named}", f"--key-file={key_file}", f"--marker={marker}")
-        for host in REPLICAS:
-            self._start(host)
+        self.processes = [self._start(host) for host in REPLICAS]
         hosts.start(CLIENT, sys.executable, "-m", "raftudp", "init", *self._options)
         self.run("leader")
 

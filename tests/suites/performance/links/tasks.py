@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
-from itertools import count
+from itertools import count, islice
 from pathlib import Path
 from typing import Any, TypeAlias
 
@@ -27,6 +27,7 @@ TCP_PORT = 5001
 CHUNK = bytes(256 * 1024)
 FILL_VALUE_BYTES = 10_000
 SMALL_VALUE = "v" * 64
+WARM_UP = 10
 
 Task: TypeAlias = Iterator[object]
 Place: TypeAlias = dict[str, Any]
@@ -94,6 +95,19 @@ def small_writes(system: str, place: Place, clients: int) -> Task:
         yield "connected"
         os.read(sys.stdin.fileno(), 1)
         yield sorted(time_s for times_s in threads.map(work, writers) for time_s in times_s)
+
+
+def one_caller(system: str, place: Place, operation: str, times: int) -> Task:
+    """Report when the clients have warmed up. After a line of input, the result has the times."""
+    from tests.suites.performance.links.one_caller import CALLERS, OPERATIONS
+
+    with ExitStack() as stack:
+        one, other = (CALLERS[system](place, f"key-{os.getpid()}", stack) for _ in range(2))
+        one.put()
+        times_s = OPERATIONS[operation](one, other)
+        yield len([*islice(times_s, WARM_UP)])
+        os.read(sys.stdin.fileno(), 1)
+        yield sorted(islice(times_s, times))
 
 
 def _raftudp_writer(place: Place, stack: ExitStack) -> Callable[[str], object]:

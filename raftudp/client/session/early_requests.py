@@ -1,0 +1,140 @@
+"""Repeats a request once if its answer is late, long before the request times out.
+
+Nothing else learns of it: no window shrinks, and no server is doubted.
+See raftudp/core/congestion/README.md#early-repetitions.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from dataclasses import dataclass
+from typing import Final, TypeGuard
+
+from raftudp.client.session.request_transport import Delivery, RequestTransport
+from raftudp.client.session.roster import KnownServer
+from raftudp.core.congestion.path import NEVER
+from raftudp.core.congestion.repetitions import RepetitionBudget
+from raftudp.formats.wire.admin_messages import Admin
+from raftudp.formats.wire.client_messages import (
+    NO_PROCESS,
+    Answer,
+    LockTurn,
+    LockWait,
+    Request,
+    Watch,
+    Write,
+)
+
+PROBE_OFFSET: Final = 2**62
+"""The probe for a write has the number of its attempt plus this."""
+CREDITS_PER_PAGE: Final = 1 / 48
+CREDITS_PER_TURN: Final = 1 / 2
+"""A lock that is waited for takes at least 14 datagrams, and a repetition only one."""
+KEPT_US: Final = 2_000_000
+"""A replica sends an answer again only within this time."""
+
+
+def _is_held(request: Request | None) -> TypeGuard[Watch | LockWait]:
+    """Whether a replica may wait before it answers."""
+    return (type(request) is Watch or type(request) is LockWait) and request.wait_ms > 0
+
+
+@dataclass(slots=True)
+class _Answered:
+    """A waiting request that got its answer."""
+
+    number: int
+    server: KnownServer
+    when_us: int
+    successor: Delivery | None = None
+    """The next request for the same key."""
+
+
+class EarlyRequests:
+    """The early repetitions of one session."""
+
+    def __init__(self, transport: RequestTransport) -> None:
+        self._transport = transport
+        self.calls: Final = RepetitionBudget()
+        self._waits = RepetitionBudget()
+        """For requests that a replica holds. They are often late without a loss."""
+        self._answered: OrderedDict[bytes, _Answered] = OrderedDict()
+        """By the first key that was waited for, the oldest first."""
+        self._keys: dict[int, bytes] = {}
+        """By the numbers of these requests."""
+
+    def plan(self, server: KnownServer, delivery: Delivery, now_us: int) -> int:
+        """Returns when to `repeat` a request that was just sent, or NEVER."""
+        request = delivery.request
+        # After two copies of an Admin, a refusal does not prove that it was not executed.
+        if request is None or type(request) is Admin or server.unanswered_count:
+            return NEVER
+        if not _is_held(request):
+            return now_us + self.calls.wait_us(type(request), now_us)
+        self._forget_old(now_us)
+        previous = self._answered.get(request.key)
+        if previous is None or previous.server is not server:
+            return now_us + self._waits.wait_us(None, now_us)
+        previous.successor = delivery
+        return NEVER  # the replica expects it, and says so if it does not come
+
+    def repeat(self, server: KnownServer, delivery: Delivery, now_us: int) -> None:
+        """Send a request again, if that is of use and the budget allows it."""
+        request, sent_us = delivery.request, delivery.progress_us
+        if request is None or delivery.is_under_way:
+            return
+        if _is_held(request):
+            wait_ms = request.wait_ms - 1 - (now_us - sent_us) // 1_000
+            if wait_ms <= 0 or not self._waits.take(now_us):
+                return
+            request = request._replace(wait_ms=wait_ms)
+        elif (
+            server.repeated_us > (server.answered_us or 0)  # it is down or busy
+            or self._transport.is_receiving_from(server.address, sent_us)
+            or not self.calls.take(now_us)
+        ):
+            return
+        else:
+            server.repeated_us = now_us
+        if type(request) is Write:
+            # After a real copy, the refusal of the first one would leave the outcome unknown.
+            request = Write(NO_PROCESS, request.attempt + PROBE_OFFSET, request.commands)
+        self._transport.send(server.address, request, now_us, delivery.cluster)
+
+    def note_end(self, server: KnownServer, delivery: Delivery) -> None:
+        """Called when nobody waits for the answer any more, usually because it has come."""
+        request, sent_us, now_us = delivery.request, delivery.progress_us, server.answered_us
+        if request is None or now_us is None or now_us < sent_us:
+            return
+        if not _is_held(request):
+            self.calls.note_answer(type(request), sent_us, now_us)
+
+    def receive(self, server: KnownServer, delivery: Delivery, answer: Answer, now_us: int) -> None:
+        """Called for the first answer to a request."""
+        request = delivery.request
+        if not _is_held(request):
+            return
+        self._forget(request.key)
+        if type(answer) is LockTurn:  # the leader expects a write, and no further wait
+            self._waits.earn(CREDITS_PER_TURN)
+        else:
+            self._waits.earn(CREDITS_PER_PAGE)
+            self._answered[request.key] = _Answered(request.request, server, now_us)
+            self._keys[request.request] = request.key
+
+    def receive_again(self, number: int, now_us: int) -> None:
+        """Called for the answer to a request that has ended: its replica may lack the next one."""
+        if (key := self._keys.get(number)) is not None:
+            answered = self._answered[key]
+            self._forget(key)
+            if answered.successor is not None:
+                self.repeat(answered.server, answered.successor, now_us)
+
+    def _forget(self, key: bytes) -> None:
+        if answered := self._answered.pop(key, None):
+            del self._keys[answered.number]
+
+    def _forget_old(self, now_us: int) -> None:
+        answered = self._answered
+        while answered and answered[key := next(iter(answered))].when_us + KEPT_US < now_us:
+            self._forget(key)

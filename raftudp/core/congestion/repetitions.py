@@ -1,0 +1,80 @@
+"""When an answer is late, and how many early repetitions a sender may make.
+
+README.md has the rule. This module has no clock and no I/O.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+ROUND_TRIPS: Final = 2
+SLACK_US: Final = 4_000
+"""An answer is late after so many usual round trips and this time, for which a process may wait."""
+FIRST_ROUND_TRIP_US: Final = 10_000
+"""Assumed until one is measured."""
+CREDITS_MAXIMUM: Final = 10
+CREDITS_PER_ANSWER: Final = 1 / 96
+REFUND: Final = 3 / 4
+"""For a repetition that seems to have helped, because the answer came a round trip after it."""
+CREDIT_US: Final = 15_000_000
+"""One more credit comes in this time. That is 3% of what an idle watch sends."""
+FEW_CREDITS: Final = 5
+"""With fewer, the wait grows. So the last credits go to the answers that are most likely lost."""
+QUIET_US: Final = 60_000_000
+"""After so long without an answer, the round trips of an earlier overload no longer count."""
+
+
+class RepetitionBudget:
+    """Each early repetition takes a credit. Credits come with answers, and slowly with time."""
+
+    __slots__ = ("_answered_us", "_counted_us", "_credits", "_late_us", "_taken_us", "_usual_us")
+
+    def __init__(self) -> None:
+        self._credits: float = CREDITS_MAXIMUM
+        self._counted_us = 0
+        """`_credits` lacks what the time since then has earned."""
+        self._answered_us = self._taken_us = 0
+        self._usual_us: dict[object, int] = {}
+        """The smoothed round trip of each kind of message. Only some wait for a disk."""
+        self._late_us: dict[object, int] = {}
+        """The latest round trip of each kind, if it was late."""
+
+    def wait_us(self, kind: object, now_us: int) -> int:
+        """How long after a message of this kind its answer is late."""
+        if now_us > self._answered_us + QUIET_US:
+            self._usual_us.clear()
+        wait_us = ROUND_TRIPS * self._usual_us.get(kind, FIRST_ROUND_TRIP_US) + SLACK_US
+        if self._credits < FEW_CREDITS and self._count(now_us) < FEW_CREDITS:
+            return int(wait_us * (FEW_CREDITS / max(self._credits, 1)) ** 2)
+        return wait_us
+
+    def note_answer(self, kind: object, sent_us: int, now_us: int) -> None:
+        """Record a round trip, which counts from the first copy."""
+        self._credits += CREDITS_PER_ANSWER
+        self._answered_us, took_us = now_us, now_us - sent_us
+        usual_us = self._usual_us.get(kind) or min(took_us, FIRST_ROUND_TRIP_US)
+        limit_us = ROUND_TRIPS * usual_us + SLACK_US
+        if sent_us < self._taken_us and usual_us // 4 <= now_us - self._taken_us <= limit_us:
+            self._credits, self._taken_us = self._credits + REFUND, 0
+        if took_us <= limit_us:
+            self._usual_us[kind] = usual_us + (took_us - usual_us) // 8
+            self._late_us[kind] = 0
+        else:
+            # One late answer may be a loss. Two in a row show that answers take longer now.
+            self._usual_us[kind] = max(usual_us, min(took_us, self._late_us.get(kind, 0)))
+            self._late_us[kind] = took_us
+
+    def earn(self, amount: float) -> None:
+        """For an answer whose time is no round trip."""
+        self._credits += amount
+
+    def take(self, now_us: int) -> bool:
+        """Take a credit, if there is one."""
+        if has_credit := self._count(now_us) >= 1:
+            self._credits, self._taken_us = self._credits - 1, now_us
+        return has_credit
+
+    def _count(self, now_us: int) -> float:
+        earned = (now_us - self._counted_us) / CREDIT_US
+        self._credits, self._counted_us = min(self._credits + earned, CREDITS_MAXIMUM), now_us
+        return self._credits

@@ -1,0 +1,43 @@
+"""A follower whose answer is late gets one heartbeat early.
+
+Its answer replaces a lost one, or shows which entries to send again. A leader may send a heartbeat
+at any time, so nothing here affects safety.
+See raftudp/core/congestion/README.md#early-repetitions.
+"""
+
+from __future__ import annotations
+
+from raftudp.core.congestion.path import NEVER
+from raftudp.core.congestion.repetitions import RepetitionBudget
+
+
+class EarlyHeartbeat:
+    """Waits for one follower's answer to the latest round. That shows all earlier losses too."""
+
+    __slots__ = ("_budget", "_has_entries", "_repeated_round", "_sent_us", "due_us", "round")
+
+    def __init__(self) -> None:
+        self._budget = RepetitionBudget()
+        self.round = 0
+        """0 if no answer is expected."""
+        self.due_us = NEVER
+        self._sent_us = self._repeated_round = 0
+        self._has_entries = False
+
+    def expect(self, round_: int, has_entries: bool, now_us: int) -> None:
+        """`has_entries`: whether some are unacknowledged. Then the answer waits for a disk."""
+        self.round, self._has_entries, self._sent_us = round_, has_entries, now_us
+        self.due_us = now_us + self._budget.wait_us(has_entries, now_us)
+
+    def take(self, answered_round: int, has_entries: bool, now_us: int) -> bool:
+        """Whether to send the heartbeat now. Call this in each step while `round` is set."""
+        if answered_round >= self.round and not has_entries:
+            self._budget.note_answer(self._has_entries, self._sent_us, now_us)
+            self.round, self.due_us = 0, NEVER
+        if now_us < self.due_us:
+            return False
+        self.due_us = NEVER
+        if answered_round < self._repeated_round:
+            return False  # the previous one has not helped, so the follower is down or busy
+        self._repeated_round = self.round
+        return self._budget.take(now_us)

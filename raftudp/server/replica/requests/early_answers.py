@@ -1,0 +1,172 @@
+"""Sends the answer to a waiting request again, if the client's next request is late.
+
+A client can't tell a lost answer from a long wait. But it asks again after each answer, or tries
+the lock, so the replica can. If the next request was lost, the client repeats it when it gets the
+answer twice. See raftudp/core/congestion/README.md#early-repetitions.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from dataclasses import dataclass
+from heapq import heappop, heappush
+from itertools import count
+from typing import Final, TypeAlias
+
+from raftudp.core.congestion.path import NEVER
+from raftudp.core.congestion.repetitions import RepetitionBudget
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import CHANGE_WORK
+from raftudp.formats.wire.client_messages import Answer, EventsAnswer, LockWait, Watch, WatchPage
+from raftudp.limits import WATCHES_MAXIMUM
+from raftudp.server.replica.received import Origin, UnversionedOrigin
+from raftudp.server.replica.response_batcher import ResponseBatcher, encoding_work
+from raftudp.server.replica.scheduling.alarms import NOW, Alarm
+
+KEPT_US: Final = 1_500_000
+"""By then, the client has repeated its request by itself."""
+ANSWER_WORK_MAXIMUM: Final = 8
+"""A larger answer is not kept. It travels in parts, which are acknowledged."""
+CLIENTS_MAXIMUM: Final = 1_024
+"""So many have a budget. One that has been quiet for `KEPT_US` makes room for a new one."""
+
+_Name: TypeAlias = tuple[bytes, bytes]
+"""The client's process, and the first key that it waits for."""
+
+
+@dataclass(slots=True, eq=False)
+class _Sent:
+    origin: Origin
+    request: Watch | LockWait
+    answer: Answer
+    budget: RepetitionBudget
+    sent_us: int
+    late_us: int
+    quiet_at: int | None
+    """If it has no news: the store's latest change. Its loss matters only after the next one."""
+
+
+class EarlyAnswers:
+    """The answers after which no request has come. While any is `parked`, set `alarm` when the
+    store changes.
+    """
+
+    def __init__(self, state_machine: ReplicatedState, responses: ResponseBatcher) -> None:
+        self._state_machine = state_machine
+        self._responses = responses
+        self._sent: dict[_Name, _Sent] = {}
+        self._times: list[tuple[int, int, _Name, _Sent]] = []
+        """A heap: when each is late, and then when it is forgotten."""
+        self._order = count()
+        self.parked: OrderedDict[_Sent, None] = OrderedDict()
+        """Late answers without news, until the store changes. So idle watches cost nothing."""
+        self._budgets: OrderedDict[bytes, tuple[RepetitionBudget, int]] = OrderedDict()
+        """By process, with the time of its latest answer, the oldest first."""
+        self.alarm: Final = Alarm(self._deadline_us)
+        """Says when `repeat_late` must be called."""
+
+    def _deadline_us(self) -> int:
+        if self.parked and self._matters(next(iter(self.parked))):
+            return NOW
+        return self._times[0][0] if self._times else NEVER
+
+    def _matters(self, sent: _Sent) -> bool:
+        return sent.quiet_at != self._state_machine.store.changed_at
+
+    def send(
+        self,
+        origin: Origin,
+        request: Watch | LockWait,
+        answer: Answer,
+        now_us: int,
+        *,
+        has_news: bool,
+    ) -> None:
+        """Send an answer, and expect the next request."""
+        self._responses.add(origin, answer)
+        if (
+            not request.wait_ms  # then the client knows by itself when the answer is late
+            or isinstance(origin, UnversionedOrigin)  # its answers are translated
+            or len(self._times) >= 2 * WATCHES_MAXIMUM
+            or _ends_watch(answer)
+            or encoding_work(answer) > ANSWER_WORK_MAXIMUM
+            or (budget := self._budget_of(origin.process, now_us)) is None
+        ):
+            return
+        name, late_us = (origin.process, request.key), now_us + budget.wait_us(None, now_us)
+        quiet_at = None if has_news else self._state_machine.store.changed_at
+        self._forget(name)
+        sent = self._sent[name] = _Sent(origin, request, answer, budget, now_us, late_us, quiet_at)
+        heappush(self._times, (late_us, next(self._order), name, sent))
+        self.alarm.set(late_us)
+
+    def _budget_of(self, process: bytes, now_us: int) -> RepetitionBudget | None:
+        budgets = self._budgets
+        known = budgets.pop(process, None)
+        if len(budgets) >= CLIENTS_MAXIMUM:
+            if now_us < next(iter(budgets.values()))[1] + KEPT_US:
+                return None  # otherwise each client of a crowd would always have new credits
+            budgets.popitem(last=False)
+        budget = known[0] if known else RepetitionBudget()
+        budgets[process] = budget, now_us
+        return budget
+
+    def admit(self, origin: Origin, request: Watch | LockWait, now_us: int) -> bool:
+        """Called for each request. False if it is an early repetition of one that was answered: it
+        would take a place in a lock's queue for a client that does not wait any more.
+        """
+        sent = self._sent.get((origin.process, request.key))
+        if sent is None or not request.wait_ms:  # a mirror's `sync` asks beside its watch
+            return True
+        if request[:-1] == sent.request[:-1] and request.wait_ms < sent.request.wait_ms:
+            if now_us >= sent.late_us:  # otherwise the answer is on its way
+                self._responses.add(origin, sent.answer)
+            return False
+        self.confirm(origin, request.key, now_us)
+        return True
+
+    def confirm(self, origin: Origin, key: bytes, now_us: int) -> None:
+        """Called when the client's next request for this key has come."""
+        if sent := self._forget((origin.process, key)):
+            sent.budget.note_answer(None, sent.sent_us, now_us)
+            if not self._sent:  # saves a wake-up
+                self._times.clear()
+                self.alarm.reset()
+
+    def _forget(self, name: _Name) -> _Sent | None:
+        if sent := self._sent.pop(name, None):
+            self.parked.pop(sent, None)
+        return sent
+
+    def repeat_late(self, allowance: int, now_us: int) -> int:
+        """Returns the work."""
+        work, times = 0, self._times
+        while work < allowance and self.parked and self._matters(next(iter(self.parked))):
+            work += self._repeat(self.parked.popitem(last=False)[0], now_us)
+        while work < allowance and times:
+            due_us, order, name, sent = times[0]
+            is_open = self._sent.get(name) is sent
+            if is_open and now_us < due_us:
+                break
+            heappop(times)
+            work += 1
+            if is_open and due_us > sent.late_us:
+                self._forget(name)
+            elif is_open:
+                heappush(times, (due_us + KEPT_US, order, name, sent))
+                if self._matters(sent):
+                    work += self._repeat(sent, now_us)
+                else:
+                    self.parked[sent] = None
+        return work
+
+    def _repeat(self, sent: _Sent, now_us: int) -> int:
+        if sent.budget.take(now_us):
+            self._responses.add(sent.origin, sent.answer)
+        return CHANGE_WORK + encoding_work(sent.answer)
+
+
+def _ends_watch(answer: Answer) -> bool:
+    if type(answer) is WatchPage:
+        return bool(answer.loss)
+    return type(answer) is EventsAnswer and bool(answer.failure)

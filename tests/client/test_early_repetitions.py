@@ -1,0 +1,183 @@
+"""Early repetitions cost little without loss, and change no result."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from random import Random
+from typing import Any
+from unittest import mock
+
+import pytest
+
+from raftudp import StoreFull
+from raftudp.core.congestion.repetitions import CREDITS_MAXIMUM, RepetitionBudget
+from tests.in_memory_cluster import InMemoryCluster
+from tests.timed_network import DELAY_S, TimedNetwork
+
+
+def slow(kind: str, delay_s: float) -> Callable[[Any], float]:
+    return lambda message: delay_s if type(message).__name__ == kind else DELAY_S
+
+
+def lose_next(network: TimedNetwork, kind: str) -> None:
+    lost = network.sent.count(kind) + 1
+    network.delay_s = lambda _: (
+        None if network.sent[-1] == kind and network.sent.count(kind) == lost else DELAY_S
+    )
+
+
+async def follow(client: Any, prefix: str, work_s: float = 0) -> None:
+    async with client.watch(prefix) as watch:
+        async for change in watch:
+            if change.value == b"last":
+                return
+            await asyncio.sleep(work_s)
+
+
+async def calls(network: TimedNetwork, count: int) -> None:
+    client = network.client()
+    for _ in range(count):
+        await client.put("a", "1")
+        await client.get("a")
+
+
+async def slow_disk(network: TimedNetwork) -> None:
+    network.delay_s = slow("AppendEntriesResponse", 0.04)
+    await calls(network, 60)
+
+
+async def pauses(network: TimedNetwork) -> None:
+    random = Random(1)
+    network.delay_s = lambda _: random.uniform(0.005, 0.04) if random.random() < 0.05 else DELAY_S
+    await calls(network, 1_500)
+
+
+async def follower_down(network: TimedNetwork) -> None:
+    network.cluster.cut_off.add(network.cluster.follower().name)
+    client = network.client()
+    for _ in range(30):
+        await client.put("a", "1")
+        await asyncio.sleep(0.03)
+
+
+async def slow_consumer(network: TimedNetwork) -> None:
+    following, client = asyncio.create_task(follow(network.client(), "a", 0.03)), network.client()
+    for value in ["1"] * 50 + ["last"]:
+        await client.put("a", value)
+        await asyncio.sleep(0.04)
+    await following
+
+
+async def contended_lock(network: TimedNetwork) -> None:
+    async def work(client: Any) -> None:
+        for _ in range(60):
+            async with client.lock("n"):
+                await asyncio.sleep(0.04)
+
+    await asyncio.gather(work(network.client()), work(network.client()))
+
+
+async def many_watches(network: TimedNetwork) -> None:
+    client, writer, keys = network.client(), network.client(), [f"{n:04}" for n in range(10_000)]
+    following = asyncio.gather(*(follow(client, key) for key in keys))
+    await asyncio.sleep(2)
+    await asyncio.gather(following, *(writer.put(key, "last") for key in keys))
+
+
+@pytest.mark.parametrize(
+    "load",
+    [
+        *(slow_disk, follower_down, slow_consumer),
+        *(pytest.param(one, marks=pytest.mark.thorough) for one in (pauses, contended_lock)),
+        pytest.param(many_watches, marks=pytest.mark.release),
+    ],
+)
+def test_a_network_without_loss_pays_little(
+    load: Callable[[TimedNetwork], Awaitable[None]],
+) -> None:
+    def datagrams() -> int:
+        (network := TimedNetwork()).run(load(network))
+        return len(network.sent)
+
+    with mock.patch.object(RepetitionBudget, "take", return_value=False):
+        without = datagrams()
+    assert datagrams() / without < 1.035
+
+
+@pytest.mark.parametrize("lost", ["Watch", "WatchPage"])
+def test_an_idle_watch_is_repaired_only_after_a_change(lost: str) -> None:
+    async def run() -> None:
+        await (writer := network.client()).put("a", "1")
+        following = asyncio.create_task(follow(network.client(), "a"))
+        await asyncio.sleep(2)
+        lose_next(network, lost)
+        with mock.patch.object(RepetitionBudget, "take") as take:
+            await asyncio.sleep(1)
+        assert not take.called
+        await writer.put("a", "last")
+        await asyncio.wait_for(following, 0.01)
+
+    (network := TimedNetwork()).run(run())
+
+
+@pytest.mark.parametrize("late", ["Write", "AppendEntriesResponse", "WriteAnswer"])
+@pytest.mark.parametrize("is_expired", [False, True])
+def test_a_late_write_is_in_the_log_once(late: str, is_expired: bool) -> None:
+    """An expired session costs two more entries, and the caller notices nothing."""
+
+    async def run() -> None:
+        await (client := network.client()).put("a", "1")
+        await asyncio.sleep(0.1)
+        for node in network.cluster.nodes.values() if is_expired else ():
+            node.state._sessions.by_client.clear()
+        replica, network.delay_s = network.cluster.leader().replica, slow(late, 0.02)
+        before, network.sent = replica.log_entries, []
+        await client.put("a", "2")
+        await asyncio.sleep(0.1)
+        assert network.sent.count("Write") > replica.log_entries - before == 1 + 2 * is_expired
+        assert "Hello" not in network.sent
+
+    (network := TimedNetwork()).run(run())
+
+
+@pytest.mark.parametrize("late", ["Write", "WriteRefused"])
+def test_a_late_refusal_is_still_certain(late: str) -> None:
+    async def run() -> None:
+        with suppress(StoreFull):
+            await (client := network.client()).put("a", "1")
+        network.delay_s, network.sent = slow(late, 0.04), []
+        with pytest.raises(StoreFull):
+            await client.put("b", "1")
+        assert network.sent.count("Write") == 2 and not network.cluster.leader().watcher.reports
+
+    network = TimedNetwork(InMemoryCluster(3, data_bytes_maximum=1).create_cluster())
+    network.cluster.leader().watcher.reports.clear()
+    network.run(run())
+
+
+def test_a_repetition_that_crosses_its_turn_takes_no_place() -> None:
+    async def run() -> None:
+        first, second = network.client().lock("n"), network.client().lock("n")
+        await first.acquire()
+        network.delay_s = slow("LockTurn", 0.02)
+        waiting = asyncio.create_task(second.acquire())
+        await asyncio.sleep(0.02)
+        await first.release()
+        await waiting
+        (queue,) = network.cluster.leader().replica.service.lock_queues.by_key.values()
+        assert network.sent.count("LockWait") == 2 and not queue.waiting
+        await second.release()
+
+    (network := TimedNetwork()).run(run())
+
+
+def test_the_budget_limits_an_overload_and_recovers_in_a_quiet_hour() -> None:
+    budget, new_wait_us, taken = RepetitionBudget(), RepetitionBudget().wait_us(None, 0), 0
+    for _ in range(1_000):
+        taken += budget.take(10**6)
+        budget.note_answer(None, 0, 10**6)
+    assert taken == CREDITS_MAXIMUM + 10 and budget.wait_us(None, 10**6) > 10**7
+    assert budget.wait_us(None, 3_600 * 10**6) == new_wait_us
+    assert sum(budget.take(3_600 * 10**6) for _ in range(100)) == CREDITS_MAXIMUM
