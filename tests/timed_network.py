@@ -46,6 +46,8 @@ class TimedNetwork:
         """The name of the message in each datagram."""
         self.delay_s: Callable[[Any], float | None] = lambda _: DELAY_S
         """For each message. None loses it."""
+        self.keeps_order = True
+        """Whether the datagrams of one path arrive as they were sent."""
         self._clients: list[_Client] = []
         self._timers: dict[Node, asyncio.TimerHandle] = {}
         self._arrival_s: dict[object, float] = {}
@@ -81,11 +83,11 @@ class TimedNetwork:
     def carry(
         self, path: object, message: object, deliver: Callable[..., None], *args: Any
     ) -> None:
-        """The datagrams of one path keep their order."""
         self.sent.append(type(message).__name__)
         if (delay_s := self.delay_s(message)) is not None:
             when_s = max(self.loop.time() + delay_s, self._arrival_s.get(path, 0) + 1e-6)
-            self._arrival_s[path] = when_s
+            if self.keeps_order:
+                self._arrival_s[path] = when_s
             self.loop.call_at(when_s, deliver, *args)
 
     def iterate(

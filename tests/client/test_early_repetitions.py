@@ -21,10 +21,12 @@ def slow(kind: str, delay_s: float) -> Callable[[Any], float]:
     return lambda message: delay_s if type(message).__name__ == kind else DELAY_S
 
 
-def lose_next(network: TimedNetwork, kind: str) -> None:
-    lost = network.sent.count(kind) + 1
+def delay_next(network: TimedNetwork, kind: str, delay_s: float | None) -> None:
+    """Later datagrams overtake it. None loses it."""
+    network.keeps_order = delay_s is None
+    place = network.sent.count(kind) + 1
     network.delay_s = lambda _: (
-        None if network.sent[-1] == kind and network.sent.count(kind) == lost else DELAY_S
+        delay_s if network.sent[-1] == kind and network.sent.count(kind) == place else DELAY_S
     )
 
 
@@ -112,7 +114,7 @@ def test_an_idle_watch_is_repaired_only_after_a_change(lost: str) -> None:
         await (writer := network.client()).put("a", "1")
         following = asyncio.create_task(follow(network.client(), "a"))
         await asyncio.sleep(2)
-        lose_next(network, lost)
+        delay_next(network, lost, None)
         with mock.patch.object(RepetitionBudget, "take") as take:
             await asyncio.sleep(1)
         assert not take.called
@@ -134,6 +136,8 @@ def test_a_late_write_is_in_the_log_once(late: str, is_expired: bool) -> None:
             node.state._sessions.by_client.clear()
         replica, network.delay_s = network.cluster.leader().replica, slow(late, 0.02)
         before, network.sent = replica.log_entries, []
+        if late != "AppendEntriesResponse":
+            delay_next(network, late, 0.02)
         await client.put("a", "2")
         await asyncio.sleep(0.1)
         assert network.sent.count("Write") > replica.log_entries - before == 1 + 2 * is_expired
@@ -147,7 +151,8 @@ def test_a_late_refusal_is_still_certain(late: str) -> None:
     async def run() -> None:
         with suppress(StoreFull):
             await (client := network.client()).put("a", "1")
-        network.delay_s, network.sent = slow(late, 0.04), []
+        network.sent = []
+        delay_next(network, late, 0.04)
         with pytest.raises(StoreFull):
             await client.put("b", "1")
         assert network.sent.count("Write") == 2 and not network.cluster.leader().watcher.reports
@@ -171,6 +176,51 @@ def test_a_repetition_that_crosses_its_turn_takes_no_place() -> None:
         await second.release()
 
     (network := TimedNetwork()).run(run())
+
+
+def test_a_replica_repeats_answers_only_within_its_budget() -> None:
+    async def run() -> None:
+        client, writer, keys = network.client(), network.client(), [f"{n:02}" for n in range(60)]
+        following = asyncio.gather(*(follow(client, key) for key in keys))
+        await asyncio.sleep(0.1)
+        network.sent = []
+        await asyncio.gather(following, *(writer.put(key, "last") for key in keys))
+        await asyncio.sleep(0.5)
+        assert 0 < network.sent.count("WatchPage") - len(keys) <= 3 * CREDITS_MAXIMUM
+
+    (network := TimedNetwork()).run(run())
+
+
+def test_the_search_shows_a_new_client_that_the_link_is_long() -> None:
+    network = TimedNetwork()
+    network.delay_s = lambda _: 0.015
+    network.run(calls(network, 1))
+    assert (network.sent.count("Write"), network.sent.count("Read")) == (2, 1)
+
+
+def test_the_attempt_confirms_a_turn() -> None:
+    async def run() -> None:
+        first, second = network.client().lock("n"), network.client().lock("n")
+        async with first:
+            waiting = asyncio.create_task(second.acquire())
+            await asyncio.sleep(0.1)
+        await waiting
+        await asyncio.sleep(0.1)
+        assert network.sent.count("LockTurn") == 1
+        await second.release()
+
+    (network := TimedNetwork()).run(run())
+
+
+def test_an_administrative_request_is_not_repeated_early() -> None:
+    network = TimedNetwork()
+    network.delay_s = slow("Admin", 0.05)
+
+    async def run() -> None:
+        await network.client().transfer()
+
+    network.run(run())
+    assert network.sent.count("Admin") == 1
 
 
 def test_the_budget_limits_an_overload_and_recovers_in_a_quiet_hour() -> None:

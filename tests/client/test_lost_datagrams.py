@@ -134,6 +134,20 @@ async def watch(run: Run, pause_s: float = SOON_S) -> None:
     await waited(run, follow(), partial(two_writes, run), pause_s)
 
 
+async def watch_of_a_long_value(run: Run) -> None:
+    async def follow() -> None:
+        async for change in await run.stack.enter_async_context(run.one.watch("a")):
+            if change.value == b"last":
+                return
+
+    async def write() -> None:
+        await run.other.put("a", bytes(3_000))
+        await asyncio.sleep(0.01)
+        await run.other.put("a", "last")
+
+    await waited(run, follow(), write, SOON_S)
+
+
 async def watch_at_a_follower(run: Run) -> None:
     """A client with many watches asks any replica."""
     cluster = run.network.cluster
@@ -225,7 +239,7 @@ OPERATIONS = {
     for one in (
         *(without_a_follower, first_call_with_one_address, several_datagrams, lease, watch, mirror),
         *(lock, elected_worker, job, http_watch, http_lock, etcd_watch, etcd_lock, handover),
-        watch_at_a_follower,
+        *(watch_at_a_follower, watch_of_a_long_value),
     )
 }
 IN_EACH_RUN = {"put", "get", "without a follower", "watch", "lock", "first call with one address"}

@@ -332,6 +332,7 @@ class Session:
                 server.checked_process = source.process
         if isinstance(answer, HelloAnswer):
             self._receive_hello(server, source, answer, now_us)
+            self._response_timers.early.calls.assume(self._search.latest_round_trip_us)
         elif isinstance(answer, AddressAnswer):
             self.address_requests.receive(source, answer)
         elif isinstance(answer, StatusAnswer):

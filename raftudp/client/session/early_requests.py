@@ -56,8 +56,8 @@ class EarlyRequests:
     def __init__(self, transport: RequestTransport) -> None:
         self._transport = transport
         self.calls: Final = RepetitionBudget()
-        self._waits = RepetitionBudget()
-        """For requests that a replica holds. They are often late without a loss."""
+        self._first_waits = {Watch: RepetitionBudget(), LockWait: RepetitionBudget()}
+        """These are often late without a loss, so they must not use up the credits of others."""
         self._answered: OrderedDict[bytes, _Answered] = OrderedDict()
         """By the first key that was waited for, the oldest first."""
         self._keys: dict[int, bytes] = {}
@@ -74,7 +74,7 @@ class EarlyRequests:
         self._forget_old(now_us)
         previous = self._answered.get(request.key)
         if previous is None or previous.server is not server:
-            return now_us + self._waits.wait_us(None, now_us)
+            return now_us + self._first_waits[type(request)].wait_us(None, now_us)
         previous.successor = delivery
         return NEVER  # the replica expects it, and says so if it does not come
 
@@ -84,22 +84,28 @@ class EarlyRequests:
         if request is None or delivery.is_under_way:
             return
         if _is_held(request):
-            wait_ms = request.wait_ms - 1 - (now_us - sent_us) // 1_000
-            if wait_ms <= 0 or not self._waits.take(now_us):
-                return
-            request = request._replace(wait_ms=wait_ms)
-        elif (
+            if self._first_waits[type(request)].take(now_us):
+                self._repeat_wait(server, delivery, now_us)
+            return
+        if (
             server.repeated_us > (server.answered_us or 0)  # it is down or busy
             or self._transport.is_receiving_from(server.address, sent_us)
             or not self.calls.take(now_us)
         ):
             return
-        else:
-            server.repeated_us = now_us
+        server.repeated_us = now_us
         if type(request) is Write:
             # After a real copy, the refusal of the first one would leave the outcome unknown.
             request = Write(NO_PROCESS, request.attempt + PROBE_OFFSET, request.commands)
         self._transport.send(server.address, request, now_us, delivery.cluster)
+
+    def _repeat_wait(self, server: KnownServer, delivery: Delivery, now_us: int) -> None:
+        """The copy ends when the request does. Its shorter wait shows that it is a copy."""
+        if _is_held(request := delivery.request) and not delivery.is_under_way:
+            wait_ms = request.wait_ms - 1 - (now_us - delivery.progress_us) // 1_000
+            if wait_ms > 0:
+                request = request._replace(wait_ms=wait_ms)
+                self._transport.send(server.address, request, now_us, delivery.cluster)
 
     def note_end(self, server: KnownServer, delivery: Delivery) -> None:
         """Called when nobody waits for the answer any more, usually because it has come."""
@@ -116,9 +122,9 @@ class EarlyRequests:
             return
         self._forget(request.key)
         if type(answer) is LockTurn:  # the leader expects a write, and no further wait
-            self._waits.earn(CREDITS_PER_TURN)
+            self._first_waits[LockWait].earn(CREDITS_PER_TURN)
         else:
-            self._waits.earn(CREDITS_PER_PAGE)
+            self._first_waits[Watch].earn(CREDITS_PER_PAGE)
             self._answered[request.key] = _Answered(request.request, server, now_us)
             self._keys[request.request] = request.key
 
@@ -127,8 +133,8 @@ class EarlyRequests:
         if (key := self._keys.get(number)) is not None:
             answered = self._answered[key]
             self._forget(key)
-            if answered.successor is not None:
-                self.repeat(answered.server, answered.successor, now_us)
+            if answered.successor is not None:  # the replica's budget has paid for this
+                self._repeat_wait(answered.server, answered.successor, now_us)
 
     def _forget(self, key: bytes) -> None:
         if answered := self._answered.pop(key, None):

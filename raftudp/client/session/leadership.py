@@ -84,6 +84,7 @@ class LeaderSearch:
         """
         self._asked: OrderedDict[int, _PendingHello] = OrderedDict()
         self._round_trips = RoundTrips()
+        self.latest_round_trip_us = 0
         """Round trips of Hellos. If many clients lose their leader, too many questions would keep
         the servers from electing a new one.
         """
@@ -259,7 +260,8 @@ class LeaderSearch:
         """Process a server's answer: who it is, and who leads in its view."""
         asked_now = self._asked.get(answer.request)
         if asked_now is not None:
-            self._round_trips.note(now_us - asked_now.when_us)
+            self.latest_round_trip_us = now_us - asked_now.when_us
+            self._round_trips.note(self.latest_round_trip_us)
         for number in self._hellos_to(server):
             if number <= answer.request:
                 del self._asked[number]

@@ -764,9 +764,11 @@ class Writes:
         if session is None:
             return
         if answer.attempt > PROBE_OFFSET:
-            # If the attempt was refused too, that answer has come first, and the attempt is gone.
             lost = self._attempts.get(answer.attempt - PROBE_OFFSET)
-            if lost is not None and lost.process == source.process:
+            if lost and (answer.reason, source.process) == (
+                RefusalReason.PENDING_LOST,
+                lost.process,
+            ):
                 writes = [lost.writes[one] for one in answer.sequences if one in lost.writes]
                 self._queue_again([write for write in writes if write.latest is lost])
             return

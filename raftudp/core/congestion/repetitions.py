@@ -27,23 +27,36 @@ QUIET_US: Final = 60_000_000
 class RepetitionBudget:
     """Each early repetition takes a credit. Credits come with answers, and slowly with time."""
 
-    __slots__ = ("_answered_us", "_counted_us", "_credits", "_late_us", "_taken_us", "_usual_us")
+    __slots__ = (
+        "_answered_us",
+        "_counted_us",
+        "_credits",
+        "_first_us",
+        "_late_us",
+        "_taken_us",
+        "_usual_us",
+    )
 
     def __init__(self) -> None:
         self._credits: float = CREDITS_MAXIMUM
         self._counted_us = 0
         """`_credits` lacks what the time since then has earned."""
         self._answered_us = self._taken_us = 0
+        self._first_us = FIRST_ROUND_TRIP_US
         self._usual_us: dict[object, int] = {}
         """The smoothed round trip of each kind of message. Only some wait for a disk."""
         self._late_us: dict[object, int] = {}
         """The latest round trip of each kind, if it was late."""
 
+    def assume(self, round_trip_us: int) -> None:
+        """A round trip for the kinds that are not measured yet. It counts only on a long link."""
+        self._first_us = max(round_trip_us, FIRST_ROUND_TRIP_US)
+
     def wait_us(self, kind: object, now_us: int) -> int:
         """How long after a message of this kind its answer is late."""
         if now_us > self._answered_us + QUIET_US:
             self._usual_us.clear()
-        wait_us = ROUND_TRIPS * self._usual_us.get(kind, FIRST_ROUND_TRIP_US) + SLACK_US
+        wait_us = ROUND_TRIPS * self._usual_us.get(kind, self._first_us) + SLACK_US
         if self._credits < FEW_CREDITS and self._count(now_us) < FEW_CREDITS:
             return int(wait_us * (FEW_CREDITS / max(self._credits, 1)) ** 2)
         return wait_us
@@ -52,7 +65,7 @@ class RepetitionBudget:
         """Record a round trip, which counts from the first copy."""
         self._credits += CREDITS_PER_ANSWER
         self._answered_us, took_us = now_us, now_us - sent_us
-        usual_us = self._usual_us.get(kind) or min(took_us, FIRST_ROUND_TRIP_US)
+        usual_us = self._usual_us.get(kind) or min(took_us, self._first_us)
         limit_us = ROUND_TRIPS * usual_us + SLACK_US
         if sent_us < self._taken_us and usual_us // 4 <= now_us - self._taken_us <= limit_us:
             self._credits, self._taken_us = self._credits + REFUND, 0

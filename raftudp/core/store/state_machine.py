@@ -375,6 +375,11 @@ class ReplicatedState:
         result = self._sessions.call_results.get(revision)
         return None if result is None else CallAnswer(CallStatus(result[0]), result[1:])
 
+    def has_session(self, client_id: bytes, opened_at: int) -> bool:
+        """False if the session has expired."""
+        session = self._sessions.by_client.get(client_id)
+        return session is not None and session.opened_at == opened_at
+
     def result_of(self, client_id: bytes, opened_at: int, sequence: int) -> Result | None:
         """Return the result of a command that was already applied, or None if it is unknown or
         dropped.

@@ -150,7 +150,8 @@ class Write(NamedTuple):
 
 NO_PROCESS: Final = bytes(16)
 """A Write that names it is a *probe*: no replica executes its commands. It gets their results if
-they are known, nothing if they are in the log, and otherwise the refusal OTHER_PROCESS.
+they are known, PENDING_LOST if they are missing and would be executed, and otherwise nothing.
+Replicas up to 0.11.1 send OTHER_PROCESS for all that are not in the log, which proves no loss.
 """
 
 
@@ -187,7 +188,7 @@ class WriteRefused(NamedTuple):
 
     client_id: bytes
     attempt: int
-    """0 with PENDING_LOST, which applies to every attempt."""
+    """0 with PENDING_LOST, which applies to every attempt, unless it answers a probe."""
     reason: RefusalReason
     leader: LeaderHint
     sequences: tuple[int, ...]

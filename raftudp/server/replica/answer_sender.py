@@ -35,6 +35,7 @@ from raftudp.server.replica.received import (
     RequestReport,
     Transport,
 )
+from raftudp.server.replica.requests.early_answers import is_repeatable
 from raftudp.server.replica.requests.history_release import HistoryRelease
 from raftudp.server.replica.requests.large_messages import LargeMessages
 from raftudp.server.replica.response_batcher import ResponseBatcher
@@ -181,7 +182,9 @@ class AnswerSender:
                 body = encode_answer(answer._replace(results=tuple(new.values())))
             if new:
                 large_messages.send(origin, tuple(new), body, now_us)
-        elif not large_messages.is_answered(origin, request := _request_of(answer), now_us):
+        elif not large_messages.is_answered(origin, request := _request_of(answer), now_us) or (
+            is_repeatable(answer) and not large_messages.is_under_way(origin, request)
+        ):
             large_messages.send(origin, (request,), body, now_us)
         return True
 

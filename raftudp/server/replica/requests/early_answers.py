@@ -17,7 +17,14 @@ from raftudp.core.congestion.path import NEVER
 from raftudp.core.congestion.repetitions import RepetitionBudget
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.core.store.work import CHANGE_WORK
-from raftudp.formats.wire.client_messages import Answer, EventsAnswer, LockWait, Watch, WatchPage
+from raftudp.formats.wire.client_messages import (
+    Answer,
+    EventsAnswer,
+    LockTurn,
+    LockWait,
+    Watch,
+    WatchPage,
+)
 from raftudp.limits import WATCHES_MAXIMUM
 from raftudp.server.replica.received import Origin, UnversionedOrigin
 from raftudp.server.replica.response_batcher import ResponseBatcher, encoding_work
@@ -88,8 +95,7 @@ class EarlyAnswers:
             not request.wait_ms  # then the client knows by itself when the answer is late
             or isinstance(origin, UnversionedOrigin)  # its answers are translated
             or len(self._times) >= 2 * WATCHES_MAXIMUM
-            or _ends_watch(answer)
-            or encoding_work(answer) > ANSWER_WORK_MAXIMUM
+            or not is_repeatable(answer)
             or (budget := self._budget_of(origin.process, now_us)) is None
         ):
             return
@@ -166,7 +172,12 @@ class EarlyAnswers:
         return CHANGE_WORK + encoding_work(sent.answer)
 
 
-def _ends_watch(answer: Answer) -> bool:
+def is_repeatable(answer: Answer) -> bool:
+    """Whether an answer is small enough to be sent again, and a further request follows it."""
     if type(answer) is WatchPage:
-        return bool(answer.loss)
-    return type(answer) is EventsAnswer and bool(answer.failure)
+        is_followed = not answer.loss
+    elif type(answer) is EventsAnswer:
+        is_followed = not answer.failure
+    else:
+        is_followed = type(answer) is LockTurn
+    return is_followed and encoding_work(answer) <= ANSWER_WORK_MAXIMUM

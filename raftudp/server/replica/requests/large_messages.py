@@ -174,6 +174,11 @@ class LargeMessages:
         client.origin = origin  # it may have another address now
         return client.is_answered(request, now_us)
 
+    def is_under_way(self, origin: Origin, request: int) -> bool:
+        """Whether a large answer to this request is not acknowledged yet."""
+        client = self._clients.get(origin.process)
+        return client is not None and client.latest_transfer.get(request) in client.requests_of
+
     def accepts(self, origin: Origin, request: int, now_us: int) -> bool:
         """Whether a large answer would be sent now. If not, reading it would be wasted."""
         if self.is_answered(origin, request, now_us):

@@ -604,7 +604,10 @@ class Reads:
         return AskAnswer(one.request, applied, *answer)
 
     def _begin_backup(self, origin: Origin, one: Backup | MemberBackup, now_us: int) -> None:
-        if self._backups.begin(one.token, now_us, with_log=isinstance(one, MemberBackup)):
+        is_repeated = self._backups.is_known(one)
+        if is_repeated or self._backups.begin(
+            one.token, now_us, with_log=isinstance(one, MemberBackup)
+        ):
             self._responses.add(origin, BackupBlock(one.request, 0, 0, 0, b""))
         else:
             self._refuse(origin, one, RefusalReason.OVERLOADED, 0)

@@ -283,9 +283,9 @@ class WriteRequests:
         proposed = ProposedWrite(origin, write.attempt, now_us, self._proposal, [])
         is_application = origin.is_application
         keys, may_refuse = proposed.keys, refusal is not None or is_application
-        is_level_too_low, refusal_of_new = state_machine.level < SERVING_LEVEL, None
-        if is_level_too_low or self._keyspace.epoch > FIRST_EPOCH:
-            refusal_of_new = self._keyspace.refusal_of_all()
+        is_level_too_low = state_machine.level < SERVING_LEVEL
+        may_refuse_all = is_level_too_low or self._keyspace.epoch > FIRST_EPOCH
+        refusal_of_new = self._keyspace.refusal_of_all() if may_refuse_all else None
         commands, work = self._read_commands(write)
         rest = write.commands[len(commands) :]
         postponed = [Postponed(write._replace(commands=rest), is_long=False)] if rest else []
@@ -306,10 +306,12 @@ class WriteRequests:
                     work += self._answer(origin, key, result, now_us, operation)
             elif key in self.early_results:
                 self._tell_early(origin, key, now_us)
+            elif write.process == NO_PROCESS:
+                self._answer_probe(origin, key, write.attempt, operation, data)
             elif write.process != self._process:
                 # The earlier process may have refused this write, so that its client reported "not
                 # done". A late copy of the datagram must not execute it now.
-                self._refuse_for_other_process(origin, key, write)
+                self._refuse(origin, key, write.attempt, RefusalReason.OTHER_PROCESS, 0)
             elif refusal_of_new and type(operation) is not OpenSession:
                 self._refuse(origin, key, write.attempt, refusal_of_new, 0)
             else:
@@ -648,11 +650,27 @@ class WriteRequests:
         if reason not in _NOT_REPORTED:
             self._report(origin, key, reason.label, duration_us)
 
-    def _refuse_for_other_process(self, origin: Origin, key: CommandKey, write: Write) -> None:
-        (client_id, _, sequence), reason = key, RefusalReason.OTHER_PROCESS
-        self._responses.add_write_refused(origin, client_id, write.attempt, reason, sequence)
-        if write.process != NO_PROCESS:  # one lost datagram is not worth a line
-            self._report(origin, key, reason.label, 0)
+    def _answer_probe(
+        self,
+        origin: Origin,
+        key: CommandKey,
+        attempt: int,
+        operation: Operation | None,
+        data: bytes,
+    ) -> None:
+        """Ask for another copy of a missing command, unless it would fail. The first copy or its
+        refusal may only be late, and with two copies a failure leaves the outcome unknown.
+        """
+        client_id, opened_at, sequence = key
+        if sequence and (
+            not self._state_machine.has_session(client_id, opened_at)
+            or self._keyspace.refusal_of_all()
+            or self._refusal_of(key, operation, data)
+        ):
+            return
+        self.data_limit.forget(key)
+        reason = RefusalReason.PENDING_LOST
+        self._responses.add_write_refused(origin, client_id, attempt, reason, sequence)
 
     def _report(self, origin: Origin, key: CommandKey, outcome: str, duration_us: int) -> None:
         client_id, _, sequence = key
