@@ -7,9 +7,9 @@ import io
 import math
 import os
 import re
+import select
 import sys
 import time
-from collections.abc import Sequence
 from contextlib import ExitStack, closing, suppress
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -19,10 +19,9 @@ from typing import Final, assert_never
 
 import click
 
-from raftudp.common.connection import find_connection, running_gateways, up_at
+from raftudp.cli.log_places import directory_of_up, files_in
 from raftudp.common.durations import parse_duration
 from raftudp.common.program import examples
-from raftudp.errors import ConfigurationError
 from raftudp.timeline.log_files import time_of
 from raftudp.timeline.merged_logs import pod_logs
 from raftudp.timeline.merged_logs.files import is_regular, read_files
@@ -32,12 +31,14 @@ from raftudp.timeline.merged_logs.merger import NEW_WAIT_S, LogMerger
 from raftudp.timeline.merged_logs.sources import AllEnded, PastExpected, Problem, Sources
 from raftudp_shell.running.signals import Ended, ending_by_signals
 
+FOR_UP: Final = "For the logs of a running `raftudp up`, use `raftudp logs </dev/null`."
 NO_INPUT: Final = (
-    "there are no log lines. Name files, or use a pipe; `kubectl exec` needs -i. For pods, run:\n"
-    "raftudp logs --kubernetes"
+    f"there are no log lines. Name files, or use a pipe; `kubectl exec` needs -i. {FOR_UP}"
+    " For pods, run:\nraftudp logs --kubernetes"
 )
 RIGHTS: Final = "You need the rights to list and watch `pods`, and to get `pods/log`."
 POLL_S: Final = 0.1
+SILENCE_S: Final = 1.0
 _UNIX_TIME: Final = re.compile(r"@?(\d{10,}(?:\.\d+)?)")
 """As a duration, such a number would be more than 31 years."""
 
@@ -119,9 +120,8 @@ def logs(
 ) -> None:
     """Print the logs of replicas and gateways as one text, in order of time.
 
-    Without FILE and --kubernetes, it reads standard input until that ends. At a terminal, it reads
-    the logs of the running `raftudp up` instead. For the entries of the Raft log, use
-    `raftudp log NAME`.
+    FILE can be a data directory of `raftudp up`. By default it reads a pipe, or else the logs of
+    the running `up`. For the entries of the Raft log, use `raftudp log NAME`.
     """
     kubernetes = kubernetes or (namespace, context, release) != (None, None, None)
     if kubernetes and files:
@@ -142,7 +142,7 @@ def logs(
                 sources.start("the list of pods", pods.read)
                 is_live = follow
             else:
-                names = files or (["-"] if _has_input() else _files_of_up())
+                names = files_in(files or [_default_source()])
                 opened = {name: _open(name) for name in names}
                 is_live = follow or not all(map(is_regular, opened.values()))
                 read = partial(read_files, opened, sources, selection, follows=follow)
@@ -165,20 +165,17 @@ def _has_colours() -> bool:
     return is_wanted and sys.stdout.isatty()
 
 
-def _has_input() -> bool:
-    """A terminal is no input. `nohup` replaces it by a file that can't be read."""
-    return not os.isatty(0) and fcntl.fcntl(0, fcntl.F_GETFL) & os.O_ACCMODE != os.O_WRONLY
-
-
-def _files_of_up() -> Sequence[str]:
-    try:
-        up = up_at(find_connection().servers)
-    except ConfigurationError as error:
-        raise click.UsageError(str(error) if running_gateways() else NO_INPUT) from None
-    found = sorted(Path(up.key_file).parent.glob("ss-*.log")) if up and up.key_file else []
-    if not found:
-        raise click.UsageError(NO_INPUT)
-    return [str(path) for path in found]
+def _default_source() -> str:
+    """A pipe or file on standard input, or else the directory of `raftudp up`."""
+    # A terminal is no input. `nohup` replaces it by a file that can't be read.
+    is_readable = not os.isatty(0) and fcntl.fcntl(0, fcntl.F_GETFL) & os.O_ACCMODE != os.O_WRONLY
+    if is_readable and not os.path.samestat(os.fstat(0), Path(os.devnull).stat()):
+        if not select.select([0], [], [], SILENCE_S)[0]:
+            click.echo(f"Waiting for log lines on standard input. {FOR_UP}", err=True)
+        return "-"
+    if directory := directory_of_up():
+        return directory
+    raise (click.ClickException if is_readable else click.UsageError)(NO_INPUT)
 
 
 def _open(name: str) -> io.FileIO:

@@ -7,6 +7,7 @@ from typing import BinaryIO, cast
 
 import click
 
+from raftudp.cli.log_places import directory_of_up, files_in
 from raftudp.common.program import examples, option, possible_path
 from raftudp.common.sentences import listed
 from raftudp.errors import TextError
@@ -32,9 +33,8 @@ NOTHING_FOUND = (
 @click.argument(
     "files",
     nargs=-1,
-    required=True,
     type=click.Path(allow_dash=True),
-    metavar="FILE...",
+    metavar="[FILE]...",
 )
 @option(
     "--output",
@@ -47,14 +47,19 @@ NOTHING_FOUND = (
 def timeline(*, files: tuple[str, ...], output: Path) -> None:
     """Write one HTML page that shows what the replicas did: elections, votes, crashes, restarts.
 
-    FILE is the log of a replica in JSON, or `-` for standard input. Give the logs of all replicas.
-    One file can have the lines of several replicas.
+    FILE is the log of a replica in JSON, a data directory of `raftudp up`, or `-` for standard
+    input. Give the logs of all replicas. The default is the running `up`.
     """
-    if str(output) in files:
+    if not files:
+        if (directory := directory_of_up()) is None:
+            raise click.UsageError("no `raftudp up` runs. Give FILE, or - for standard input")
+        files = (directory,)
+    names = files_in(files)
+    if str(output) in names:
         raise click.UsageError(f"{output} is one of the logs; give another file with --output")
     found: list[Event] = []
     notes: list[str] = []
-    for name in files:
+    for name in names:
         log = _read(name)
         found += log.events
         notes += _left_out(name, log)

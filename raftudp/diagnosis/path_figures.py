@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Final
 
 from raftudp.limits import MIB
@@ -21,6 +21,12 @@ LAG_BYTES: Final = "lag_bytes"
 LAG_BYTES_MAXIMUM: Final = 8 * MIB
 LOSSES: Final = tuple(f"loss:{place}" for place in range(6))
 """The losses of the first six followers, in thousandths."""
+LASTING_LOSS: Final = "lasting_loss_percent"
+"""Of a leader's worst path, while its log calls that lossy. `LOSSES` also rise during a stop."""
+
+
+def lasting_loss_figure(percents: Collection[int]) -> dict[str, int]:
+    return {LASTING_LOSS: max(percents)} if percents else {}
 
 
 def path_figures(status: ServerStatus) -> dict[str, int]:

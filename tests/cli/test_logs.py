@@ -10,7 +10,7 @@ import signal
 import sys
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from subprocess import PIPE, Popen, run
+from subprocess import DEVNULL, PIPE, Popen, run
 
 import pytest
 
@@ -90,6 +90,30 @@ def test_the_input_of_nohup_is_like_a_terminal(
         Path(os.devnull).open("wb") as unreadable,
     ):
         assert b"At 1." in run(command, stdin=unreadable, stdout=PIPE, check=True).stdout
+
+
+@pytest.mark.parametrize("name", ["logs", "timeline"])
+def test_a_script_gets_the_logs_of_up_or_of_a_directory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    monkeypatch.chdir(tmp_path)
+    assert "no files ss-*.log" in CommandRunner().invoke(main, [name, "."]).stderr
+    (tmp_path / "ss-0.log").write_text(
+        line(1, event="become_leader", term=1, server="ss-0", incarnation="c935f4bd", index=1)
+    )
+    (tmp_path / "key").touch()
+    assert CommandRunner().invoke(main, [name, "."]).exit_code == 0
+    with recorded("ss-0=127.0.0.1:1", tmp_path / "key", tmp_path / "marker"):
+        command = [sys.executable, "-m", "raftudp", name]
+        done = run(command, stdin=DEVNULL, capture_output=True, text=True, check=True)
+    assert f"`raftudp up` in {tmp_path}" in done.stderr
+
+
+@pytest.mark.thorough
+def test_a_silent_pipe_is_named() -> None:
+    with Popen([sys.executable, "-m", "raftudp", "logs"], stdin=PIPE, stderr=PIPE) as process:
+        assert b"raftudp logs </dev/null" in process.stderr.readline()
 
 
 @pytest.fixture

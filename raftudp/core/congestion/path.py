@@ -128,9 +128,11 @@ class Path:
         "_timeouts",
         "_unanswered_bytes",
         "_variation_us",
+        "arrived_count",
         "delivered_bytes",
         "in_flight_bytes",
         "loss",
+        "lost_count",
         "may_probe",
         "rtt_us",
         "window_bytes",
@@ -148,6 +150,7 @@ class Path:
         self.loss = 0.0
         """The share of the latest datagrams that counted as lost, from 0 to 1."""
         self._counted = 0
+        self.arrived_count = self.lost_count = 0
         self.in_flight_bytes = 0
         self.delivered_bytes = 0
         """All bytes that have arrived."""
@@ -272,6 +275,8 @@ class Path:
     def note_outcome(self, arrived: int, lost: int) -> None:
         """Count datagrams for `loss`. Also for small messages that are in no `Flight`."""
         count = arrived + lost
+        self.arrived_count += arrived
+        self.lost_count += lost
         if self._counted < LOSS_DATAGRAMS:
             self._counted += count
         if lost or self.loss:

@@ -186,6 +186,9 @@ class FollowerStatus(NamedTuple):
     """See `State.is_left_behind`."""
     is_stopping: bool = False
     """It has asked for permission to stop, and is not back yet."""
+    arrived_count: int = 0
+    lost_count: int = 0
+    """The datagrams that it has acknowledged to this leader, and those that counted as lost."""
 
 
 class ServerStatus(NamedTuple):

@@ -261,6 +261,8 @@ class Server:
                 replication.lag_bytes(state, progress),
                 state.is_left_behind(identity),
                 state.wants_to_stop(identity),
+                progress.path.arrived_count,
+                progress.path.lost_count,
             )
             for identity, progress in (() if leadership is None else leadership.progress.items())
         )

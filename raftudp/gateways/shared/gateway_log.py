@@ -9,9 +9,29 @@ from collections.abc import Sequence
 from functools import lru_cache
 from json.encoder import encode_basestring_ascii as quoted
 from select import PIPE_BUF
+from typing import Final
 
 from raftudp.client.inspection.json_fields import text_or_base64
-from raftudp.server.runtime.log.telemetry import LogOutput, is_console, new_logger, standard_output
+from raftudp.gateways.shared.log_backlog import LogBacklog
+from raftudp.limits import KIB
+from raftudp.server.runtime.log.telemetry import is_console, new_logger, standard_output
+
+OTHER_BYTES_MAXIMUM: Final = 128 * KIB
+"""If so much waits for the log's reader, only audit lines are added."""
+URGENT_BYTES_MAXIMUM: Final = 512 * KIB
+STALLED: Final = "this gateway can't write its audit log: check the reader of its standard output"
+
+
+class _OtherLines:
+    """A file for the lines that may be lost."""
+
+    def __init__(self, backlog: LogBacklog) -> None:
+        self._backlog = backlog
+        self.flush = backlog.flush
+
+    def write(self, text: str) -> None:
+        if self._backlog.size_bytes < OTHER_BYTES_MAXIMUM:
+            self._backlog.write(text)
 
 
 class GatewayLog:
@@ -20,14 +40,24 @@ class GatewayLog:
     def __init__(self, log_format: str, log_level: str, descriptor: int | None = None) -> None:
         """Without a `descriptor`, it writes to standard output."""
         descriptor = standard_output() if descriptor is None else descriptor
-        log = new_logger(log_format, log_level, descriptor)
+        self._backlog = backlog = LogBacklog(descriptor)
+        self.finish = backlog.finish
+        self._audit_log = new_logger(log_format, log_level, descriptor, backlog)
+        log = new_logger(log_format, log_level, descriptor, _OtherLines(backlog))
         self.debug, self.info, self.warning = log.debug, log.info, log.warning
         self.error, self.exception = log.error, log.exception
         self.has_debug = log_level.lower() == "debug"
         """Whether lines of the level `debug` are written."""
         self._has_info = self.has_debug or log_level.lower() == "info"
-        self._json = None if is_console(log_format, descriptor) else LogOutput(descriptor)
+        self._json = None if is_console(log_format, descriptor) else backlog
         self._held: str | None = None
+
+    def is_stalled(self, *, is_urgent: bool = False) -> bool:
+        """Whether nothing may begin that needs an audit line.
+
+        `is_urgent`: for a sign-in or the renewal of a lock, which readers and holders depend on.
+        """
+        return self._has_info and self._backlog.size_bytes > is_urgent * URGENT_BYTES_MAXIMUM
 
     def hold_changes(self) -> None:
         """Let the next lines of `audit_change` share system calls, until `write_changes`."""
@@ -43,7 +73,9 @@ class GatewayLog:
         self, token_name: str, address: str, operation: str, outcome: str, **fields: object
     ) -> None:
         """Write an audit line. `fields` must not contain values or secrets."""
-        self.info("audit", **_audit_fields(token_name, address, operation, outcome), **fields)
+        self._audit_log.info(
+            "audit", **_audit_fields(token_name, address, operation, outcome), **fields
+        )
 
     def audit_change(
         self, change: tuple[str, str, str, str], keys: Sequence[bytes], size_bytes: int

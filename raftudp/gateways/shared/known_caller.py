@@ -17,6 +17,7 @@ from raftudp.gateways.shared.authentication import (
 )
 from raftudp.gateways.shared.connections import Connection
 from raftudp.gateways.shared.gateway import Gateway
+from raftudp.gateways.shared.gateway_log import STALLED
 from raftudp.gateways.shared.responses import DONE, NOT_DONE, UNKNOWN, HttpError
 from raftudp.gateways.shared.turns import MESSAGE_WORK
 
@@ -56,6 +57,11 @@ class KnownCaller:
         if boot_us() - self._confirmed_us >= CHECK_AGE_US_MAXIMUM:
             await self._gateway.authenticator.confirm(self.identity)
             self._confirmed_us = boot_us()
+
+    def require_log(self, *, is_urgent: bool = False) -> None:
+        """Refuse the request if its audit line could not be written."""
+        if self._gateway.log.is_stalled(is_urgent=is_urgent):
+            raise HttpError(503, STALLED)
 
     def audit(self, operation: str, outcome: str = DONE, **fields: object) -> None:
         """Log a change. `fields` must not contain values or secrets."""
@@ -113,6 +119,7 @@ class _Change:
         # A caller that has gone may have repeated its request elsewhere, and made later changes. So
         # its change does not begin, and one that has begun is not sent to the cluster again.
         caller = self._caller
+        caller.require_log(is_urgent=self._operation == "renew")
         if not caller._connection.is_connected():
             self.__exit__(None, ClientDisconnect(), None)
             raise ClientDisconnect

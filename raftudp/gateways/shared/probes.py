@@ -28,6 +28,7 @@ from starlette.routing import Route
 
 from raftudp.gateways.shared.certificate import Certificate
 from raftudp.gateways.shared.gateway import Gateway
+from raftudp.gateways.shared.gateway_log import STALLED
 from raftudp.gateways.shared.quota import Memory
 from raftudp.gateways.shared.routes import open_route
 
@@ -147,7 +148,11 @@ class Probes:
             registry.register(gauges.others)
         pools = [gateway.body_memory, *gauges.answer_memories]
         for name, text, read in (
-            ("ready", "1 if a replica answers.", lambda: gateway.is_ready),
+            (
+                "ready",
+                "1 if /readyz passes.",
+                lambda: gateway.is_ready and not gateway.log.is_stalled(),
+            ),
             ("watches", "Open watches of callers.", gauges.watches),
             ("shared_watches", "Watches at the replicas.", gauges.shared_watches),
             ("waiting_locks", "Requests that wait for a lock.", gauges.waiting_locks),
@@ -176,6 +181,8 @@ class Probes:
         return PlainTextResponse("live\n")
 
     async def _ready(self, _request: Request) -> Response:
+        if self._gateway.log.is_stalled():
+            return PlainTextResponse(f"{STALLED}\n", 503)
         if self._gateway.is_ready:
             return PlainTextResponse("ready\n")
         if self._gateway.version_problem:  # its text names replicas

@@ -78,6 +78,7 @@ async def serve(
         finally:
             await gateway.close()
     log.info("stopped", message="The gateway has stopped.")
+    log.finish()
 
 
 async def _accept(

@@ -324,8 +324,10 @@ class Replica:
         this can wait for the next step. The leader can't commit before the followers answer, unless
         it is the only member.
         """
+        for event in outputs.trace:  # before another server can log what it causes
+            self._note(event)
         if outputs.instance_ended:
-            self._restart_empty(outputs)
+            self._restart_empty()
             return False
         persisted = self._barrier.write_and_send(outputs, self._now_us)
         budget, snapshots, is_urgent = self.budget, self._snapshots, False
@@ -338,8 +340,6 @@ class Replica:
         self.misaddressed += outputs.misaddressed
         if outputs.trace:
             self._update_status()
-            for event in outputs.trace:
-                self._note(event)
         if snapshots.begin_due(self._now_us):
             self._housekeeping.note_changes(self._now_us)
         if outputs.entries or snapshots.is_log_long:
@@ -369,10 +369,8 @@ class Replica:
         self._housekeeping.note_changes(self._now_us)
         return len(self._inputs) > known
 
-    def _restart_empty(self, outputs: Outputs) -> None:
+    def _restart_empty(self) -> None:
         """The instance has ended: start a new, empty one."""
-        for event in outputs.trace:
-            self._note(event)
         self.budget.answers -= self.service.refuse_pending(self._now_us)
         self._snapshots.abandon()
         self._barrier.end_instance()

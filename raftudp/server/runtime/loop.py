@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 from raftudp.core.consensus.outputs import ServerStatus
 from raftudp.diagnosis.level_figure import level_figure
+from raftudp.formats.wire.replica_states import CATCHING_UP
 from raftudp.limits import DATAGRAMS_PER_WAKEUP
 from raftudp.server.replica.replica import Replica
 from raftudp.server.runtime.disk_storage import DiskStorage
@@ -198,6 +199,8 @@ class Loop:
             replica.handle(arrivals.addressed_messages, arrivals.requests, now_us)
             if replica.latest_status is not self._status:
                 self._update_status(now_us)
+            elif publisher.state == CATCHING_UP:  # it can end without an event of the core
+                publisher.log_new_state(now_us)
         if self._addresses.answers:
             self._addresses.refresh(now_us)
         if now_us >= transport.paths_deadline_us:
@@ -262,6 +265,7 @@ class Loop:
             news = [(name, place) for name, place in places if known.get(name) != place]
             self._addresses.learn(news, now_us)
         self._telemetry.handle_membership(latest_status, now_us)
+        self._publisher.log_new_state(now_us)
 
     def _shut_down(self, now_us: int) -> None:
         """The replica was told to stop: take the next steps of the shutdown, and end when that is

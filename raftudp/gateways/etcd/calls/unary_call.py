@@ -121,6 +121,8 @@ class UnaryCall:
         elif isinstance(plan := method.plan(caller, request), Later):
             self._wait(partial(self._run_long, plan))
         else:
+            if plan.change is not None:
+                caller.known.require_log()
             submission = self._submissions.add(plan, self, caller.origin.connection)
             self._submitted, self._change = (submission, plan.respond), plan.change
 

@@ -29,6 +29,7 @@ from raftudp.server.runtime.log.log_messages import (
     request_message,
     state_message,
 )
+from raftudp.server.runtime.log.lossy_paths import LossyPaths
 from raftudp.server.runtime.log.member_news import MemberNews
 from raftudp.server.runtime.log.plain_structlog import structlog
 from raftudp.server.runtime.log.recent_trouble import RecentTrouble
@@ -153,11 +154,15 @@ def configure_logging(log_format: str, log_level: str, worker: FileWorker | None
 
 
 def new_logger(
-    log_format: str, log_level: str, descriptor: int | None = None
+    log_format: str, log_level: str, descriptor: int | None = None, output: Any = None
 ) -> structlog.typing.FilteringBoundLogger:
-    """A logger with the same lines that changes no global setting. It may write to another file."""
+    """A logger with the same lines that changes no global setting. It may write to another file.
+
+    `output` replaces the `LogOutput` for that file.
+    """
     settings = _logging_settings(log_format, log_level, descriptor)
-    output = settings.pop("logger_factory")()
+    usual = settings.pop("logger_factory")
+    output = usual() if output is None else structlog.WriteLogger(output)
     logger: structlog.typing.FilteringBoundLogger = structlog.wrap_logger(output, **settings).bind()
     return logger
 
@@ -282,6 +287,7 @@ class Telemetry:
         self._logged_membership = self._logged_past = NO_MEMBERSHIP
         self.silent_members = SilentMembers(silent_us)
         self._member_news = MemberNews(silent_us)
+        self.lossy_paths = LossyPaths(silent_us)
         self._data_warnings = DataWarnings()
         self._logged_commit = (0, 0)
         """The commit index that was logged last, and when."""
@@ -415,10 +421,11 @@ class Telemetry:
     def handle_followers(
         self, status: ServerStatus, now_us: int, restarted: Collection[ServerId] = ()
     ) -> None:
-        """Log which members this leader misses, which are back, and when all are there."""
+        """Log which members this leader misses, which are back, and which paths are lossy."""
         self.silent_members.update(status, now_us)
         contact_us = self.silent_members.last_contact_us
-        for line in self._member_news.update(status, contact_us, restarted):
+        lines = self._member_news.update(status, contact_us, restarted)
+        for line in lines + self.lossy_paths.update(status, now_us):
             facts = {"other": line.other} if line.other else {"term": status.term}
             self.log_event(line.level, line.event, message=line.message, **facts)
 

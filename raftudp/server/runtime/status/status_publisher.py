@@ -14,7 +14,7 @@ from raftudp.diagnosis.commands import NO_SITE, Site
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.level_figure import level_figure
 from raftudp.diagnosis.machine_figure import machine_figure
-from raftudp.diagnosis.path_figures import path_figures
+from raftudp.diagnosis.path_figures import lasting_loss_figure, path_figures
 from raftudp.diagnosis.stopped_machine import StoppedMachine
 from raftudp.formats.wire import replica_states
 from raftudp.formats.wire.recent_figures import TIME_OF_DAY
@@ -95,6 +95,8 @@ class StatusPublisher:
         """By how much the loop woke up too late, at most, since the last `publish`."""
         self.iteration_us = self.cpu_us = 0
         """The longest iteration since then, and the most CPU time of one."""
+        self.state = ""
+        """The one that was logged last."""
         self.wakeups = self.datagrams_received = 0
 
     def publish(self, shutdown: GracefulShutdown | None, now_us: int) -> None:
@@ -102,18 +104,11 @@ class StatusPublisher:
         replica, service = self._replica, self._replica.service
         status = replica.status(now_us)
         state = replica.state(now_us)
-        if state == replica_states.PEERS_TOO_OLD:
-            found = too_old_finding(status.too_old_members)
-        else:
-            found = self._advise(state, status)
-        stopped = self._stopped_machine()
-        if stopped is not None and state == replica_states.CATCHING_UP:
-            found = stopped.finding(["this replica"], self._site)
         self._telemetry.handle_membership(status, now_us)
         self._telemetry.handle_commit_index(status, now_us)
         restarted = self._transport.duplicate_processes.take_restarted()
         self._telemetry.handle_followers(status, now_us, restarted)
-        self._report_state(state, found, now_us, is_removed=status.is_dismissed)
+        found = self._report_state(state, status, now_us)
         self._transport.figures = (
             self._figures(now_us) | level_figure(status.level) | path_figures(status)
         )
@@ -155,9 +150,22 @@ class StatusPublisher:
         for identity in self._transport.duplicate_processes.take_found():
             self._telemetry.handle_duplicate_process(identity)
 
-    def _report_state(self, state: str, found: Finding, now_us: int, *, is_removed: bool) -> None:
+    def log_new_state(self, now_us: int) -> None:
+        """Called when the state may have changed, so that its line has the time of the change."""
+        if (state := self._replica.state(now_us)) != self.state:
+            self._report_state(state, self._replica.status(now_us), now_us)
+
+    def _report_state(self, state: str, status: ServerStatus, now_us: int) -> Finding:
         """Log the state if it has changed. If only an administrator can help, create an event."""
-        self._telemetry.handle_state(state, found.log_line, is_removed=is_removed)
+        if state == replica_states.PEERS_TOO_OLD:
+            found = too_old_finding(status.too_old_members)
+        else:
+            found = self._advise(state, status)
+        stopped = self._stopped_machine()
+        if stopped is not None and state == replica_states.CATCHING_UP:
+            found = stopped.finding(["this replica"], self._site)
+        self.state = state
+        self._telemetry.handle_state(state, found.log_line, is_removed=status.is_dismissed)
         if state == "ready":
             cluster = self._transport.cluster
             self._restore_log.update(
@@ -165,6 +173,7 @@ class StatusPublisher:
             )
         if state in REASONS_OF_STATES:
             self._report_event(REASONS_OF_STATES[state], found.line, now_us)
+        return found
 
     def _figures(self, now_us: int) -> dict[str, int]:
         """What clients are told that ask for a diagnosis."""
@@ -181,6 +190,7 @@ class StatusPublisher:
         rare = {"dropped_ago_us": dropped_ago_us} if dropped_ago_us < DROPS_TOLD_US else {}
         self._throttling.update(now_us)
         rare |= self._throttling.figures
+        rare |= lasting_loss_figure(self._telemetry.lossy_paths.percents.values())
         files = self._telemetry.refused_files
         rare |= {f"refused:{file}": 1 for file, is_refused in files.items() if is_refused}
         store = replica.state_machine

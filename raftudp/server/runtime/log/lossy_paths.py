@@ -1,0 +1,80 @@
+"""Finds out when lasting loss between the leader and a follower begins and ends."""
+
+from __future__ import annotations
+
+import logging
+from collections import deque
+from itertools import pairwise
+from typing import Final
+
+from raftudp.core.consensus.outputs import FollowerStatus, ServerStatus
+from raftudp.server.runtime.log.member_news import NewsLine
+
+PERIOD_US: Final = 2_000_000
+PERIODS: Final = 5
+"""The share is that of so many periods."""
+LOSSY_PERIODS: Final = 3
+"""So many in a row must have losses. A restart or one outage has all its losses at once."""
+LOST_MINIMUM: Final = 10
+BEGINS_PERCENT: Final = 5
+ENDS_PERCENT: Final = 1
+
+
+class LossyPaths:
+    def __init__(self, silent_us: int) -> None:
+        """`silent_us`: after this time without an answer, a follower counts as stopped."""
+        self._silent_us = silent_us
+        self._term = self._due_us = 0
+        self._samples: dict[str, deque[FollowerStatus]] = {}
+        """By name: each follower at the ends of the latest periods."""
+        self.percents: dict[str, int] = {}
+        """The loss of the paths that were reported."""
+
+    def update(self, status: ServerStatus, now_us: int) -> list[NewsLine]:
+        """What has changed."""
+        heard = {
+            one.name: one
+            for one in status.followers
+            if one.last_heard_us is not None and one.last_heard_us < self._silent_us
+        }
+        for name in [*self._samples]:
+            if name not in heard or status.term != self._term:
+                del self._samples[name]
+                self.percents.pop(name, None)
+        self._term = status.term
+        if now_us < self._due_us:
+            return []
+        self._due_us = now_us + PERIOD_US
+        return [line for one in heard.values() if (line := self._judge(status.identity.name, one))]
+
+    def _judge(self, leader: str, latest: FollowerStatus) -> NewsLine | None:
+        name = latest.name
+        samples = self._samples.setdefault(name, deque(maxlen=PERIODS + 1))
+        if samples and latest.arrived_count < samples[-1].arrived_count:  # a new instance
+            samples.clear()
+        samples.append(latest)
+        between = f"between {leader} and {name}"
+        if name not in self.percents:
+            recent = [*samples][-LOSSY_PERIODS - 1 :]
+            losses = [after.lost_count - before.lost_count for before, after in pairwise(recent)]
+            is_lasting = len(losses) == LOSSY_PERIODS and all(losses)
+            percent = _percent(recent[0], latest)
+            if not is_lasting or sum(losses) < LOST_MINIMUM or percent < BEGINS_PERCENT:
+                return None
+            self.percents[name] = percent
+            message = (
+                f"The network {between} loses datagrams: {percent}% of the messages get no answer."
+                " Raft sends them again, so no data is lost, but requests take longer."
+            )
+            return NewsLine(logging.WARNING, "path_lossy", message, name)
+        self.percents[name] = percent = _percent(samples[0], latest)
+        if percent > ENDS_PERCENT:
+            return None
+        del self.percents[name]
+        message = f"The loss {between} has ended: {100 - percent}% of the messages get an answer."
+        return NewsLine(logging.INFO, "path_recovered", message, name)
+
+
+def _percent(first: FollowerStatus, last: FollowerStatus) -> int:
+    lost = last.lost_count - first.lost_count
+    return round(100 * lost / max(1, lost + last.arrived_count - first.arrived_count))
