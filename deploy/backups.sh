@@ -140,5 +140,12 @@ else
   terminal=''
   [[ ! -t 0 || ! -t 2 ]] || terminal=-ti
   trap - ERR # `raftudp restore` explains its own errors
-  kubectl_here exec $terminal "$running" --container backup -- raftudp restore "/backups/$backup" "${@:3}"
+  kubectl_here exec $terminal "$running" --container backup -- raftudp restore "/backups/$backup" "${@:3}" && exit
+  status=$?
+  if [[ $* != *--after-total-loss* ]]; then
+    lost=$(in_pod raftudp why --json 2>/dev/null | sed -n 's/.*--after-total-loss \([0-9a-f]\{32\}\).*/\1/p') || true
+    [[ -z $lost ]] || say "all replicas are empty. To replace the lost cluster, run this script again, and add at the end:
+  --after-total-loss $lost --yes $lost"
+  fi
+  exit "$status"
 fi

@@ -190,6 +190,11 @@ CLOCKS_DIFFER = Case(
     " order.",
     "Synchronise the clocks, for example with NTP.",
 )
+LOSSY_PATH = Case(
+    "",
+    "The network loses datagrams: up to {percent}% of the leader's messages get no answer.",
+    "Raft sends them again, so requests take longer. `raftudp status {leader}` shows each path.",
+)
 REMOVED = Case(
     "removed",
     "{servers} was removed from the cluster, and can't join until you allow it.",
@@ -423,6 +428,10 @@ MEMBERS_WITHOUT_PODS = Case(
 )
 
 START = Case("", "", "", "To start {servers:it|them}", _start)
+START_BESIDE_UP = Case(
+    "", "To start {servers:it|them}, type '{line}' in the shell of `raftudp up`."
+)
+ASK_UP = "'why' in the shell of `raftudp up` shows whether servers are paused or cut off."
 PAUSED = Case(
     "",
     "{servers} {servers:is|are} paused.",
@@ -905,6 +914,7 @@ HINT_SILENT_POD = (
     "did not answer. Kubernetes starts a stopped server again, which takes a few seconds. If this"
     " lasts, 'why' shows what to check"
 )
+HINT_UNRESOLVED_POD = "has no address now: its pod may be missing or starting. 'why' shows more"
 HINT_UNREACHED = "does not answer this client at {address}, but is heard by {others}"
 HINT_GONE = "is stopped. Its data was in memory, and is lost"
 HINT_NO_POD = "has no pod, because the StatefulSet was scaled down"

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
+from raftudp.common.connection import up_at
 from raftudp.common.user_files import absolute_path
 from raftudp.diagnosis.places import CLIENT_POD, Places
 from raftudp.errors import ConfigurationError
@@ -62,3 +63,9 @@ def pod_for_commands(environment: Mapping[str, str], this_pod: str) -> str:
     """
     marker = environment.get("RAFTUDP_MARKER", "")
     return this_pod if marker.startswith(CONFIG_MAP) else CLIENT_POD
+
+
+def is_started_by_up(places: Places, addresses: Iterable[str]) -> bool:
+    """Whether `raftudp up` runs these servers. The user may have given their addresses."""
+    up = up_at(",".join(addresses))
+    return places.is_found_up or (up is not None and up.key_file == places.key_file)

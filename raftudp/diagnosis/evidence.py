@@ -102,6 +102,8 @@ class Evidence:
     backups: Sequence[BackupReport] = ()
     status_wait_us: int = JUST_HEARD_US
     """How long the silent servers were waited for."""
+    is_beside_up: bool = False
+    """Whether a `raftudp up` in another terminal starts the servers."""
 
     @cached_property
     def answers(self) -> dict[str, StatusAnswer]:
@@ -259,6 +261,12 @@ class Evidence:
         """One figure of each server that reports it, by name."""
         told = ((self.names[at], answer.figures) for at, answer in self.diagnoses.items())
         return {name: one.value for name, figures in told for one in figures if one.name == figure}
+
+    def is_cut_off(self, address: str) -> bool:
+        """Whether this server has heard others, and now hears none of them."""
+        heard = self.diagnoses[address].heard if address in self.diagnoses else ()
+        ages_us = [ago_us for name, ago_us in heard if name != self.names[address]]
+        return min(ages_us, default=0) > UNHEARD_US
 
     def refused_votes(self, address: str) -> list[str]:
         """The latest votes that a server refused, with the reasons."""

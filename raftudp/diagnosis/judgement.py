@@ -38,7 +38,7 @@ from raftudp.diagnosis.failed_request import (
     resolve_advice,
 )
 from raftudp.diagnosis.finding import Case, Finding
-from raftudp.diagnosis.path_figures import ELECTION_TIMEOUT, LAG_BYTES, ROUND_TRIP
+from raftudp.diagnosis.path_figures import ELECTION_TIMEOUT, LAG_BYTES, LASTING_LOSS, ROUND_TRIP
 from raftudp.diagnosis.places import Prompt
 from raftudp.diagnosis.restore_report import RestoreReport, restore_report
 from raftudp.diagnosis.stopped_machine import stopped_machine
@@ -90,7 +90,9 @@ def judge(
 
 def side_notes(evidence: Evidence) -> list[Finding]:
     """What an administrator should know, although it is no failure and has no cause."""
-    return [*filter(None, (versions.open_upgrade(evidence), _differing_clocks(evidence)))]
+    losses = evidence.figure(LASTING_LOSS).items()
+    notes = [advice.LOSSY_PATH.found(leader=name, percent=percent) for name, percent in losses]
+    return [*notes, *filter(None, (versions.open_upgrade(evidence), _differing_clocks(evidence)))]
 
 
 def _differing_clocks(evidence: Evidence) -> Finding | None:
@@ -231,6 +233,8 @@ def _cluster(evidence: Evidence) -> Finding:
     if evidence.without_pod and not any(pod.is_waiting for pod in evidence.pods.values()):
         found = _members_without_pods(evidence)
     here = evidence.processes
+    if evidence.is_beside_up and found.cause in {"members-apart", "member-apart"}:
+        found = found._replace(step=advice.ASK_UP)  # one machine has no firewall between them
     if found.cause in {"members-down", "members-apart", "member-down", "member-apart"}:
         if not (here and here.stopped) and (reason := _reason_for_silence(evidence)):
             # What a server has seen comes before the general advice.
@@ -359,7 +363,7 @@ def _no_majority(evidence: Evidence, voters: Voters) -> Finding:
         return advice.TOO_FEW_VOTERS.found()
     # The silent members may be a majority that works, behind a firewall or in another site.
     hidden = [name for name in voters.silent if evidence.runs(name) is not False]
-    may_work = evidence.processes is None and len(hidden) >= voters.needed
+    may_work = not (evidence.processes or evidence.is_beside_up) and len(hidden) >= voters.needed
     found = _missing(
         advice.NO_MAJORITY_REACHED if may_work else advice.NO_MAJORITY,
         evidence,
@@ -387,7 +391,8 @@ def _no_leader(evidence: Evidence, voters: Voters) -> Finding:
     if not evidence.has_waited:
         return advice.ELECTION.found()
     for address, name in evidence.names.items():
-        if (refusals := evidence.refused_votes(address)) and not _reason_for_silence(evidence):
+        is_silence = evidence.is_cut_off(address) or _reason_for_silence(evidence)
+        if (refusals := evidence.refused_votes(address)) and not is_silence:
             return advice.VOTES_REFUSED.found(servers=[name], refusal=refusals[-1])
     return advice.MEMBERS_APART.found(servers=voters.answering)
 
@@ -764,17 +769,25 @@ def _missing(case: Case, evidence: Evidence, silent: Sequence[str], **facts: obj
 
 
 def _start(evidence: Evidence, silent: Sequence[str]) -> Finding | None:
-    """How to start servers, or to see why they do not answer.
-
-    The data directory of a silent server is not known, and a command without it starts the server
-    empty. So there is such a command only if the data of that server is not needed.
-    """
+    """How to start servers, or to see why they do not answer."""
     site, here = evidence.site, evidence.processes
     stopped = [name for name in silent if evidence.runs(name) is False]
     if here is not None:
         return advice.START.found(site, here.stopped) if stopped else None
-    if site.places.known_in_pod is not None:
+    if evidence.is_beside_up and stopped:
+        return advice.START_BESIDE_UP.found(servers=stopped, line=start_command(stopped))
+    if evidence.is_beside_up:
+        return Finding("", advice.ASK_UP)
+    if site.places.known_in_pod is not None or evidence.is_on_kubernetes:
         return advice.SEE_PODS.found(site)
+    return _start_by_hand(evidence, silent, stopped)
+
+
+def _start_by_hand(evidence: Evidence, silent: Sequence[str], stopped: list[str]) -> Finding | None:
+    """The data directory of a silent server is not known, and a command without it starts the
+    server empty. So there is such a command only if the data of that server is not needed.
+    """
+    site = evidence.site
     names = stopped + [name for name in silent if evidence.runs(name) is None]
     if not names:
         heard = [name for name in silent if name in evidence.unreached]
@@ -853,6 +866,8 @@ def _with_pods(found: Finding, evidence: Evidence) -> Finding:
 def _pods_explain(found: Finding, evidence: Evidence) -> bool:
     """Whether a finding only says that servers are not heard, and their pods show the reason."""
     is_silence = found.cause in {"member-down", "member-apart", "leader-unreachable"}
+    if found.cause in {"members-down", "no-answer", "name-not-resolved"}:
+        return bool(found.servers) and all(_has_just_failed(evidence, n) for n in found.servers)
     is_start = found.cause == advice.JUST_STARTED.cause and not found.is_urgent
     return (is_silence or is_start) and all(_pod_explains(evidence, n) for n in found.servers)
 
@@ -862,6 +877,14 @@ def _pod_explains(evidence: Evidence, name: str) -> bool:
     if (pod := evidence.pods.get(name)) is None:
         return False
     return pod.is_waiting or pod.started_ago_s is None or _is_pod_new(evidence, name)
+
+
+def _has_just_failed(evidence: Evidence, name: str) -> bool:
+    """Whether the replica has ended with an error, and has not run for long since."""
+    pod = evidence.pods.get(name)
+    if pod is None or not pod.has_failed:
+        return False
+    return pod.is_waiting or _is_pod_new(evidence, name)
 
 
 def _is_pod_new(evidence: Evidence, name: str) -> bool:

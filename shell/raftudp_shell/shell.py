@@ -1,7 +1,7 @@
 """The shell as a `cmd.Cmd`. Each command is a method, and a subclass can add or override one.
 
 A method imports its code when it runs, because imports take most of the time of a single command.
-The arguments, options and help texts are declared in `parsing.command_table`.
+Its docstring is its `help`. The arguments and options are declared in `parsing.command_table`.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from typing import IO, TYPE_CHECKING, Any, Self
 from raftudp.client.blocking_client import Client
 from raftudp.common.standard_streams import without_waiting
 from raftudp.common.user_text import Undecodable
-from raftudp_shell.parsing.arguments import first_word
+from raftudp_shell.parsing.arguments import Node, first_word
 from raftudp_shell.parsing.command_lines import (
     END_OF_INPUT,
     InputLine,
@@ -47,25 +47,55 @@ class Shell(cmd.Cmd):
     prompt = "raftudp> "
 
     def do_status(self, arguments: str) -> None:
-        """Show the state of all servers, or the details of one."""
+        """Ask each server for its own view of the cluster.
+
+        TERM rises with each election, and has at most one leader. COMMIT is the last log entry that
+        the server knows to be on a majority. APPLIED is the last one that it has executed in its
+        store. LAG is how many entries a follower has not confirmed to the leader.
+
+        The details of the leader show the share of lost messages to each follower. Raft sends them
+        again, so loss costs only time.
+
+        Example: status leader
+        """
         from raftudp_shell.running.commands import status
 
         self._runner.run("status", arguments, status.run)
 
     def do_store(self, arguments: str) -> None:
-        """Show the keys that each server itself holds."""
+        """Show the keys that each server itself holds.
+
+        This needs no leader, so a follower or a server that is cut off may be behind. 'get' never
+        is.
+
+        Example: store ss-1 app/
+        """
         from raftudp_shell.running.commands import store
 
         self._runner.run("store", arguments, store.run)
 
     def do_stop(self, arguments: str) -> None:
-        """Stop servers."""
+        """End servers in a planned way.
+
+        A leader first hands over: it tells a follower to begin an election at once, so nobody waits
+        for a timeout. 'kill' is a crash instead.
+
+        A replica without a disk loses its data. It starts empty, and gets the data from the leader
+        before it votes again. On Kubernetes it restarts by itself.
+
+        Example: stop leader
+        """
         from raftudp_shell.running.commands import stop
 
         self._runner.run("stop", arguments, stop.run)
 
     def do_submit(self, arguments: str) -> None:
-        """Submit a read or a write to the cluster."""
+        """Send a read or a write to the leader.
+
+        A write is done when a majority has it in its log. Without a majority, reads fail too.
+
+        Example: submit write colour red
+        """
         from raftudp_shell.running.commands import ls, submit, submit_transaction
 
         by_next_word: CommandCode = {
@@ -81,66 +111,147 @@ class Shell(cmd.Cmd):
     # ---- keys, leases, locks and queues
 
     def do_get(self, arguments: str) -> None:
+        """Read from the leader, after a majority has confirmed that it still leads.
+
+        So the value is never behind, unlike that of 'store'. An absent key is no error, except with
+        --raw.
+
+        Example: get colour
+        """
         from raftudp_shell.running.commands import submit
 
         self._runner.run("get", arguments, submit.read)
 
     def do_put(self, arguments: str) -> None:
+        """Append a write to the leader's log, and wait until a majority has it.
+
+        After a timeout, the write may still be done. It removes the key's time to live, unless an
+        option says otherwise.
+
+        Example: put colour red --ttl 10m
+        """
         from raftudp_shell.running.commands import submit
 
         self._runner.run("put", arguments, submit.write)
 
     def do_set(self, arguments: str) -> None:
+        """Write a key, as 'put' does.
+
+        After a timeout, the write may still be done.
+
+        Example: set colour red
+        """
         from raftudp_shell.running.commands import submit
 
         self._runner.run("set", arguments, submit.write)
 
     def do_del(self, arguments: str) -> None:
+        """Remove keys from all replicas.
+
+        An absent key is no error. --prefix asks first at a terminal, but not in a script.
+
+        Example: del --prefix app/
+        """
         from raftudp_shell.running.commands import submit
 
         self._runner.run("del", arguments, submit.delete)
 
     def do_increment(self, arguments: str) -> None:
+        """Add to a number in one step, so that no other client's change is lost.
+
+        After a timeout it may still be done, so a second try can count twice.
+
+        Example: increment visits 5
+        """
         from raftudp_shell.running.commands import submit
 
         self._runner.run("increment", arguments, submit.increment)
 
     def do_ls(self, arguments: str) -> None:
+        """Read keys from the leader, all at one revision.
+
+        PREFIX is plain text: app also finds apple, and * is no wildcard.
+
+        Example: ls app/
+        """
         from raftudp_shell.running.commands import ls
 
         self._runner.run("ls", arguments, ls.run)
 
     def do_du(self, arguments: str) -> None:
+        """Add up the sizes of keys and values by prefix.
+
+        It reads all keys below PREFIX, which takes a while in a large store.
+
+        Example: du app/ --count 5
+        """
         from raftudp_shell.running.commands import du
 
         self._runner.run("du", arguments, du.run)
 
     def do_watch(self, arguments: str) -> None:
+        """Print the present keys, and then each committed change, in order.
+
+        It goes on when the leader changes. --count includes the present keys, unless you add
+        --changes.
+
+        Example: watch app/ --changes --count 1
+        """
         from raftudp_shell.running.commands import watch
 
         self._runner.run("watch", arguments, watch.run)
 
     def do_history(self, arguments: str) -> None:
+        """Show earlier values with their revisions, for 'revert'.
+
+        Replicas keep only recent changes, so this is no backup.
+
+        Example: history colour
+        """
         from raftudp_shell.running.commands import history
 
         self._runner.run("history", arguments, history.run)
 
     def do_revert(self, arguments: str) -> None:
+        """Write a value from 'history' as a new change.
+
+        The key's earlier lease or time to live does not come back.
+
+        Example: revert colour 6
+        """
         from raftudp_shell.running.commands import history
 
         self._runner.run("revert", arguments, history.revert)
 
     def do_export(self, arguments: str) -> None:
+        """Save keys and values of one revision, for 'import' or another program.
+
+        For a copy of the whole cluster, use 'raftudp backup'.
+
+        Example: export app/ --file keys.jsonl
+        """
         from raftudp_shell.running.commands import export
 
         self._runner.run("export", arguments, export.run)
 
     def do_import(self, arguments: str) -> None:
+        """Show what a file would change, ask, and then write its keys.
+
+        It is not one transaction. If it is interrupted, run it again.
+
+        Example: import keys.jsonl --dry-run
+        """
         from raftudp_shell.running.commands import import_
 
         self._runner.run("import", arguments, import_.run)
 
     def do_lease(self, arguments: str) -> None:
+        """Manage a time to live that several keys share.
+
+        A lease that is not renewed in time ends, and its keys are deleted.
+
+        Example: lease grant 10m
+        """
         from raftudp_shell.running.commands import lease
 
         by_next_word: CommandCode = {
@@ -156,26 +267,56 @@ class Shell(cmd.Cmd):
         self._runner.run("lease", arguments, by_next_word)
 
     def do_locks(self, arguments: str) -> None:
+        """List the locks with their owners.
+
+        A holder renews its lock. That of a crashed program stays until its time is over.
+
+        Example: locks
+        """
         from raftudp_shell.running.commands import locks
 
         self._runner.run("locks", arguments, locks.run)
 
     def do_unlock(self, arguments: str) -> None:
+        """Delete a lock's key, so that the next client can take it.
+
+        The holder notices that only at its next renewal. Until then, both may work.
+
+        Example: unlock nightly-report
+        """
         from raftudp_shell.running.commands import locks
 
         self._runner.run("unlock", arguments, locks.unlock)
 
     def do_queue(self, arguments: str) -> None:
+        """Look into the job queues of Python programs.
+
+        A retried job runs again from its beginning, when a worker takes it.
+
+        Example: queue emails/ retry all
+        """
         from raftudp_shell.running.commands import queue
 
         self._runner.run("queue", arguments, queue.run)
 
     def do_call(self, arguments: str) -> None:
+        """Put a command into the log, for each replica to apply to your class.
+
+        The replicas need --machine. After a timeout, the command may still be applied.
+
+        Example: call 'deposit ada 5'
+        """
         from raftudp_shell.running.commands import call
 
         self._runner.run("call", arguments, call.call)
 
     def do_ask(self, arguments: str) -> None:
+        """Read from your class, without an entry in the log.
+
+        The replicas need --machine. With --stale, the answer may be behind.
+
+        Example: ask 'balance ada'
+        """
         from raftudp_shell.running.commands import call
 
         self._runner.run("ask", arguments, call.ask)
@@ -183,41 +324,94 @@ class Shell(cmd.Cmd):
     # ---- the cluster
 
     def do_why(self, arguments: str) -> None:
+        """Ask all servers whom they hear, and name the most likely cause.
+
+        It changes nothing. Without --check, it succeeds also if the cluster does not work.
+
+        Example: why --check
+        """
         from raftudp_shell.running.commands import why
 
         self._runner.run("why", arguments, why.run)
 
     def do_log(self, arguments: str) -> None:
+        """Compare the ends of the servers' Raft logs.
+
+        Each entry has the term of the leader that wrote it. A later leader can replace one that is
+        not committed. For the servers' messages, use 'kubectl logs' or 'raftudp logs' in another
+        terminal.
+
+        Example: log ss-0 --count 5
+        """
         from raftudp_shell.running.commands import log
 
         self._runner.run("log", arguments, log.run)
 
     def do_compare(self, arguments: str) -> None:
+        """Compare checksums of all stores at the same log index.
+
+        Writes can go on meanwhile. To compare one value, use 'submit compare'.
+
+        Example: compare
+        """
         from raftudp_shell.running.commands import compare
 
         self._runner.run("compare", arguments, compare.run)
 
     def do_servers(self, arguments: str) -> None:
+        """List the addresses that this shell asks.
+
+        A server in this list need not run or vote: see 'status' and 'members'.
+
+        Example: servers
+        """
         from raftudp_shell.running.commands import servers
 
         self._runner.run("servers", arguments, servers.run)
 
     def do_leader(self, arguments: str) -> None:
+        """Show the leader, or let it hand over.
+
+        In a handover, the leader pauses writes until NAME has its whole log. NAME then begins an
+        election at once, so the term rises.
+
+        Example: leader transfer ss-1
+        """
         from raftudp_shell.running.commands import leader
 
         self._runner.run("leader", arguments, {"": leader.run, "transfer": leader.transfer})
 
     def do_members(self, arguments: str) -> None:
+        """List the servers of which a majority must agree.
+
+        A member counts also while it is down. One that has lost its data is a new instance, and
+        votes only when it has caught up.
+
+        Example: members
+        """
         from raftudp_shell.running.commands import members
 
         self._runner.run("members", arguments, members.run)
 
     def do_member(self, arguments: str) -> None:
+        """Change which servers count for a majority.
+
+        The change itself needs a majority. A server with a new name joins by itself, so 'add' only
+        undoes 'remove'.
+
+        Example: member remove ss-3
+        """
         from raftudp_shell.running.commands import members
 
         self._runner.run("member", arguments, {"add": members.add, "remove": members.remove})
 
     def do_level(self, arguments: str) -> None:
+        """Show or raise which kinds of entries the log may have.
+
+        A raise can't be undone, and earlier releases may not read the log afterwards.
+
+        Example: level raise
+        """
         from raftudp_shell.running.commands import level
 
         self._runner.run("level", arguments, {"": level.run, "raise": level.raise_level})
@@ -225,46 +419,104 @@ class Shell(cmd.Cmd):
     # ---- only in the shell of `raftudp up`
 
     def do_start(self, arguments: str) -> None:
+        """Start processes that 'stop' or 'kill' has ended.
+
+        A replica without a disk starts empty, and votes only when it has the data again.
+
+        Example: start ss-2
+        """
         from raftudp_shell.running.commands import start
 
         self._runner.run("start", arguments, start.run)
 
     def do_kill(self, arguments: str) -> None:
+        """Crash servers, without the handover of 'stop'.
+
+        If the leader dies, its heartbeats end. After an election timeout, a follower asks for
+        votes, and writes wait until one has a majority. A replica without a disk loses its data.
+
+        Example: kill leader
+        """
         from raftudp_shell.running.commands import faults
 
         self._runner.run("kill", arguments, faults.kill)
 
     def do_pause(self, arguments: str) -> None:
+        """Freeze servers, as an overloaded machine does.
+
+        They keep their data, but to the others they look crashed. 'resume' ends it.
+
+        Example: pause leader
+        """
         from raftudp_shell.running.commands import faults
 
         self._runner.run("pause", arguments, faults.pause)
 
     def do_resume(self, arguments: str) -> None:
+        """End a 'pause'.
+
+        A former leader believes that it leads until it sees the higher term. It can't commit
+        anything meanwhile.
+
+        Example: resume
+        """
         from raftudp_shell.running.commands import faults
 
         self._runner.run("resume", arguments, faults.resume)
 
     def do_cut(self, arguments: str) -> None:
+        """Drop all datagrams between a server and the other servers.
+
+        A leader that is cut off commits nothing, and soon steps down. 'store' still shows its old
+        data. 'heal' ends it.
+
+        Example: cut leader
+        """
         from raftudp_shell.running.commands import faults
 
         self._runner.run("cut", arguments, faults.cut)
 
     def do_heal(self, arguments: str) -> None:
+        """End a 'cut'.
+
+        The leader sends the missing entries, and replaces those that conflict with its own.
+
+        Example: heal
+        """
         from raftudp_shell.running.commands import faults
 
         self._runner.run("heal", arguments, faults.heal)
 
     def do_forget(self, arguments: str) -> None:
+        """Take the data from servers, as a failed disk does.
+
+        They get it back from the leader. If a majority loses its data, the cluster stops until you
+        run 'recover'.
+
+        Example: forget ss-1
+        """
         from raftudp_shell.running.commands import recover
 
         self._runner.run("forget", arguments, recover.forget)
 
     def do_recover(self, arguments: str) -> None:
+        """Make one surviving replica the source for all others.
+
+        Writes that it lacks are lost, even acknowledged ones. 'status' names the best copy.
+
+        Example: recover ss-0
+        """
         from raftudp_shell.running.commands import recover
 
         self._runner.run("recover", arguments, recover.recover)
 
     def do_init(self, arguments: str) -> None:
+        """Begin again after all replicas have lost their data.
+
+        All servers must run. To load a backup instead, use the command that 'status' shows.
+
+        Example: init
+        """
         from raftudp_shell.running.commands import recover
 
         self._runner.run("init", arguments, recover.init)
@@ -272,7 +524,12 @@ class Shell(cmd.Cmd):
     # ---- the session
 
     def do_help(self, arg: str) -> None:
-        """List the commands, or explain one: by its `help_*` method, docstring or declaration."""
+        """Explain a command, with an example.
+
+        '?' after some words shows what can follow them.
+
+        Example: help leader transfer
+        """
         from raftudp_shell.running.commands.help import run
 
         if arg in self._added or hasattr(self, f"help_{arg}"):
@@ -285,22 +542,41 @@ class Shell(cmd.Cmd):
             super().do_help(arg)
 
     def do_clear(self, arguments: str) -> None:
+        """Clear the screen.
+
+        This works only at a terminal.
+
+        Example: clear
+        """
         if self._session is None or arguments:
             self._runner.run("clear", arguments, {})  # the parser says why it is refused
         else:
             self._session.clear()
 
     def do_exit(self, arguments: str) -> bool:
+        """End the shell, with the highest exit status of its commands.
+
+        Under 'raftudp up' all replicas end too, and those without disks lose their data.
+
+        Example: exit
+        """
         from raftudp_shell.running.commands.exit import run
 
         return self._runner.run("exit", arguments, run)
 
     def do_quit(self, arguments: str) -> bool:
+        """End the shell, as 'exit' does.
+
+        Under 'raftudp up' all replicas end too.
+
+        Example: quit
+        """
         from raftudp_shell.running.commands.exit import run
 
         return self._runner.run("quit", arguments, run)
 
     def do_EOF(self, _arguments: str) -> bool:  # noqa: N802  # `cmd` has chosen the name
+        """End the shell at the end of its input, or after Ctrl-D."""
         return True
 
     def __init__(
@@ -321,7 +597,7 @@ class Shell(cmd.Cmd):
         self._runner = runner
         runner.wanted_client = lambda: self.client
         runner.output.results_file = lambda: self.stdout
-        self._tree = runner.context.command_tree
+        self._tree = with_docstrings(runner.context.command_tree)
         self._session: TerminalSession | None = None
         names = (name.removeprefix("do_") for name in self.get_names() if name.startswith("do_"))
         self._added = [name for name in names if self._is_added(name)]
@@ -523,3 +799,13 @@ class Shell(cmd.Cmd):
             if not (line := self.stdin.readline()):
                 return
             yield line.removeprefix("\N{BYTE ORDER MARK}").rstrip("\r\n")
+
+
+def with_docstrings(root: Node) -> Node:
+    """Give each command the docstring of its method. `submit read` gets that of `get`."""
+    for name, first in root.children.items():
+        for node in (first, *first.children.values()):
+            short_names = node.command.other_names if node.command and node is not first else ()
+            method = getattr(Shell, f"do_{short_names[0] if short_names else name}", None)
+            node.docstring = (method and method.__doc__) or ""
+    return root

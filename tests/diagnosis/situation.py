@@ -32,7 +32,7 @@ PODS = {
 }
 FIGURES = {"unknown_key_ago_us", "disk_write_us", "pause_us", "machine_differs_at", "future"}
 FIGURES |= {"request_wait_us", "dropped_ago_us", "lag_bytes", "cpu_throttled_percent"}
-FIGURES |= {"round_trip_us", "election_timeout_us"}
+FIGURES |= {"round_trip_us", "election_timeout_us", "lasting_loss_percent"}
 FIGURES |= {"machine_stopped_at", "class:Pad", "refused:key_file"}
 FIGURES |= {"elections", "election_ago_us", "stood_still_us", "time_of_day_us"}
 FIGURES |= {"level", "level_supported"}
@@ -78,6 +78,8 @@ class Situation(FakeCluster):
             self.places = Places("configmap:raft/marker", "/key", known, "raft", "ss-0")
         if "shell" in options:
             self.places = self.places._replace(prompt=Prompt.SHELL, programs="/my env/bin")
+        if "beside-up" in options:
+            self.places = self.places._replace(is_found_up=True)
         if "up" in options:
             self.places = self.places._replace(prompt=Prompt.SHELL_OF_UP)
             self.processes = FakeProcessManager(

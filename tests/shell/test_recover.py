@@ -59,10 +59,7 @@ def test_init_needs_all_servers(capsys: Captured) -> None:
     [
         ("raftudp recover --from ss-0", "run the line in another terminal"),
         ("raftudp-shell -c status", "run the line in another terminal"),
-        (
-            "start ss-1",
-            "start a server in the same way as before, for example with 'raftudp serve'",
-        ),
+        ("start ss-1", "'why' shows how a server starts here"),
         ("raftudp status", "Commands of this shell are typed alone, for example 'status'"),
         ("restore monday", "run 'raftudp restore ...' in another terminal"),
         ("init", "run 'raftudp init ...' in another terminal"),

@@ -14,6 +14,7 @@ from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.advice import ELECTION
 from raftudp.diagnosis.backup_reports import decode_backups
 from raftudp.diagnosis.certificate_reports import decode_refused, decode_reports
+from raftudp.diagnosis.environment import is_started_by_up
 from raftudp.diagnosis.evidence import Evidence, LocalProcesses
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.judgement import judge
@@ -124,6 +125,8 @@ def with_certificates(evidence: Evidence, items: Iterable[Item]) -> Evidence:
 def completed(evidence: Evidence) -> Evidence:
     """Add what servers can't tell, if there is a problem: ports, the marker file and pods."""
     place = evidence.places.marker
+    if evidence.processes is None and is_started_by_up(evidence.places, evidence.names):
+        evidence = replace(evidence, is_beside_up=True)
     if evidence.is_open and not evidence.silent:
         is_settled = evidence.states == {"ready"} and all(
             answer.uptime_s >= RECENT_RESTART_S for answer in evidence.answers.values()

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import json
 import re
 import signal
 from collections.abc import Iterator
+from contextlib import suppress
 from datetime import datetime
 from typing import Final
 
@@ -15,6 +17,9 @@ RECENT_RESTART_S: Final = 300
 """A restart is reported for so long."""
 MESSAGE_MAXIMUM: Final = 600
 """The message of a container that has ended can be its log. Only the end is quoted."""
+_KILLED: Final = 128 + signal.SIGKILL
+_TEXT_ERROR: Final = re.compile(r"  ERROR: (.*(?:\n    .*)*)$")
+"""With `--log-format text`."""
 _SUMMARIES: Final = {None, "ContainersNotReady", "ContainersNotInitialized"}
 """Conditions with these reasons add nothing to the states of the containers."""
 
@@ -48,6 +53,9 @@ def _facts(pod: Object, now_s: float) -> Iterator[str]:
     conditions = {each["type"]: each for each in status.get("conditions", ())}
     unmet = {kind for kind, each in conditions.items() if each.get("status") != "True"}
     node = f" on the node {specification['nodeName']}" if "nodeName" in specification else ""
+    for each in _replica(pod):
+        if error := _last_error(_recent_end(each, now_s)):
+            yield f'the replica said "{error}"'
     if "deletionTimestamp" in pod.get("metadata", {}):
         yield f"Terminating{node}"
     elif "Ready" in unmet or not is_running(pod):
@@ -73,11 +81,11 @@ def _container_facts(container: Object, limits: Object, now_s: float) -> Iterato
         yield f"{subject} waits with {_reason(state['waiting'])}"
     elif "running" in state and name != CONTAINER and not container.get("ready"):
         yield f"{subject} is not ready"
-    started = state.get("running", {}).get("startedAt")
-    if (end := _last_end(container)) and (not started or _ago_s(started, now_s) < RECENT_RESTART_S):
+    if end := _recent_end(container, now_s):
         code, restarts = end.get("exitCode"), container.get("restartCount", 0)
-        is_killed = code == 128 + signal.SIGKILL
-        if is_killed:  # the end of its log is not the reason
+        is_killed = code == _KILLED
+        # The end of its log is not the reason, or was quoted first.
+        if is_killed or (name == CONTAINER and _last_error(end)):
             end = {**end, "message": ""}
         details = [f"exit status {code}", f"restart count {restarts}"]
         details += [f"{kind} limit {limit}" for kind, limit in limits.items() if is_killed]
@@ -93,6 +101,24 @@ def _replica(pod: Object) -> list[Object]:
 def _last_end(container: Object) -> Object:
     ends = (container.get(key, {}).get("terminated") for key in ("state", "lastState"))
     return next(filter(None, ends), {})
+
+
+def _recent_end(container: Object, now_s: float) -> Object:
+    started = container.get("state", {}).get("running", {}).get("startedAt")
+    return _last_end(container) if not started or _ago_s(started, now_s) < RECENT_RESTART_S else {}
+
+
+def _last_error(end: Object) -> str:
+    """The reason in the last line of the replica's log, if that is an error."""
+    log = "" if end.get("exitCode") == _KILLED else end.get("message", "").strip()
+    said = in_text[1] if (in_text := _TEXT_ERROR.search(log)) else ""
+    with suppress(ValueError):
+        match json.loads(log.rpartition("\n")[2]):
+            case {"level": "error", "why": str(text)} | {"level": "error", "message": str(text)}:
+                said = text
+            case _:
+                pass
+    return " ".join(said.split())[:MESSAGE_MAXIMUM]
 
 
 def _reason(told: Object) -> str:

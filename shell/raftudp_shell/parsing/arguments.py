@@ -169,6 +169,7 @@ class Node:
     def __init__(self, path: tuple[str, ...] = ()) -> None:
         self.path = path
         self.command: ShellCommand | None = None
+        self.docstring = ""
         self.children: dict[str, Node] = {}
         self.elsewhere: dict[str, str] = {}
         """Words that are commands elsewhere, and the end of a sentence that says where."""

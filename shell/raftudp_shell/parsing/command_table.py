@@ -427,6 +427,11 @@ _ALIASES: Final = {
 _SYNONYMS: Final = {"read": "get", "write": "put", "delete": "del", "list": "ls"}
 """The words after `submit` work alone too, and the short names work after `submit`."""
 
+_OF_PROGRAM: Final = """
+    access backup benchmark completion disruption-budget etcd expect-backups http init inspect
+    keygen logs offsite-backup restore setup simulate skip sync-secrets timeline up
+"""
+"""Commands of `raftudp`. Here, `lock` and `serve` are abbreviations of `locks` and `servers`."""
 _FOR_TERMINAL: Final = (
     "is not a command of this shell: keep the shell open, and run the line in another terminal."
     " Commands of this shell are typed alone, for example 'status'"
@@ -458,7 +463,7 @@ def command_tree(*, with_start: bool) -> Node:
     root.children["lease"].synonyms = {"ls": "list", "timetolive": "show"}
     root.elsewhere = dict.fromkeys(("raftudp", "raftudp-shell", "kubectl"), _FOR_TERMINAL)
     root.elsewhere["clear"] = "works only at a terminal"
-    for name in ("backup", "restore", "init", "inspect", "benchmark"):
+    for name in _OF_PROGRAM.split():
         root.elsewhere[name] = (
             f"is not a command of this shell: keep the shell open, and run 'raftudp {name} ...' in"
             " another terminal"
@@ -469,10 +474,7 @@ def command_tree(*, with_start: bool) -> Node:
         place = "works only in the shell that 'raftudp up' opens"
         root.elsewhere |= {command.words[0]: place for command in FAULTS}
         root.elsewhere["kill"] = f"is unknown. Did you mean 'stop'? 'kill' {place}"
-        root.elsewhere["start"] = (
-            f"{place}. Elsewhere, start a server in the same way as before, for example with"
-            " 'raftudp serve'; 'why' shows which one"
-        )
+        root.elsewhere["start"] = f"{place}; 'why' shows how a server starts here"
         root.elsewhere["recover"] = f"{place}; 'status' shows the command that works here"
     return root
 

@@ -34,6 +34,7 @@ from raftudp_shell.printing.output import Output
 from raftudp_shell.program.program_arguments import CONNECTION_OPTIONS, ProgramArguments, separate
 from raftudp_shell.program.session import connect, run_connected
 from raftudp_shell.running.signals import Ended
+from raftudp_shell.shell import with_docstrings
 
 _SHELL: Final = "raftudp-shell"
 _OTHER_SETTINGS: Final = ("RAFTUDP_JSON", "RAFTUDP_ENCODING")
@@ -122,7 +123,7 @@ def _answer_without_cluster(words: Sequence[str], name: str) -> ExitStatus | Non
             return None
         from raftudp_shell.running.commands.help import about
 
-        output.show(about(locate(root, call.values).node, output.width()))
+        output.show(about(locate(with_docstrings(root), call.values).node, output.width()))
     except WrongUsage as error:
         advice = advice_for_spaces(root, error, None)
         output.error(f"{error}{advice}{unusual_characters(' '.join(words))}")

@@ -646,6 +646,19 @@ def test_options_of_a_restore_reach_the_pod(cluster: StandIns) -> None:
     assert cluster.called(f"{in_pod} raftudp restore /backups/raftudp-1 {options}")
 
 
+def test_a_restore_after_a_total_loss_names_its_options(cluster: StandIns) -> None:
+    here, lost = "kubectl --namespace default", "ab" * 16
+    in_pod = f"{here} exec pod/files --container backup --"
+    cluster.answer(f"{here} get cronjobs", "a-backup\n")
+    cluster.answer(f"{here} get pods", "pod/files\n")
+    cluster.answer(f"{in_pod} ls", "raftudp-1\n")
+    cluster.answer(f"{in_pod} raftudp restore", "", 1)
+    cluster.answer(f"{in_pod} raftudp why", f'{{"command": "init --after-total-loss {lost}"}}')
+    done = cluster.run("backups.sh", "restore", "latest")
+    assert done.returncode == 1
+    assert f"--after-total-loss {lost} --yes {lost}" in done.stdout + done.stderr
+
+
 def test_latest_is_no_backup_whose_upload_failed(cluster: StandIns) -> None:
     """It may be that of an empty cluster, which the repository has refused."""
     here, refused = "kubectl --namespace default", "raftudp-2.not-uploaded-0123abcd"

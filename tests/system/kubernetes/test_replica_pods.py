@@ -60,6 +60,15 @@ def test_reasons_and_messages_are_quoted(status: dict[str, Any], text: str) -> N
     assert text in quoted({"status": status}, 0)
 
 
+@pytest.mark.parametrize(
+    "line", ['{"level": "error", "why": "No space left"}', "12:00:00  ERROR: No space\n    left"]
+)
+def test_the_last_error_of_a_replica_comes_first(line: str) -> None:
+    ended = {"exitCode": 1, "reason": "Error", "message": f'the rest of a cut line"}}\n{line}\n'}
+    text = quoted(pod(CRASHES | {"lastState": {"terminated": ended}}), 0)
+    assert text.startswith('the replica said "No space left"') and "cut line" not in text
+
+
 def test_a_restart_is_quoted_while_it_is_recent() -> None:
     restarted = pod({**CRASHES, "state": {"running": {"startedAt": "1970-01-01T00:00:00Z"}}})
     assert "OOMKilled" in quoted(restarted, 1)

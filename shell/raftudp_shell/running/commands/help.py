@@ -1,4 +1,4 @@
-"""`help` and `?`. Their texts come from the table of commands."""
+"""`help` and `?`. Their texts come from the table of commands, and from the methods' docstrings."""
 
 from __future__ import annotations
 
@@ -47,7 +47,11 @@ def about(node: Node, width: int) -> CommandResult:
     if len(commands) == 1:
         rows += [(argument.name, argument.help) for argument in commands[0].arguments]
         rows += [(option.usage, option.help) for option in commands[0].options]
-    return _result(width, rows, ())
+    lines: list[str] = []
+    for paragraph in filter(None, node.docstring.split("\n\n")):
+        text = " ".join(paragraph.split())
+        lines += ["", *wrap(text, min(width, _OVERVIEW_WIDTH), break_on_hyphens=False)]
+    return _result(width, rows, lines)
 
 
 def _overview(root: Node, width: int) -> CommandResult:

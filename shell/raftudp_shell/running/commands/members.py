@@ -12,7 +12,7 @@ from raftudp.client.inspection.directory import numbers_in_order
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.results import ServerReport
 from raftudp.core.consensus.vocabulary import Member
-from raftudp.diagnosis.advice import START_WITH_DISK, WOULD_BE_FEW
+from raftudp.diagnosis.advice import START_BESIDE_UP, START_WITH_DISK, WOULD_BE_FEW
 from raftudp.diagnosis.commands import (
     UNKNOWN_ADDRESS,
     CommandLine,
@@ -20,6 +20,7 @@ from raftudp.diagnosis.commands import (
     serve_command,
     start_command,
 )
+from raftudp.diagnosis.environment import is_started_by_up
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.judgement import SAFE_MEMBERS, tolerated_failures
 from raftudp.errors import NotDone
@@ -174,6 +175,10 @@ def add(context: CommandContext, name: str) -> CommandResult:
 
 def _start_advice(context: CommandContext, best: StatusAnswer, name: str) -> str:
     """How to start a server that is not running."""
+    known = context.servers.known()
+    if context.processes is None and name in known:
+        if is_started_by_up(context.places, known.values()):
+            return f". {START_BESIDE_UP.found(servers=[name], line=start_command([name]))}"
     command = _starting(context, best, name)
     has_directory = best.durability == "disk" and command.program == "raftudp"
     if has_directory and best.membership.member(name) is not None:

@@ -105,6 +105,10 @@ def _with_known_state(report: ServerReport, evidence: Evidence, found: Finding) 
     if found.is_loss and report.name in evidence.gone:
         text = f"{report.name} {advice.HINT_GONE}"
         return failure_report(report.server, report.name, text, report.cause)
+    if report.cause == advice.UNRESOLVED.cause and evidence.is_on_kubernetes:
+        if evidence.answers or report.name in evidence.pods:  # then the addresses are right
+            text = advice.HINT_UNRESOLVED_POD
+            return failure_report(report.server, report.name, text, report.cause)
     if hearing := evidence.unreached.get(report.name or ""):
         text = advice.HINT_UNREACHED.format(address=report.server, others=Names(hearing))
         return failure_report(report.server, report.name, text, report.cause)

@@ -1,0 +1,38 @@
+"""The help of a command is its method's docstring."""
+
+from __future__ import annotations
+
+import inspect
+
+import pytest
+
+from raftudp.cli.main import TASKS
+from raftudp_shell.parsing.arguments import CommandCall, parse
+from raftudp_shell.parsing.command_table import command_tree
+from raftudp_shell.shell import Shell
+from tests.shell.fakes import Captured, FakeCluster, FakeProcessManager, printed, run
+
+TREE = command_tree(with_start=True)
+
+
+@pytest.mark.parametrize("name", TREE.children)
+def test_each_help_has_an_example_and_fits_a_screen(
+    name: str, capsys: Captured, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    docstring = inspect.getdoc(getattr(Shell, f"do_{name}"))
+    example = parse(TREE, docstring.rpartition("\nExample: ")[2])
+    assert isinstance(example, CommandCall) and example.command.words[0] == name
+    monkeypatch.setenv("COLUMNS", "80")
+    for word in ("", *TREE.children[name].children):
+        text = printed(capsys, FakeCluster(), f"help {name} {word}", processes=FakeProcessManager())
+        lines = text.splitlines()
+        assert len(lines) < 24 and max(map(len, lines)) <= 80, text
+        assert lines[-1].startswith("Example: ")
+        assert word or " ".join(docstring.split()) in " ".join(text.split())
+
+
+def test_the_prompt_says_where_a_command_of_the_program_runs(capsys: Captured) -> None:
+    names = {name for names in TASKS.values() for name in names} - {"shell"}
+    for name in (one for one in names if not any(own.startswith(one) for own in TREE.children)):
+        run(FakeCluster(), f"help {name}")
+        assert f"'raftudp {name} ...' in another terminal" in capsys.readouterr().err
