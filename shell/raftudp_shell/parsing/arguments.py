@@ -11,6 +11,7 @@ from types import MappingProxyType
 from typing import Final, NamedTuple
 
 from raftudp.common.sentences import listed
+from raftudp_shell.parsing.other_tools import about_other_tool
 from raftudp_shell.parsing.texts import bytes_of, text_of, unescaped
 from raftudp_shell.parsing.words import Word, Words, quoted, split
 
@@ -406,8 +407,6 @@ def parse(root: Node, line: str | Words) -> CommandCall | HelpWanted | None:
     try:
         parsed = _parsed(root, words, common, texts)
     except WrongUsage as error:
-        from raftudp_shell.parsing.other_tools import about_other_tool
-
         other = None if words.problem else about_other_tool(texts, root.children)
         wrong = error if other is None else WrongUsage(other, error.words, error.values)
         wrong.as_json = as_json
@@ -567,8 +566,6 @@ def takes_value(command: ShellCommand) -> bool:
 
 
 def _no_such_word(root: Node, node: Node, text: str, found: Sequence[str]) -> str:
-    from raftudp_shell.parsing.other_tools import about_other_tool
-
     after = f" after '{' '.join(node.path)}'" if node.path else ""
     if found:
         return f"'{text}'{after} is ambiguous: {listed(found, 'or')}"

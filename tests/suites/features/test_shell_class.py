@@ -12,7 +12,7 @@ import pexpect
 import pytest
 
 from raftudp import Client, OutcomeUnknown
-from raftudp_shell import MOVED
+from raftudp_shell.old_paths import MOVED
 from raftudp_shell.parsing.command_table import command_tree
 from raftudp_shell.parsing.words import words_of
 from raftudp_shell.running.signals import Ended

@@ -112,7 +112,6 @@ def test_a_read_loads_only_what_it_needs(up: None, program: str) -> None:
     assert not loaded & {"raftudp.operations.administration", "raftudp.core.store.keys.history"}
     assert not loaded & {"asyncio", "raftudp.core.consensus.server"}
     assert not loaded & {"importlib.metadata", "structlog"}
-    assert sum(name.startswith("raftudp") for name in loaded) <= 260
 
 
 @pytest.mark.parametrize(

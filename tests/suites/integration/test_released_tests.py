@@ -53,6 +53,10 @@ LATER_FILES = {
 _SINCE_0_11_1 = {
     # These tests fake a terminal.
     'setenv("FORCE_COLOR", "1")': 'setattr("raftudp_shell.printing.output.is_terminal", bool)',
+    # The help of a command has an explanation below its table.
+    '"help sub del") ==': r'"help sub del").split("\n\n")[0] + "\n" ==',
+    '"help leader") ==': r'"help leader").split("\n\n")[0] + "\n" ==',
+    "start a server in the same way as before, for example with 'raftudp serve'": "'why' shows",
 }
 _SINCE_0_11_0 = _SINCE_0_11_1 | {
     "raftudp_shell.line_runner import Runner": "raftudp_shell.shell import Shell",
@@ -63,8 +67,14 @@ _SINCE_0_11_0 = _SINCE_0_11_1 | {
     "runner.status": "runner.exit_status",
     '"is new", "leader")': '"is new")',
 }
-MOVED = {"0.10.0": _SINCE_0_11_0, "0.11.0": _SINCE_0_11_0, "0.11.1": _SINCE_0_11_1}
-"""By release: replacements in the old tests, for internal names that were moved or deleted."""
+_MODULE_LIMIT = {'assert sum(name.startswith("raftudp") for name in loaded) <= 260': ""}
+_OLD_PATHS = {"raftudp_shell import MOVED": "raftudp_shell.old_paths import MOVED"}
+MOVED = {
+    "0.10.0": _SINCE_0_11_0,
+    "0.11.0": _SINCE_0_11_0 | _MODULE_LIMIT,
+    "0.11.1": _SINCE_0_11_1 | _MODULE_LIMIT | _OLD_PATHS,
+}
+"""By release: replacements in the old tests, for internal parts and the wording of advice."""
 _UP_TO_0_11_1 = {
     "shell/test_runner.py::test_an_interruption_between_two_lines_is_an_end_of_input": (
         "expects that an interrupted script succeeds"

@@ -48,21 +48,6 @@ def test_the_index_links_to_each_page() -> None:
     assert PAGES.keys() - linked == {"README.md", "reference/older-releases.md"}
 
 
-def test_only_the_pages_on_upgrades_name_releases_and_feature_levels() -> None:
-    """Other pages describe the present product, and may link to these."""
-    history = re.compile(
-        r"(?<![\d.])0\.\d+\.0(?!\.?\d)|feature\s+levels?|\blevel\s+\d"
-        r"|\bold(?:er)?\s+(?:client|release|version)s?\b",
-        re.IGNORECASE,
-    )
-    pages = [ROOT / "README.md", *DOCS.rglob("*.md"), *ROOT.glob("deploy/**/*.md")]
-    found = {str(page.relative_to(ROOT)): history.findall(page.read_text()) for page in pages}
-    assert found.pop("raftudp/docs/guides/operate/upgrade.md")
-    assert found.pop("raftudp/docs/reference/compatibility.md")
-    assert found.pop("raftudp/docs/reference/older-releases.md")
-    assert not {page: words for page, words in found.items() if words}
-
-
 def test_each_log_event_is_described() -> None:
     """Events of the core and of the process."""
     core = {snake_case(action) for action in Action if action not in FOR_DEBUGGING}

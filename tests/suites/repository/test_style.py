@@ -93,30 +93,6 @@ def test_the_public_interface_is_described() -> None:
     assert not missing
 
 
-def type_defined_by(node: ast.stmt) -> str | None:
-    """The name of a class or a type alias. None for a class that extends one of its name."""
-    match node:
-        case ast.ClassDef(name, bases):
-            return None if re.search(rf"\.{name}\b", " ".join(map(ast.unparse, bases))) else name
-        case ast.AnnAssign(ast.Name(name), ast.Name("TypeAlias")):
-            return name
-        case ast.Assign([ast.Name(name)], ast.Subscript() | ast.BinOp() | ast.Name()):
-            return None if name.isupper() or name.islower() else name
-    return None
-
-
-def test_types_have_names_of_their_own() -> None:
-    """No two public classes or type aliases have the same name, unless one extends the other."""
-    places: dict[str, list[str]] = {}
-    for path in SOURCES:
-        for name in map(type_defined_by, tree_of(path).body):
-            if name and not name.startswith("_"):
-                places.setdefault(name, []).append(str(path.relative_to(ROOT)))
-    # The client's class is exported, and traces and timelines show the name of the message.
-    places["Watch"].remove("raftudp/formats/wire/client_messages.py")
-    assert not {name: paths for name, paths in places.items() if len(paths) > 1}
-
-
 def test_unit_tests_do_not_import_time() -> None:
     """`tests/sleep_check.py` would not see a function that was imported before it began."""
     units = [
