@@ -29,6 +29,46 @@ def uwsgi_will_fork() -> bool:
     return not (uwsgi.worker_id() or uwsgi.mule_id() or uwsgi.i_am_the_spooler())
 
 
+class Pause:
+    """Where uWSGI will fork, a session's loop has a thread only while it has work."""
+
+    def __init__(
+        self,
+        loop: Callable[[], None],
+        is_needed: Callable[[], bool],
+        start_thread: Callable[[Callable[[], None]], None],
+    ) -> None:
+        self._loop, self._is_needed, self._start_thread = loop, is_needed, start_thread
+        self.is_allowed = uwsgi_will_fork()
+        self.waiting: Final = [loop] if self.is_allowed else []
+        """Has the loop while no thread runs it. Only one `pop` succeeds, so this needs no lock,
+        which a signal handler or the garbage collector could not take.
+        """
+
+    def begin(self) -> bool:
+        """Called by the loop. Returns whether its thread must end now."""
+        self.is_allowed = uwsgi_will_fork()
+        if not self.is_allowed or self._is_needed():
+            return False
+        self.waiting.append(self._loop)
+        # Work that came just before this has started no thread.
+        return not (self._is_needed() and self.take())
+
+    def resume(self) -> None:
+        if loop := self.take():
+            try:
+                self._start_thread(loop)
+            except RuntimeError:  # no thread can start. A caller that waits tries again
+                self.waiting.append(loop)
+
+    def take(self) -> Callable[[], None] | None:
+        """The caller that gets the loop must run it, or end the session."""
+        try:
+            return self.waiting.pop()
+        except IndexError:
+            return None
+
+
 class PassingThreads:
     """Starts the threads of one client. Where uWSGI will fork, callers wait for their end."""
 

@@ -3,32 +3,30 @@
 It has no reference to the `Client`. So a client that is not used any more can be garbage-collected,
 which ends the thread.
 
-In a process that uWSGI will fork, the thread ends whenever no call is under way. The next call
-starts another one for the same session.
+Begin with `_run`. Each turn waits for a datagram or a caller, passes new calls to the session, and
+hands out the results. The special cases come last, and in `uwsgi.py` and `program_exit.py`.
 """
 
 from __future__ import annotations
 
 import _thread
-import atexit
 import queue
 import selectors
 import socket
 import sys
 import threading
-import time
 from collections import deque
 from collections.abc import Callable
 from contextlib import ExitStack
 from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, TypeVar
-from weakref import WeakSet
 
 from raftudp.client import calls
+from raftudp.client.connection.program_exit import LOCKS_POLL_S, RUNNING
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.requests import ClientOperation, Release, changes_nothing, check_limits
 from raftudp.client.results import Value
-from raftudp.client.uwsgi import PassingThreads, uwsgi_will_fork
+from raftudp.client.uwsgi import PassingThreads, Pause
 from raftudp.common.clock import monotonic_us
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
 from raftudp.formats.wire.forks import fork_count, keep_inherited
@@ -39,12 +37,8 @@ if TYPE_CHECKING:
 WAKE_BYTES: Final = 4_096
 LOCKS_END_US: Final = 3_000_000
 """How long a client that is closed waits for answers that show whether its locks are released."""
-BLOCKS_END_US: Final = 2_000_000
-"""How long a program that ends waits for blocks of daemon threads that hold a lock."""
 TURN_END_S: Final = 5.0
 """How long a program that ends waits for the thread's current turn."""
-LOCKS_POLL_S: Final = 0.01
-"""How often it is checked whether they have ended."""
 STANDSTILL_CHECK_S: Final = 0.25
 STANDSTILL_CHECKS: Final = 4
 """After its timeout, a caller gives up if the thread made no turn during so many checks in a row.
@@ -102,9 +96,7 @@ class SessionThread:
         self.new_queue: Final[Callable[[], SimpleQueue[Any]]] = queue.SimpleQueue
         self._threads = PassingThreads(_thread.start_new_thread)
         self.start_thread: Final = self._threads.start
-        self._paused: list[None] = []
-        """Has an item while no thread runs the session. Its taker must run the session."""
-        self._may_pause = uwsgi_will_fork()
+        self._pause = Pause(self._run, self._is_needed, self.start_thread)
         with ExitStack() as opened:
             self._waker, self._wakened = socket.socketpair()
             for end in (self._waker, self._wakened):
@@ -135,16 +127,68 @@ class SessionThread:
             """Set when the client was closed and nothing is left, or only locks of blocks that have
             not ended.
             """
-            self._thread = threading.Thread(target=self._run, name="raftudp client", daemon=True)
-            # The debuggers of PyCharm and VS Code pause all threads at a breakpoint, except those
-            # with this attribute. So calls in their console work.
-            vars(self._thread)["pydev_do_not_trace"] = True
-            if self._may_pause:
-                self._paused.append(None)
-            else:
+            self._thread = _thread_that_debuggers_ignore(self._run)
+            if not self._pause.is_allowed:
                 self._thread.start()
             opened.pop_all()  # the thread closes them
-        _RUNNING.add(self)
+        RUNNING.add(self)
+
+    # -- the loop ----------------------------------------------------------------------------------
+
+    def _run(self) -> None:
+        try:
+            while not self.is_closed:
+                self._turn(self.link.wait_s())
+                if self._pause.is_allowed and self._pause.begin():  # only under uWSGI
+                    return
+            self._release_locks()
+        except BaseException as error:
+            self._why_closed = calls.failure_of(error)
+            self._end()
+            raise  # Python prints the traceback, which a report of the bug needs
+        self._end()
+
+    def _turn(self, wait_s: float | None) -> None:
+        ready = [key.fileobj for key, _ in self._selector.select(wait_s)]
+        if self.fork_count != fork_count():
+            self._stop_in_child()
+        self._turns += 1
+        if self._wakened in ready:
+            self._wakened.recv(WAKE_BYTES)
+        only_sends = ready == [self._wakened] and wait_s != 0
+        with self._in_turn:
+            if self._submissions or self._renewals or self._interrupted:
+                self._take_submissions()
+            completions = self.link.send_submitted() if only_sends else self.link.turn()
+        for handle, value in completions:
+            self._outcomes.pop(handle).put(value)
+
+    def _take_submissions(self) -> None:
+        """Take submissions and renewals together, so that an operation submitted after a renewal
+        uses the new link.
+        """
+        with self._lock:
+            # If this method fails, `_end` must still find those that it has not handled.
+            submissions = self._taken = self._submissions
+            self._submissions = deque()
+            renewal_count = len(self._renewals)
+            # Each interrupted call was submitted earlier, so it is known already or is one of these
+            # submissions.
+            interrupted = {self._interrupted.popleft() for _ in range(len(self._interrupted))}
+        for _ in range(renewal_count):
+            self._selector.unregister(self.link.socket)
+            self._abandon(calls.BEGUN_ANEW)
+            self.link = self._renewals[0].link
+            self._selector.register(self.link.socket, selectors.EVENT_READ)
+            self._renewals.popleft().done.put(None)
+        time_us = monotonic_us()
+        while submissions:
+            operation, deadline_us, outcome = submissions[0]
+            self._outcomes[self.link.submit(operation, time_us, deadline_us)] = outcome
+            submissions.popleft()
+        if interrupted:
+            for handle in [handle for handle, one in self._outcomes.items() if one in interrupted]:
+                self.link.session.cancel(handle)
 
     # -- from other threads -----------------------------------------------------------------------
 
@@ -219,18 +263,10 @@ class SessionThread:
                     wait_s, turns = STANDSTILL_CHECK_S, self._turns
                     self.wake()
             else:
-                if self._may_pause:
+                if self._pause.is_allowed:
                     self.wait_for_threads()
                 return answer
         raise Empty
-
-    def wait_for_threads(self) -> None:
-        """Called at the end of a call: leave no thread behind if uWSGI will fork."""
-        self._threads.wait(lambda: self._has_calls or self._own_locks.has_blocks)
-
-    @property
-    def _has_calls(self) -> bool:
-        return bool(self._submissions or self._taken or self._outcomes or self._renewals)
 
     def interrupt(self, outcome: _Outcome) -> None:
         """Called when the caller was interrupted: end the call."""
@@ -255,69 +291,14 @@ class SessionThread:
         if error is not None:
             raise error
 
-    def end(self) -> None:
-        """Tell the thread to end. Calls under way raise ClientError."""
-        self.is_closed = True
-        if self.link.is_forked:
-            self.leave_to_parent()
-        else:
-            self._own_locks.close()
-            # The garbage collector calls this too, and nobody would wait for a new thread.
-            if self._paused and not self.has_locks and self._take_pause():
-                self._end()
-            else:
-                self.wake()
-
-    def leave_to_parent(self) -> None:
-        """Called in a forked process: never use or close the files that the parent has too."""
-        keep_inherited(self._selector)
-        for shared in (self._waker, self._wakened, self.link.socket):
-            shared.detach()
-
-    def join(self) -> None:
-        """Wait until the thread has ended, or only waits for blocks that hold a lock. While Python
-        shuts down, the thread is frozen and never ends.
-        """
-        if not (sys.is_finalizing() or self.link.is_forked):
-            self._calls_ended.wait(LOCKS_END_US / 1_000_000 + TURN_END_S)  # it may stand still
-            self.wait_for_threads()
-
-    def freeze(self) -> None:
-        """Let the thread finish its turn, and begin no other one."""
-        if not self.link.is_forked:
-            self._in_turn.acquire(timeout=TURN_END_S)
-
-    def tell_blocks(self) -> None:
-        """Tell the blocks that hold a lock to end."""
-        self._own_locks.close()
-
-    @property
-    def has_locks(self) -> bool:
-        """Whether a lock is held, or being released."""
-        return self._own_locks.are_in_use or self.link.session.is_ending_locks
-
-    @property
-    def _is_ending_locks(self) -> bool:
-        return self._own_locks.are_ending or self.link.session.is_ending_locks
-
     def wake(self) -> None:
         """End the thread's wait for datagrams, so that it sees new work. This never blocks."""
-        if self._paused and self.fork_count == fork_count() and self._take_pause():
-            try:
-                self.start_thread(self._run)
-            except RuntimeError:  # no thread can start. A caller that waits tries again
-                self._paused.append(None)
+        if self._pause.waiting and self.fork_count == fork_count():
+            self._pause.resume()
         try:
             self._waker.send(b"\0")
         except OSError:
             return  # full: it will wake; closed: it has ended
-
-    def _take_pause(self) -> bool:
-        try:
-            self._paused.pop()
-        except IndexError:
-            return False
-        return True
 
     def _require_open(self, operation: ClientOperation | None) -> None:
         """Raise ClientError if the client is closed. Locks can still be released."""
@@ -335,60 +316,37 @@ class SessionThread:
         if sys.is_finalizing():
             raise ClientError(calls.SHUTTING_DOWN)
 
-    def require_process(self) -> None:
-        """Raise ClientError in a forked process."""
-        if self.fork_count != fork_count():
-            raise ClientError(calls.FORKED)
+    # -- closing -----------------------------------------------------------------------------------
 
-    # -- the thread -------------------------------------------------------------------------------
+    def end(self) -> None:
+        """Tell the thread to end. Calls under way raise ClientError."""
+        self.is_closed = True
+        if self.link.is_forked:
+            self.leave_to_parent()
+        else:
+            self._own_locks.close()
+            # The garbage collector calls this too, and nobody would wait for a new thread.
+            if self._pause.waiting and not self.has_locks and self._pause.take():
+                self._end()
+            else:
+                self.wake()
 
-    def _run(self) -> None:
-        try:
-            while not self.is_closed:
-                self._turn(self.link.wait_s())
-                if self._may_pause and self._pause():
-                    return
-            self._release_locks()
-        except BaseException as error:
-            self._why_closed = calls.failure_of(error)
-            self._end()
-            raise  # Python prints the traceback, which a report of the bug needs
-        self._end()
-
-    def _pause(self) -> bool:
-        """Give up the session if it has no work and uWSGI will fork. Returns whether it did."""
-        self._may_pause = uwsgi_will_fork()
-        if not self._may_pause or self._is_needed():
-            return False
-        self._paused.append(None)
-        # Work that came just before this has started no thread.
-        return not (self._is_needed() and self._take_pause())
-
-    def _is_needed(self) -> bool:
-        return self._has_calls or self.is_closed or self.link.session.is_ending_locks
-
-    def _turn(self, wait_s: float | None) -> None:
-        ready = [key.fileobj for key, _ in self._selector.select(wait_s)]
-        if self.fork_count != fork_count():
-            self._stop_in_child()
-        self._turns += 1
-        if self._wakened in ready:
-            self._wakened.recv(WAKE_BYTES)
-        only_sends = ready == [self._wakened] and wait_s != 0
-        with self._in_turn:
-            if self._submissions or self._renewals or self._interrupted:
-                self._take_submissions()
-            completions = self.link.send_submitted() if only_sends else self.link.turn()
-        for handle, value in completions:
-            self._outcomes.pop(handle).put(value)
-
-    def _stop_in_child(self) -> None:
-        """With gevent, this thread and its callers survive a fork. It must not take the parent's
-        datagrams. It can't end either: `threading` may have forgotten it, and would print an error.
+    def join(self) -> None:
+        """Wait until the thread has ended, or only waits for blocks that hold a lock. While Python
+        shuts down, the thread is frozen and never ends.
         """
-        for outcome in (*self._outcomes.values(), *(one.outcome for one in self._submissions)):
-            outcome.put(ClientError(calls.FORKED))
-        threading.Event().wait()
+        if not (sys.is_finalizing() or self.link.is_forked):
+            self._calls_ended.wait(LOCKS_END_US / 1_000_000 + TURN_END_S)  # it may stand still
+            self.wait_for_threads()
+
+    @property
+    def has_locks(self) -> bool:
+        """Whether a lock is held, or being released."""
+        return self._own_locks.are_in_use or self.link.session.is_ending_locks
+
+    @property
+    def _is_ending_locks(self) -> bool:
+        return self._own_locks.are_ending or self.link.session.is_ending_locks
 
     def _release_locks(self) -> None:
         """Called when the client is closed: end all calls, and run the session until no lock needs
@@ -408,33 +366,6 @@ class SessionThread:
                 break
             wait_s = self.link.wait_s()
             self._turn(LOCKS_POLL_S if wait_s is None else min(wait_s, LOCKS_POLL_S))
-
-    def _take_submissions(self) -> None:
-        """Take submissions and renewals together, so that an operation submitted after a renewal
-        uses the new link.
-        """
-        with self._lock:
-            # If this method fails, `_end` must still find those that it has not handled.
-            submissions = self._taken = self._submissions
-            self._submissions = deque()
-            renewal_count = len(self._renewals)
-            # Each interrupted call was submitted earlier, so it is known already or is one of these
-            # submissions.
-            interrupted = {self._interrupted.popleft() for _ in range(len(self._interrupted))}
-        for _ in range(renewal_count):
-            self._selector.unregister(self.link.socket)
-            self._abandon(calls.BEGUN_ANEW)
-            self.link = self._renewals[0].link
-            self._selector.register(self.link.socket, selectors.EVENT_READ)
-            self._renewals.popleft().done.put(None)
-        time_us = monotonic_us()
-        while submissions:
-            operation, deadline_us, outcome = submissions[0]
-            self._outcomes[self.link.submit(operation, time_us, deadline_us)] = outcome
-            submissions.popleft()
-        if interrupted:
-            for handle in [handle for handle, one in self._outcomes.items() if one in interrupted]:
-                self.link.session.cancel(handle)
 
     def _end(self) -> None:
         """End all waiting calls and close all files."""
@@ -473,34 +404,56 @@ class SessionThread:
         for handle, value in self.link.session.take_completions():
             self._outcomes.pop(handle).put(value)
 
+    # -- forks, uWSGI and the exit -----------------------------------------------------------------
 
-_RUNNING: Final[WeakSet[SessionThread]] = WeakSet()
+    @property
+    def is_forked(self) -> bool:
+        return self.link.is_forked
+
+    def require_process(self) -> None:
+        """Raise ClientError in a forked process."""
+        if self.fork_count != fork_count():
+            raise ClientError(calls.FORKED)
+
+    def leave_to_parent(self) -> None:
+        """Called in a forked process: never use or close the files that the parent has too."""
+        keep_inherited(self._selector)
+        for shared in (self._waker, self._wakened, self.link.socket):
+            shared.detach()
+
+    def _stop_in_child(self) -> None:
+        """With gevent, this thread and its callers survive a fork. It must not take the parent's
+        datagrams. It can't end either: `threading` may have forgotten it, and would print an error.
+        """
+        for outcome in (*self._outcomes.values(), *(one.outcome for one in self._submissions)):
+            outcome.put(ClientError(calls.FORKED))
+        threading.Event().wait()
+
+    def wait_for_threads(self) -> None:
+        """Called at the end of a call: leave no thread behind if uWSGI will fork."""
+        self._threads.wait(lambda: self._has_calls or self._own_locks.has_blocks)
+
+    @property
+    def _has_calls(self) -> bool:
+        return bool(self._submissions or self._taken or self._outcomes or self._renewals)
+
+    def _is_needed(self) -> bool:
+        return self._has_calls or self.is_closed or self.link.session.is_ending_locks
+
+    def freeze(self) -> None:
+        """Let the thread finish its turn, and begin no other one."""
+        if not self.link.is_forked:
+            self._in_turn.acquire(timeout=TURN_END_S)
+
+    def tell_blocks(self) -> None:
+        """Tell the blocks that hold a lock to end."""
+        self._own_locks.close()
 
 
-@atexit.register
-def _release_locks_at_exit() -> None:
-    """The program ends while threads hold locks: tell them, and give them a moment to end their
-    blocks. Otherwise others would have to wait until the locks end by themselves.
+def _thread_that_debuggers_ignore(run: Callable[[], None]) -> threading.Thread:
+    """The debuggers of PyCharm and VS Code pause all other threads at a breakpoint. So calls in
+    their console work.
     """
-    threads = [thread for thread in _RUNNING if not thread.link.is_forked and thread.has_locks]
-    end_us = monotonic_us() + BLOCKS_END_US
-    for thread in threads:
-        thread.tell_blocks()
-    while monotonic_us() < end_us and any(thread.has_locks for thread in threads):
-        time.sleep(LOCKS_POLL_S)
-
-
-class _FreezeAtExit:
-    """Before version 3.14, Python ends daemon threads wherever they are. Within cbor2, that aborts
-    the process. So the threads are frozen first.
-
-    Other `atexit` functions may still use clients. Python drops this object after the last of them.
-    """
-
-    def __del__(self) -> None:
-        if not threading.main_thread().is_alive():
-            for thread in list(_RUNNING):
-                thread.freeze()
-
-
-atexit.register(lambda _kept: None, _FreezeAtExit())
+    thread = threading.Thread(target=run, name="raftudp client", daemon=True)
+    vars(thread)["pydev_do_not_trace"] = True
+    return thread

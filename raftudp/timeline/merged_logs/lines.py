@@ -58,40 +58,77 @@ class Selection(NamedTuple):
         return not is_too_low and (at >= self.since or at == NO_TIME)
 
 
+class _Record(NamedTuple):
+    """A line in any format, with the fields of a JSON line."""
+
+    fields: Mapping[str, Any]
+    level: str = ""
+    is_text: bool = False
+
+
 def parsed(lines: Iterable[str], selection: Selection) -> Iterator[MergedLine]:
     """The lines of one file or pipe, which may come from several pods."""
     latest: dict[str, tuple[datetime, str]] = {}
     """By pod: the time of its last line, and the level if indented lines can continue it."""
     for pod, stamp, text in map(PrefixRemover().remove, lines):
         before, text_level = latest.get(pod, (NO_TIME, ""))
-        is_indented = text.startswith(INDENT)
-        plain = TEXT_LINE.match(text)
-        fields: Mapping[str, Any] | None = None
-        if plain:
-            server = (pod or GATEWAY) if plain[2] == GATEWAY else plain[2]
-            fields = {"timestamp": plain[1], "server": server, "event": "", "message": plain[3]}
-        elif not (is_indented and text_level):
-            fields = fields_of(text) or fields_of(text, needs_server=False)
-        if not fields and stamp and text.strip() and not is_indented:
-            fields = {"timestamp": stamp, "server": "", "event": "", "message": text}
-        if not fields or (at := time_of(fields)) is None:
-            level = text_level if is_indented else ""
-            texts = [printable(text)] if selection.has(before, level) else []
-            yield MergedLine(before, printable(pod), texts, False, level)
-            continue
-        level = _level_in_text(plain[3]) if plain else str(fields.get("level", ""))
-        latest[pod] = at, level if plain else ""
-        shown = fields if selection.with_routine else without_routine(fields)
-        server = printable(str(fields.get("server", pod or GATEWAY) or pod))
-        ready = server if fields.get("state") == "ready" else ""
-        if shown is None or not selection.has(at, level):
-            yield MergedLine(at, "", [], ready_server=ready)
-            continue
-        sentence = printable(_sentence(fields, is_text=bool(plain))) if level else ""
-        line = MergedLine(at, server, sentence_lines(shown), True, level, sentence, False, ready)
-        if "state" in shown and "what_to_do" in shown and not selection.with_routine:
-            line = line._replace(without_advice=sentence_lines({**shown, "what_to_do": ""}))
-        yield line
+        continued_level = text_level if text.startswith(INDENT) else ""
+        record = _text_record(text, pod)
+        if record is None and not continued_level:
+            record = _json_record(text) or _stamped_record(text, stamp)
+        if record and (at := time_of(record.fields)):
+            latest[pod] = at, record.level if record.is_text else ""
+            yield _merged(record, at, pod, selection)
+        else:
+            yield MergedLine(
+                at=before,
+                server=printable(pod),
+                texts=[printable(text)] if selection.has(before, continued_level) else [],
+                has_own_time=False,
+                level=continued_level,
+            )
+
+
+def _text_record(text: str, pod: str) -> _Record | None:
+    """A line of `--log-format text`."""
+    if not (found := TEXT_LINE.match(text)):
+        return None
+    stamp, server, message = found.group(1, 2, 3)
+    if server == GATEWAY and pod:
+        server = pod
+    fields = {"timestamp": stamp, "server": server, "event": "", "message": message}
+    return _Record(fields, _level_in_text(message), is_text=True)
+
+
+def _json_record(text: str) -> _Record | None:
+    fields = fields_of(text) or fields_of(text, needs_server=False)
+    return _Record(fields, str(fields.get("level", ""))) if fields else None
+
+
+def _stamped_record(text: str, stamp: str) -> _Record | None:
+    """Other output, with the time that a tool such as `kubectl logs --timestamps` has added."""
+    if not stamp or not text.strip() or text.startswith(INDENT):
+        return None
+    return _Record({"timestamp": stamp, "server": "", "event": "", "message": text})
+
+
+def _merged(record: _Record, at: datetime, pod: str, selection: Selection) -> MergedLine:
+    fields, level, is_text = record
+    shown = fields if selection.with_routine else without_routine(fields)
+    server = printable(str(fields.get("server", pod or GATEWAY) or pod))
+    ready_server = server if fields.get("state") == "ready" else ""
+    if shown is None or not selection.has(at, level):
+        return MergedLine(at=at, server="", texts=[], ready_server=ready_server)
+    has_advice = "state" in shown and "what_to_do" in shown and not selection.with_routine
+    return MergedLine(
+        at=at,
+        server=server,
+        texts=sentence_lines(shown),
+        level=level,
+        sentence=printable(_sentence(fields, is_text=is_text)) if level else "",
+        ready_server=ready_server,
+        without_advice=sentence_lines({**shown, "what_to_do": ""}) if has_advice else None,
+    )
 
 
 def _level_in_text(message: str) -> str:

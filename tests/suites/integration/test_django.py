@@ -113,7 +113,12 @@ def test_its_tests_leave_the_real_cluster_alone(
     tests.write_text(tests.read_text() + LAST_TESTS)
     assert "Ran 4 tests" in run(start, "python manage.py test shop --parallel 2")
     write_project(tmp_path, "conftest.py")
-    assert "4 passed" in run(start, "pytest --ds project.settings shop/tests.py")
+    added = re.findall(
+        r"`((?:DJANGO_SETTINGS_MODULE|python_files) = .*?)`", (DOCS / PAGE).read_text()
+    )
+    with (tmp_path / "pytest.ini").open("a") as settings:
+        print("", *added, sep="\n", file=settings)
+    assert "4 passed" in run(start, "pytest")
     work = tmp_path / "shop/management/commands/work.py"
     work.write_text(work.read_text().replace("    job.finish", "    assert False\n    job.finish"))
     assert "FAIL: test_order" in run(start, "python manage.py test shop", 1)

@@ -18,7 +18,7 @@ def last_call():
     except raftudp.NoAnswer:
         os.write(1, b"the client works\\n")
     Link.turn = Link.send_submitted = slow_turn  # a wake-up calls one of them
-    for thread in raftudp.client.connection.session_thread._RUNNING:
+    for thread in raftudp.client.connection.program_exit.RUNNING:
         thread.wake()
     in_turn.wait()
 
