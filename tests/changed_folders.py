@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import ast
 import subprocess
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import pytest
@@ -29,13 +30,42 @@ def changed_files(root: Path) -> list[str]:
 
 
 def folders_for(files: Iterable[str]) -> list[str]:
-    """The folders that test these files. The main parts if no file is given."""
+    """The folders that test these files and their importers. The main parts if no file is given."""
     paths = [Path(file) for file in files]
+    paths += importers_of(paths)
     names = {name for path in paths for name in _names_for(path)} or {*MAIN_PARTS}
     # Only these tests show that a queue or a command works with real replicas.
     if not paths or any(path.parts[0] in SOURCES and path.suffix != ".md" for path in paths):
         names.add("suites/features")
-    return sorted(f"tests/{name}" for name in names)
+    return sorted(f"tests/{name}" for name in names if str(Path(name).parent) not in names)
+
+
+def importers_of(files: Iterable[Path]) -> list[Path]:
+    """The source files that import one of these directly."""
+    modules = {_module_of(file) for file in files if file.suffix == ".py"}
+    last_names = {module.rpartition(".")[2] for module in modules}
+    texts = {
+        path: path.read_text("utf-8") for top in SOURCES for path in ROOT.glob(f"{top}/**/*.py")
+    }
+    return [
+        path.relative_to(ROOT)
+        for path, text in texts.items()
+        if any(name in text for name in last_names)  # parsing all files would take seconds
+        and not modules.isdisjoint(_imports_in(text))
+    ]
+
+
+def _module_of(file: Path) -> str:
+    return ".".join(file.with_suffix("").parts).removeprefix("shell.").removesuffix(".__init__")
+
+
+def _imports_in(source: str) -> Iterator[str]:
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.Import):
+            yield from (alias.name for alias in node.names)
+        elif isinstance(node, ast.ImportFrom) and node.module:
+            yield node.module
+            yield from (f"{node.module}.{alias.name}" for alias in node.names)
 
 
 def _names_for(file: Path) -> Iterable[str]:

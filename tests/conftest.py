@@ -37,6 +37,9 @@ settings.load_profile("unhurried")
 def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(fast_collection)
     config.pluginmanager.register(skip_check)
+    # In `addopts`, this would also remove tests from the stages that name their files.
+    if config.args_source is not pytest.Config.ArgsSource.ARGS and not config.option.markexpr:
+        config.option.markexpr = "not release"
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -7,6 +7,8 @@ import sys
 
 import pytest
 
+from tests.marks import thorough
+
 PROGRAM = """
 from raftudp import Client
 
@@ -39,7 +41,9 @@ def test_a_client_is_closed_at_once(silent_server: str) -> None:
     assert output_of("close()", silent_server) == "None\n"
 
 
-@pytest.mark.parametrize("call", ["put('a', '1')", "get('a')", "status()", "begin_anew()"])
+@pytest.mark.parametrize(
+    "call", ["put('a', '1')", *thorough("get('a')", "status()", "begin_anew()")]
+)
 def test_other_calls_fail_and_say_why(call: str, silent_server: str) -> None:
     """Their answers could not be received."""
     assert output_of(call, silent_server).startswith(

@@ -9,6 +9,8 @@ import sys
 
 import pytest
 
+from tests.marks import thorough
+
 PROGRAM = """
 import atexit, os, signal, sys
 
@@ -25,7 +27,7 @@ from {package}.__main__ import program
 program()
 """
 
-packages = pytest.mark.parametrize("package", ["raftudp", "raftudp_shell"])
+packages = pytest.mark.parametrize("package", ["raftudp_shell", *thorough("raftudp")])
 
 
 def run(
@@ -94,9 +96,9 @@ else:
 @pytest.mark.parametrize(
     ("is_told", "is_late", "status", "output"),
     [
-        (False, False, 0, "again\nUsage: "),
         (True, False, 0, "went on\n"),
         (False, True, -signal.SIGTERM, "again\n"),
+        *thorough((False, False, 0, "again\nUsage: ")),
     ],
 )
 def test_a_program_starts_again_unless_it_is_told_to_stop(

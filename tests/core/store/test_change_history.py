@@ -37,6 +37,7 @@ from tests.core.store.applying import (
     machine_with_session,
     read_changes,
 )
+from tests.marks import thorough
 
 T = TypeVar("T")
 KEYS = [bytes([letter]) for letter in b"abcdefghijklmnop"]
@@ -115,22 +116,27 @@ class ChangingStore:
         return [one for one in self.changes if after < one[2] <= last and start <= one.key < end]
 
 
-def for_seeds(check: Callable[[ChangingStore], None], limits: HistoryLimits) -> int:
-    """Returns how many of 400 runs have met missing changes."""
+@pytest.fixture(params=[80, *thorough(400)])
+def seeds(request: pytest.FixtureRequest) -> int:
+    return request.param
+
+
+def for_seeds(check: Callable[[ChangingStore], None], limits: HistoryLimits, seeds: int) -> float:
+    """Returns the share of the runs that have met missing changes."""
     missing = 0
     with small_steps():
-        for seed in range(400):
+        for seed in range(seeds):
             changing = ChangingStore(seed, limits)
             changing.fill()
             try:
                 check(changing)
             except ChangesMissing:
                 missing += 1
-    return missing
+    return missing / seeds
 
 
-@pytest.mark.parametrize(("limits", "may_miss"), [(LONG, 0), (SHORT, 330)], ids=["long", "short"])
-def test_a_read_shows_one_revision(limits: HistoryLimits, may_miss: int) -> None:
+@pytest.mark.parametrize(("limits", "may_miss"), [(LONG, 0), (SHORT, 0.825)], ids=["long", "short"])
+def test_a_read_shows_one_revision(limits: HistoryLimits, may_miss: float, seeds: int) -> None:
     """With the keys, values and count of that moment, or it says that changes are missing."""
 
     def check(changing: ChangingStore) -> None:
@@ -145,12 +151,12 @@ def test_a_read_shows_one_revision(limits: HistoryLimits, may_miss: int) -> None
         assert page.total == len(expected)
         assert [item[:2] for item in map(key_value_of, *page[1:])] == expected[:limit]
 
-    assert for_seeds(check, limits) <= may_miss
+    assert for_seeds(check, limits, seeds) <= may_miss
 
 
-@pytest.mark.parametrize(("limits", "may_miss"), [(LONG, 0), (SHORT, 330)], ids=["long", "short"])
+@pytest.mark.parametrize(("limits", "may_miss"), [(LONG, 0), (SHORT, 0.825)], ids=["long", "short"])
 def test_reading_on_gives_every_change_once_and_in_order(
-    limits: HistoryLimits, may_miss: int
+    limits: HistoryLimits, may_miss: float, seeds: int
 ) -> None:
     """For any interval, start and size. Each answer has all changes up to its place, also if old
     changes are dropped meanwhile.
@@ -171,11 +177,11 @@ def test_reading_on_gives_every_change_once_and_in_order(
             complete = [one for one in told if one[2] <= place.after]
             assert complete == changing.between(interval, after, place.after)
 
-    assert for_seeds(check, limits) <= may_miss
+    assert for_seeds(check, limits, seeds) <= may_miss
 
 
 @pytest.mark.parametrize("limits", [LONG, SHORT], ids=["long", "short"])
-def test_changes_with_one_revision_stay_together(limits: HistoryLimits) -> None:
+def test_changes_with_one_revision_stay_together(limits: HistoryLimits, seeds: int) -> None:
     """Neither a limit nor the end of a block separates them."""
 
     def check(changing: ChangingStore) -> None:
@@ -188,7 +194,7 @@ def test_changes_with_one_revision_stay_together(limits: HistoryLimits) -> None:
             assert reached > after
             after = reached
 
-    assert for_seeds(check, limits) < 400
+    assert for_seeds(check, limits, seeds) < 1
 
 
 def test_the_oldest_changes_are_dropped() -> None:

@@ -9,6 +9,7 @@ import pytest
 
 from raftudp.formats.wire.admin_messages import CreateCluster
 from tests.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster
+from tests.marks import thorough
 
 
 @pytest.mark.parametrize("size", [1, 3])
@@ -24,12 +25,17 @@ def test_the_first_election_needs_no_timeout(size: int) -> None:
     ("module", "unused"),
     [
         ("raftudp.cli.serve", {"rich", "pygments", "prometheus_client", "importlib.metadata"}),
-        ("raftudp.cli.main", {"importlib.metadata", "raftudp.client", "raftudp.server.runtime"}),
-        (
-            "raftudp.cli.backup",
-            {"ssl", "raftudp.core.store.state_machine", "raftudp.core.consensus.outputs"},
+        *thorough(
+            (
+                "raftudp.cli.main",
+                {"importlib.metadata", "raftudp.client", "raftudp.server.runtime"},
+            ),
+            (
+                "raftudp.cli.backup",
+                {"ssl", "raftudp.core.store.state_machine", "raftudp.core.consensus.outputs"},
+            ),
+            ("raftudp.operations.local.local_cluster", {"rich", "structlog"}),
         ),
-        ("raftudp.operations.local.local_cluster", {"rich", "structlog"}),
     ],
 )
 def test_unused_packages_are_not_loaded(module: str, unused: set[str]) -> None:

@@ -149,6 +149,7 @@ def test_sizes_of_volumes_are_compared_as_numbers() -> None:
     assert "is not a size" in refusal(values + "1GB", *present)
 
 
+@pytest.mark.thorough
 def test_two_aliases_can_be_upgraded(tmp_path: Path) -> None:
     """Each alias knows its own StatefulSet, and refuses another name for it."""
     values = "orders.fullnameOverride=orders,users.fullnameOverride=users"
@@ -162,6 +163,7 @@ def test_two_aliases_can_be_upgraded(tmp_path: Path) -> None:
     assert not refusal(values, *both, as_aliases=True)
 
 
+@pytest.mark.thorough
 def test_an_upgrade_skips_no_release() -> None:
     """Unless the cluster is stopped. A version that is not known is no obstacle."""
 

@@ -9,6 +9,7 @@ import pytest
 
 from raftudp.server.runtime.configuration import DEFAULTS
 from raftudp.system.network.addresses import parse_named_servers
+from tests.marks import thorough
 from tests.suites.deployment.manifests import (
     DEPLOY,
     environment_of,
@@ -38,7 +39,7 @@ def volumes() -> list[dict[str, Any]]:
     return kustomized("overlays/volumes")
 
 
-@pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.parametrize("version", [VERSIONS[-1], *thorough(*VERSIONS[:-1])])
 def test_every_object_fits_its_schema(
     base: list[dict[str, Any]], volumes: list[dict[str, Any]], version: str
 ) -> None:

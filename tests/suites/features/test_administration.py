@@ -14,6 +14,7 @@ from raftudp.client.restore_requests import RestoreRequests
 from raftudp.core.store.restores.commands import BeginRestore, Source
 from raftudp.core.store.slices import MachineSlice
 from raftudp.operations.administration.administrative_command import CommandSettings
+from tests.marks import thorough
 from tests.suites.features.both_clients import LONG_S, NOTES
 from tests.suites.features.tried import tries
 from tests.suites.integration.replicas import STABLE_LEADER, TIMEOUT_S, RealCluster, wait_until
@@ -63,6 +64,7 @@ def test_what_the_cluster_reports(client: Any, done: Any) -> None:
 
 
 @tries(Client="transfer remove_member add_member stop")
+@pytest.mark.parametrize("client", [raftudp.Client, *thorough(raftudp.AsyncClient)], indirect=True)
 def test_leader_and_members_change(client: Any, done: Any, tmp_path: Path) -> None:
     with RealCluster(tmp_path, 3, options=STABLE_LEADER) as three, three.client() as observer:
         own = type(client)(three.servers, key_file=three.key_file, timeout=TIMEOUT_S)

@@ -34,6 +34,7 @@ from raftudp.client.queues.queue_keys import QueueKeys
 from raftudp.client.queues.worker import QueueWorker
 from raftudp.client.requests import ReadChanges
 from raftudp.core.store.keys.commands import Txn
+from tests.marks import thorough
 from tests.suites.features.both_clients import LONG_S
 from tests.suites.features.tried import tries
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
@@ -72,6 +73,7 @@ def test_the_order_is_by_age_and_not_by_name(other: Client) -> None:
 
 
 @tries("JobFailure", JobQueue="retry failures")
+@pytest.mark.parametrize("client", [Client, *thorough(AsyncClient)], indirect=True)
 def test_failing_and_invalid_jobs_are_put_aside(client: Any, other: Client, done: Any) -> None:
     queue, seen = client.queue("q/", int, attempts=2, retry_delay=1, ttl=LONG_S), []
     job_id = done(queue.put(0))
@@ -129,6 +131,7 @@ def test_a_job_whose_start_was_undone_runs_again(other: Client) -> None:
     assert [item[:2] for item in other.list()] == [(b"runs", b"2")]
 
 
+@pytest.mark.thorough
 def test_a_claim_that_comes_back_does_not_stop_its_job(cluster: RealCluster, other: Client) -> None:
     """A restore or a recovery does that to the lease of a worker that is idle by then."""
     seen: list[int] = []
@@ -159,6 +162,7 @@ def test_a_job_can_be_finished_after_its_lease_unless_it_was_claimed(
     assert other.list_names() == [b"second" if is_taken else b"first"]
 
 
+@pytest.mark.thorough
 def test_an_old_version_leaves_the_next_attempt_to_a_new_one(
     cluster: RealCluster, other: Client
 ) -> None:
@@ -400,7 +404,7 @@ with Client(sys.argv[1], key_file=sys.argv[2], timeout=60) as client:
 """
 
 
-@pytest.mark.parametrize("kind", ["1", "3", "asyncio"])
+@pytest.mark.parametrize("kind", ["1", *thorough("3", "asyncio")])
 def test_ctrl_c_shows_no_code_of_an_idle_worker(
     cluster: RealCluster, other: Client, kind: str
 ) -> None:
@@ -585,7 +589,7 @@ finally:
 """
 
 
-@pytest.mark.parametrize("style", ["blocking", "asyncio"])
+@pytest.mark.parametrize("style", ["blocking", *thorough("asyncio")])
 @pytest.mark.parametrize(
     ("same_stop_s", "status", "lines"), [("600", 0, "finished cleaned"), ("0", -signal.SIGTERM, "")]
 )

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator, Sequence
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
@@ -135,6 +136,12 @@ def test_keys_and_leases(tmp_path: Path) -> None:
     run_steps(WITH_ONE_REPLICA, tmp_path, "--replicas", "1", "--machine", NOTES)
 
 
+def test_three_replicas_without_failures(tmp_path: Path) -> None:
+    steps = takewhile(lambda step: not step[0].startswith("pause"), WITH_THREE_REPLICAS)
+    run_steps([*steps, ("exit", {})], tmp_path, repeats=True)
+
+
+@pytest.mark.thorough
 def test_members_and_failures(tmp_path: Path) -> None:
     """Replicas need time to catch up, and a busy machine can cause an election."""
     run_steps(WITH_THREE_REPLICAS, tmp_path, repeats=True)

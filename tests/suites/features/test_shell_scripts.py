@@ -9,6 +9,7 @@ import pexpect
 import pytest
 
 from raftudp import Client
+from tests.marks import thorough
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment
 
 OWN_SHELL = """
@@ -30,11 +31,13 @@ def settings(cluster: RealCluster) -> dict[str, str]:
 @pytest.mark.parametrize(
     ("arguments", "script", "status"),
     [
-        (["watch", "go", "--count", "1"], "", 1),
-        (["watch", "go"], "", 0),
-        (["shell", "-c", "watch go", "-c", "put a 1"], "", 1),
         (["shell"], "watch go\nput a 1\n", 1),
         (["shell"], "watch go\n\n# the end\nexit\n", 0),
+        *thorough(
+            (["watch", "go", "--count", "1"], "", 1),
+            (["watch", "go"], "", 0),
+            (["shell", "-c", "watch go", "-c", "put a 1"], "", 1),
+        ),
     ],
 )
 def test_unfinished_work_is_no_success(

@@ -162,6 +162,7 @@ def test_a_backup_is_restored(run: Program) -> None:
 
 
 @runs("offsite-backup")
+@pytest.mark.thorough
 def test_a_backup_stays_if_it_cannot_be_uploaded(run: Program) -> None:
     """The integration suite has the uploads, because they need restic."""
     run.client.put("offsite", "")

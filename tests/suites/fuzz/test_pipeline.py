@@ -25,6 +25,7 @@ from raftudp.server.runtime.transport.datagram_transport import DatagramTranspor
 from raftudp.system.network.addresses import AddressBook
 from raftudp.system.network.udp import Datagram, Datagrams, UdpSocket
 from tests.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster, Node
+from tests.marks import thorough
 from tests.suites.fuzz.false_messages import FalseMessages
 from tests.suites.fuzz.false_requests import FalseRequests
 
@@ -120,7 +121,7 @@ class ReplicaAccess:
 
 seeds = given(seed=st.integers(0, 2**64 - 1))
 few = settings(max_examples=15, deadline=None)
-nodes = pytest.mark.parametrize("which", ["leader", "follower", "blank"])
+nodes = pytest.mark.parametrize("which", ["leader", *thorough("follower", "blank")])
 
 
 def access_to(which: str, random: Random) -> ReplicaAccess:

@@ -30,6 +30,7 @@ from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the 
 from tests.gateways.http.world import Answer, World
 from tests.in_memory_async_client import InMemoryAsyncClient
 from tests.in_memory_cluster import InMemoryCluster, Node, Watcher
+from tests.marks import thorough
 
 DAY_S = 86_400
 TIMEOUT_S = 60
@@ -256,7 +257,7 @@ ETCD_CYCLES = [etcd_lease_and_watch, etcd_lock_and_election]
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("count", [4, pytest.param(30, marks=pytest.mark.release)])
+@pytest.mark.parametrize("count", [2, *thorough(4), pytest.param(30, marks=pytest.mark.release)])
 def test_cycles_leave_nothing_behind(
     world: World, monkeypatch: pytest.MonkeyPatch, count: int
 ) -> None:

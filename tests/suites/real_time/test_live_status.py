@@ -9,6 +9,7 @@ from pathlib import Path
 import pexpect
 import pytest
 
+from tests.marks import thorough
 from tests.suites.integration.up_process import DEADLINE_S, environment
 
 PROGRAM = """
@@ -36,7 +37,7 @@ BEGIN, END = "\x1b[?1049h\x1b[?25l", "\x1b[?25h\x1b[?1049l"
 
 
 @pytest.mark.parametrize(
-    ("end", "status"), [("q", 0), ("\x03", 0), ("\x04", 0), ("fails", 1), ("signal", 1)]
+    ("end", "status"), [("\x03", 0), *thorough(("q", 0), ("\x04", 0), ("fails", 1), ("signal", 1))]
 )
 def test_the_terminal_is_restored(tmp_path: Path, end: str, status: int) -> None:
     """After a key, Ctrl-C, Ctrl-D, an error and SIGTERM. Until then it is redrawn in place."""

@@ -8,6 +8,7 @@ from configparser import ConfigParser
 
 import pytest
 
+from tests.changed_folders import folders_for
 from tests.suites.repository.test_references import ROOT
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
@@ -44,8 +45,14 @@ def test_a_workflow_runs_each_stage(tier: str, workflow: str) -> None:
 
 def test_the_lowest_versions_are_those_of_the_package() -> None:
     project = PROJECT["project"]
-    required = str([project["dependencies"], project["optional-dependencies"]])
+    extras = project["optional-dependencies"]
+    required = str([project["dependencies"], extras["http"], extras["etcd"]])
     pinned = (ROOT / "tests/lowest-versions.txt").read_text()
     assert dict(re.findall(r"([\w-]+)==([\d.]+)", pinned)) == dict(
         re.findall(r"([\w-]+)>=([\d.]+)", required)
     )
+
+
+def test_a_quick_run_has_the_folders_of_direct_importers() -> None:
+    folders = folders_for(["raftudp/client/inspection/status_fields.py"])
+    assert "tests/shell" in folders and "tests/core/consensus" not in folders

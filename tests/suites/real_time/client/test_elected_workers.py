@@ -15,6 +15,7 @@ from raftudp import AsyncClient, AsyncHeld, Client, LockLost, NotDone, OutcomeUn
 from raftudp.client.locks import leader_loop
 from raftudp.client.locks.presence import RETRY_S, Presence
 from raftudp.client.results import Renewed, Written
+from tests.marks import thorough
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
 pytestmark = pytest.mark.timeout(60)
@@ -71,12 +72,14 @@ else:
     ("handler", "function", "status", "lines"),
     [
         ("kill", "work", -signal.SIGTERM, "stopped handler"),
-        ("kill", "work_async", -signal.SIGTERM, "stopped handler"),
-        ("tell", "work", 0, "stopped handler None"),
         ("tell", "work_async", 0, "stopped handler None"),
-        ("tell", "wait_for_handler", 0, "handler stopped None"),
-        ("signal.SIG_DFL", "work", 0, "stopped"),
-        ("signal.SIG_DFL", "work_async", 0, "stopped"),
+        *thorough(
+            ("kill", "work_async", -signal.SIGTERM, "stopped handler"),
+            ("tell", "work", 0, "stopped handler None"),
+            ("tell", "wait_for_handler", 0, "handler stopped None"),
+            ("signal.SIG_DFL", "work", 0, "stopped"),
+            ("signal.SIG_DFL", "work_async", 0, "stopped"),
+        ),
     ],
 )
 def test_an_earlier_handler_of_sigterm_is_called_after_the_release(
