@@ -2,14 +2,37 @@
 
 from __future__ import annotations
 
+import fcntl
+import os
+import select
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
+from typing import Final
 
 import click
 
 from raftudp.common.connection import find_connection, running_gateways, up_at
 from raftudp.errors import ConfigurationError
+
+SILENCE_S: Final = 1.0
+
+
+def default_source(command: str, if_none: str) -> str:
+    """A pipe or file on standard input, or else the directory of `raftudp up`."""
+    # A terminal is no input. `nohup` replaces it by a file that can't be read.
+    is_readable = not os.isatty(0) and fcntl.fcntl(0, fcntl.F_GETFL) & os.O_ACCMODE != os.O_WRONLY
+    if is_readable and not os.path.samestat(os.fstat(0), Path(os.devnull).stat()):
+        if not select.select([0], [], [], SILENCE_S)[0]:
+            click.echo(f"Waiting for log lines on standard input. {hint_for_up(command)}", err=True)
+        return "-"
+    if directory := directory_of_up():
+        return directory
+    raise (click.ClickException if is_readable and command == "logs" else click.UsageError)(if_none)
+
+
+def hint_for_up(command: str) -> str:
+    return f"For the logs of a running `raftudp up`, use `raftudp {command} </dev/null`."
 
 
 def directory_of_up() -> str | None:

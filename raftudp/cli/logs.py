@@ -2,24 +2,21 @@
 
 from __future__ import annotations
 
-import fcntl
 import io
 import math
 import os
 import re
-import select
 import sys
 import time
 from contextlib import ExitStack, closing, suppress
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from pathlib import Path
 from queue import Empty
 from typing import Final, assert_never
 
 import click
 
-from raftudp.cli.log_places import directory_of_up, files_in
+from raftudp.cli.log_places import default_source, files_in, hint_for_up
 from raftudp.common.durations import parse_duration
 from raftudp.common.program import examples
 from raftudp.timeline.log_files import time_of
@@ -31,14 +28,13 @@ from raftudp.timeline.merged_logs.merger import NEW_WAIT_S, LogMerger
 from raftudp.timeline.merged_logs.sources import AllEnded, PastExpected, Problem, Sources
 from raftudp_shell.running.signals import Ended, ending_by_signals
 
-FOR_UP: Final = "For the logs of a running `raftudp up`, use `raftudp logs </dev/null`."
+FOR_UP: Final = hint_for_up("logs")
 NO_INPUT: Final = (
     f"there are no log lines. Name files, or use a pipe; `kubectl exec` needs -i. {FOR_UP}"
     " For pods, run:\nraftudp logs --kubernetes"
 )
 RIGHTS: Final = "You need the rights to list and watch `pods`, and to get `pods/log`."
 POLL_S: Final = 0.1
-SILENCE_S: Final = 1.0
 _UNIX_TIME: Final = re.compile(r"@?(\d{10,}(?:\.\d+)?)")
 """As a duration, such a number would be more than 31 years."""
 
@@ -142,7 +138,7 @@ def logs(
                 sources.start("the list of pods", pods.read)
                 is_live = follow
             else:
-                names = files_in(files or [_default_source()])
+                names = files_in(files or [default_source("logs", NO_INPUT)])
                 opened = {name: _open(name) for name in names}
                 is_live = follow or not all(map(is_regular, opened.values()))
                 read = partial(read_files, opened, sources, selection, follows=follow)
@@ -163,19 +159,6 @@ def logs(
 def _has_colours() -> bool:
     is_wanted = not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
     return is_wanted and sys.stdout.isatty()
-
-
-def _default_source() -> str:
-    """A pipe or file on standard input, or else the directory of `raftudp up`."""
-    # A terminal is no input. `nohup` replaces it by a file that can't be read.
-    is_readable = not os.isatty(0) and fcntl.fcntl(0, fcntl.F_GETFL) & os.O_ACCMODE != os.O_WRONLY
-    if is_readable and not os.path.samestat(os.fstat(0), Path(os.devnull).stat()):
-        if not select.select([0], [], [], SILENCE_S)[0]:
-            click.echo(f"Waiting for log lines on standard input. {FOR_UP}", err=True)
-        return "-"
-    if directory := directory_of_up():
-        return directory
-    raise (click.ClickException if is_readable else click.UsageError)(NO_INPUT)
 
 
 def _open(name: str) -> io.FileIO:

@@ -7,7 +7,7 @@ from typing import BinaryIO, cast
 
 import click
 
-from raftudp.cli.log_places import directory_of_up, files_in
+from raftudp.cli.log_places import default_source, files_in
 from raftudp.common.program import examples, option, possible_path
 from raftudp.common.sentences import listed
 from raftudp.errors import TextError
@@ -48,12 +48,10 @@ def timeline(*, files: tuple[str, ...], output: Path) -> None:
     """Write one HTML page that shows what the replicas did: elections, votes, crashes, restarts.
 
     FILE is the log of a replica in JSON, a data directory of `raftudp up`, or `-` for standard
-    input. Give the logs of all replicas. The default is the running `up`.
+    input. Give the logs of all replicas. The default is a pipe, or the running `up`.
     """
     if not files:
-        if (directory := directory_of_up()) is None:
-            raise click.UsageError("no `raftudp up` runs. Give FILE, or - for standard input")
-        files = (directory,)
+        files = (default_source("timeline", "no `raftudp up` runs. Give FILE, or use a pipe"),)
     names = files_in(files)
     if str(output) in names:
         raise click.UsageError(f"{output} is one of the logs; give another file with --output")

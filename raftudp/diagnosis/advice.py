@@ -192,8 +192,8 @@ CLOCKS_DIFFER = Case(
 )
 LOSSY_PATH = Case(
     "",
-    "The network loses datagrams: up to {percent}% of the leader's messages get no answer.",
-    "Raft sends them again, so requests take longer. `raftudp status {leader}` shows each path.",
+    "The network loses datagrams: up to {percent}% of the leader's messages or their answers.",
+    "Raft sends the messages again, so requests take longer.",
 )
 REMOVED = Case(
     "removed",

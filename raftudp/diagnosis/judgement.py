@@ -90,8 +90,8 @@ def judge(
 
 def side_notes(evidence: Evidence) -> list[Finding]:
     """What an administrator should know, although it is no failure and has no cause."""
-    losses = evidence.figure(LASTING_LOSS).items()
-    notes = [advice.LOSSY_PATH.found(leader=name, percent=percent) for name, percent in losses]
+    losses = evidence.figure(LASTING_LOSS).values()
+    notes = [advice.LOSSY_PATH.found(percent=percent) for percent in losses]
     return [*notes, *filter(None, (versions.open_upgrade(evidence), _differing_clocks(evidence)))]
 
 
@@ -375,7 +375,11 @@ def _no_majority(evidence: Evidence, voters: Voters) -> Finding:
     )
     if voters.is_quorum_lost():  # the same: starting them is not enough
         return found._replace(is_urgent=False)
-    return found if evidence.processes or not voters.answering else _or_recover(found, evidence)
+    return (
+        found
+        if evidence.processes or evidence.is_beside_up or not voters.answering
+        else _or_recover(found, evidence)
+    )
 
 
 def _no_leader(evidence: Evidence, voters: Voters) -> Finding:
@@ -386,7 +390,8 @@ def _no_leader(evidence: Evidence, voters: Voters) -> Finding:
     if evidence.silent_leader:
         found = _at_addresses(advice.LEADER_SILENT, evidence, [evidence.silent_leader])
         return found if evidence.has_waited else found._replace(cause=advice.ELECTION.cause)
-    if slow := _delay(evidence) or _long_round_trip(evidence):
+    is_apart = all(map(evidence.is_cut_off, evidence.answers))  # outranks an earlier pause
+    if not is_apart and (slow := _delay(evidence) or _long_round_trip(evidence)):
         return advice.SLOW_ELECTION.found(servers=slow.servers).then(slow)
     if not evidence.has_waited:
         return advice.ELECTION.found()

@@ -148,7 +148,8 @@ class Shell(cmd.Cmd):
     def do_del(self, arguments: str) -> None:
         """Remove keys from all replicas.
 
-        An absent key is no error. --prefix asks first at a terminal, but not in a script.
+        An absent key is no error. --prefix asks first at a terminal, but in a script only the empty
+        prefix needs --yes.
 
         Example: del --prefix app/
         """
@@ -269,7 +270,8 @@ class Shell(cmd.Cmd):
     def do_locks(self, arguments: str) -> None:
         """List the locks with their owners.
 
-        A holder renews its lock. That of a crashed program stays until its time is over.
+        A holder renews its lock. That of a crashed program stays until its time is over. To take
+        one, run 'raftudp lock' in another terminal.
 
         Example: locks
         """
@@ -361,7 +363,8 @@ class Shell(cmd.Cmd):
     def do_servers(self, arguments: str) -> None:
         """List the addresses that this shell asks.
 
-        A server in this list need not run or vote: see 'status' and 'members'.
+        A server in this list need not run or vote: see 'status' and 'members'. 'raftudp serve' is a
+        command for another terminal.
 
         Example: servers
         """
@@ -399,7 +402,7 @@ class Shell(cmd.Cmd):
         The change itself needs a majority. A server with a new name joins by itself, so 'add' only
         undoes 'remove'.
 
-        Example: member remove ss-3
+        Example: member remove ss-2
         """
         from raftudp_shell.running.commands import members
 

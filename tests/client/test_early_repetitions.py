@@ -11,7 +11,7 @@ from unittest import mock
 
 import pytest
 
-from raftudp import StoreFull
+from raftudp import OutcomeUnknown, StoreFull
 from raftudp.core.congestion.repetitions import CREDITS_MAXIMUM, RepetitionBudget
 from tests.in_memory_cluster import InMemoryCluster
 from tests.timed_network import DELAY_S, TimedNetwork
@@ -159,6 +159,21 @@ def test_a_late_refusal_is_still_certain(late: str) -> None:
 
     network = TimedNetwork(InMemoryCluster(3, data_bytes_maximum=1).create_cluster())
     network.cluster.leader().watcher.reports.clear()
+    network.run(run())
+
+
+@pytest.mark.parametrize(("delay_s", "error"), [(0.04, StoreFull), (None, OutcomeUnknown)])
+def test_a_refused_second_copy_waits_for_the_first(delay_s: float | None, error: type) -> None:
+    """Each write would fit alone, so the leader asks for both again."""
+
+    async def run() -> None:
+        await (client := network.client()).put("a", "1" * 200)
+        delay_next(network, "Write", delay_s)
+        with pytest.raises(error):
+            await asyncio.wait_for(asyncio.gather(*(client.put(k, "1" * 300) for k in "bc")), 1)
+        assert await client.get("b")
+
+    network = TimedNetwork(InMemoryCluster(3, data_bytes_maximum=1_000).create_cluster())
     network.run(run())
 
 

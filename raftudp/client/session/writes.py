@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator, Sequence
+from functools import partial
 from itertools import count
 from random import Random
 from typing import Final, assert_never
@@ -153,6 +154,7 @@ class PendingWrite(PendingOperation):
         self.is_large = False
         """Whether it is known not to fit into a datagram."""
         self.is_ended = False
+        self.was_repeated_early = False
         self.attempts: dict[int, Attempt] = {}
         """The attempts that were not refused for good."""
         self.latest: Attempt | None = None
@@ -770,7 +772,10 @@ class Writes:
                 lost.process,
             ):
                 writes = [lost.writes[one] for one in answer.sequences if one in lost.writes]
-                self._queue_again([write for write in writes if write.latest is lost])
+                writes = [write for write in writes if write.latest is lost]
+                for write in writes:
+                    write.was_repeated_early = True
+                self._queue_again(writes)
             return
         # A request that arrived twice may be refused twice in one answer.
         sequences = dict.fromkeys(answer.sequences)
@@ -800,8 +805,11 @@ class Writes:
     ) -> None:
         if answer.reason in _PERMANENT:
             for write in writes:
-                if write.handle is not None:
-                    self.finish(write, self._failed(write, "was refused", None))
+                if not (write.was_repeated_early and write.may_have_arrived):
+                    self._finish_refused(write)
+                elif write.latest is attempt:  # otherwise the latest copy's timer runs
+                    # The answer to the first copy may only be late, and would make it certain.
+                    self._response_timers.later(partial(self._finish_refused, write), now_us)
             return
         if answer.reason is RefusalReason.RESTORING:
             for write in writes:
@@ -818,6 +826,10 @@ class Writes:
         if server is not None:
             self._search.refused(server, answer.reason, answer.leader, now_us)
         self._queue_again(writes)
+
+    def _finish_refused(self, write: PendingWrite) -> None:
+        if write.handle is not None and not write.is_ended:
+            self.finish(write, self._failed(write, "was refused", None))
 
     def _repeat_later(self, writes: list[PendingWrite], reason: RefusalReason, now_us: int) -> None:
         for write in writes:

@@ -17,7 +17,7 @@ from raftudp.gateways.shared.authentication import (
 )
 from raftudp.gateways.shared.connections import Connection
 from raftudp.gateways.shared.gateway import Gateway
-from raftudp.gateways.shared.gateway_log import STALLED
+from raftudp.gateways.shared.gateway_log import STALLED, LogStalled
 from raftudp.gateways.shared.responses import DONE, NOT_DONE, UNKNOWN, HttpError
 from raftudp.gateways.shared.turns import MESSAGE_WORK
 
@@ -61,7 +61,7 @@ class KnownCaller:
     def require_log(self, *, is_urgent: bool = False) -> None:
         """Refuse the request if its audit line could not be written."""
         if self._gateway.log.is_stalled(is_urgent=is_urgent):
-            raise HttpError(503, STALLED)
+            raise LogStalled(503, STALLED)
 
     def audit(self, operation: str, outcome: str = DONE, **fields: object) -> None:
         """Log a change. `fields` must not contain values or secrets."""

@@ -429,7 +429,7 @@ _SYNONYMS: Final = {"read": "get", "write": "put", "delete": "del", "list": "ls"
 
 _OF_PROGRAM: Final = """
     access backup benchmark completion disruption-budget etcd expect-backups http init inspect
-    keygen logs offsite-backup restore setup simulate skip sync-secrets timeline up
+    keygen logs offsite-backup restore setup shell simulate skip sync-secrets timeline up
 """
 """Commands of `raftudp`. Here, `lock` and `serve` are abbreviations of `locks` and `servers`."""
 _FOR_TERMINAL: Final = (

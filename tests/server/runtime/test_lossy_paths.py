@@ -33,8 +33,9 @@ def test_loss_is_reported_and_a_stop_is_not() -> None:
         lines = await lines_within(12)
         assert [line.event for line in lines] == ["path_lossy"] * 2 and len(paths.percents) == 2
         assert 15 < int(re.search(r"(\d+)%", lines[0].message)[1]) < 50
-        network.delay_s = lambda _: DELAY_S
-        assert [line.event for line in await lines_within(14)] == ["path_recovered"] * 2
+        network.delay_s, cluster.cut_off = lambda _: DELAY_S, {follower.name}
+        events = [line.event for line in await lines_within(14)]
+        assert events == ["path_unmeasured", "path_recovered"]
         assert not paths.percents
 
     network.run(run())

@@ -48,6 +48,7 @@ def test_no_audit_line_vanishes(
         with closing(HTTPConnection("127.0.0.1", port, TIMEOUT_S)) as connection:
             connection.request(*request, headers={"Authorization": token})
             with connection.getresponse() as response:
+                assert response.status != 503 or b"no leader" not in response.read()
                 return response.status
 
     def writes_until_refused() -> int:

@@ -23,6 +23,7 @@ from raftudp.errors import (
     RestoreInProgress,
     StoreFull,
 )
+from raftudp.gateways.shared.gateway_log import LogStalled
 from raftudp.gateways.shared.responses import HttpError
 
 
@@ -152,7 +153,7 @@ _REFUSALS: Final = (
 def etcd_error(error: ClientError | HttpError) -> EtcdError:
     """What etcd says in the same situation. All that is not a certain refusal is a timeout."""
     for cause in (error, error.__cause__):  # it may have stopped the check of a token
-        if isinstance(cause, RestoreInProgress):
+        if isinstance(cause, RestoreInProgress | LogStalled):
             return EtcdError(Code.UNAVAILABLE, f"raftudp: {cause}")
     if isinstance(error, HttpError):
         by_status = {401: INVALID_TOKEN, 413: TOO_LARGE, 429: TOO_MANY_REQUESTS, 503: NO_LEADER}

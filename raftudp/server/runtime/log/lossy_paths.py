@@ -37,15 +37,19 @@ class LossyPaths:
             for one in status.followers
             if one.last_heard_us is not None and one.last_heard_us < self._silent_us
         }
+        leader, lines = status.identity.name, []
         for name in [*self._samples]:
             if name not in heard or status.term != self._term:
                 del self._samples[name]
-                self.percents.pop(name, None)
+                if self.percents.pop(name, 0):
+                    why = f"{name} is silent" if status.followers else "only a leader does that"
+                    message = f"{leader} no longer measures the loss to {name}: {why}."
+                    lines.append(NewsLine(logging.INFO, "path_unmeasured", message, name))
         self._term = status.term
         if now_us < self._due_us:
-            return []
+            return lines
         self._due_us = now_us + PERIOD_US
-        return [line for one in heard.values() if (line := self._judge(status.identity.name, one))]
+        return lines + [line for one in heard.values() if (line := self._judge(leader, one))]
 
     def _judge(self, leader: str, latest: FollowerStatus) -> NewsLine | None:
         name = latest.name
@@ -63,8 +67,9 @@ class LossyPaths:
                 return None
             self.percents[name] = percent
             message = (
-                f"The network {between} loses datagrams: {percent}% of the messages get no answer."
-                " Raft sends them again, so no data is lost, but requests take longer."
+                f"The network {between} loses datagrams: {percent}% of the messages or their"
+                " answers. Raft sends the messages again, so no data is lost, but requests take"
+                " longer."
             )
             return NewsLine(logging.WARNING, "path_lossy", message, name)
         self.percents[name] = percent = _percent(samples[0], latest)

@@ -152,7 +152,9 @@ class StatusPublisher:
 
     def log_new_state(self, now_us: int) -> None:
         """Called when the state may have changed, so that its line has the time of the change."""
-        if (state := self._replica.state(now_us)) != self.state:
+        if (state := self._replica.state(now_us)) == replica_states.CATCHING_UP:
+            self.state = state  # even a first leader passes through it. It is logged if it lasts
+        elif state != self.state:
             self._report_state(state, self._replica.status(now_us), now_us)
 
     def _report_state(self, state: str, status: ServerStatus, now_us: int) -> Finding:
