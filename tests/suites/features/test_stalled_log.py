@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
+from collections.abc import Iterator
 from contextlib import closing
 from http.client import HTTPConnection
 from itertools import count
@@ -25,6 +26,13 @@ from tests.suites.integration.replicas import (
 TOKEN = "t" * 32
 KEY = "k" * 2_000
 """Its audit lines soon fill a pipe."""
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Iterator[RealCluster]:
+    """The etcd gateway leaves its address in the store, where other tests would list it."""
+    with RealCluster(tmp_path, 1) as own:
+        yield own
 
 
 @pytest.mark.parametrize("api", ["http", "etcd"])
