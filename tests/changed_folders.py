@@ -34,6 +34,8 @@ def folders_for(files: Iterable[str]) -> list[str]:
     paths = [Path(file) for file in files]
     paths += importers_of(paths)
     names = {name for path in paths for name in _names_for(path)} or {*MAIN_PARTS}
+    if "client" in names and paths:
+        names.add("suites/real_time/client")
     # Only these tests show that a queue or a command works with real replicas.
     if not paths or any(path.parts[0] in SOURCES and path.suffix != ".md" for path in paths):
         names.add("suites/features")

@@ -390,7 +390,8 @@ def _no_leader(evidence: Evidence, voters: Voters) -> Finding:
     if evidence.silent_leader:
         found = _at_addresses(advice.LEADER_SILENT, evidence, [evidence.silent_leader])
         return found if evidence.has_waited else found._replace(cause=advice.ELECTION.cause)
-    is_apart = all(map(evidence.is_cut_off, evidence.names))  # outranks an earlier pause
+    # Present silence outranks an earlier pause.
+    is_apart = evidence.diagnoses and all(map(evidence.is_cut_off, evidence.diagnoses))
     if not is_apart and (slow := _delay(evidence) or _long_round_trip(evidence)):
         return advice.SLOW_ELECTION.found(servers=slow.servers).then(slow)
     if not evidence.has_waited:

@@ -171,6 +171,7 @@ def test_a_refused_second_copy_waits_for_the_first(delay_s: float | None, error:
         delay_next(network, "Write", delay_s)
         with pytest.raises(error):
             await asyncio.wait_for(asyncio.gather(*(client.put(k, "1" * 300) for k in "bc")), 1)
+        await asyncio.sleep(1)
         assert await client.get("b")
 
     network = TimedNetwork(InMemoryCluster(3, data_bytes_maximum=1_000).create_cluster())

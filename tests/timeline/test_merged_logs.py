@@ -166,3 +166,9 @@ def test_advice_is_obsolete_once_its_server_is_ready(selection: Selection, advis
     for one in parsed(lines, selection):
         merger.add(one, 0)
     assert [row[-1] for row in merger.due(math.inf) if "What to do" in row] == [*advised]
+
+
+def test_no_level_hides_indented_output_after_a_json_line() -> None:
+    """Only a line of text can be continued. This may be a traceback."""
+    lines = [line(1, server="ss-0", level="info"), "    raise Error"]
+    assert [one.texts for one in parsed(lines, Selection(level="warning"))] == [[], lines[1:]]

@@ -159,7 +159,12 @@ SECTIONS = (
         " usual. At 1% loss, p99 lies at the edge of the writes that wait for a timeout, and jumps"
         " between two values. So that row has the mean of the slowest 5%, which includes them all.",
         (
-            Row("loss-1", "slowest 5% of writes at 1% loss", "slowest_ms"),
+            Row(
+                "loss-1",
+                "slowest 5% of writes at 1% loss",
+                "slowest_ms",
+                "slowest distant writes, 1% loss",
+            ),
             Row("loss-5", "median of writes at 5% loss", "p50_ms"),
             Row("loss-5", "p99 of writes at 5% loss", "p99_ms"),
         ),
