@@ -12,7 +12,15 @@ from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.commands import Put
 from raftudp.errors import ClientError
 from raftudp.formats.encoding.records import decode_command
-from raftudp.formats.wire.client_messages import Answer, RangePages, Read, Request, Watch, Write
+from raftudp.formats.wire.client_messages import (
+    NO_PROCESS,
+    Answer,
+    RangePages,
+    Read,
+    Request,
+    Watch,
+    Write,
+)
 from raftudp.formats.wire.codec import encode_answer
 from tests.client.world import MS, SECOND, Replica, World, watch_page
 
@@ -48,6 +56,8 @@ class BusyWorld(World):
     def _take(self, replica: Replica, request: Request) -> list[Answer] | None:
         queue = self._queues[replica.name]
         if isinstance(request, Write):
+            if request.process == NO_PROCESS:  # a replica ignores probes while writes wait
+                return [] if queue else None
             commands = [decode_command(data) for data in request.commands]
             if len(commands) == 1 and type(commands[0].operation) is not Put:
                 return None

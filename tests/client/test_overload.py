@@ -20,10 +20,12 @@ from raftudp.client.requests import (
 )
 from raftudp.client.results import Changes, Listing, Renewed, Transacted, Written
 from raftudp.client.session.writes import LONG_WRITES_MINIMUM
+from raftudp.core.congestion.repetitions import CREDITS_MAXIMUM
 from raftudp.core.store.commands import Put, RenewTtl, Transaction
 from raftudp.errors import ClientError, NoAnswer, NotDone
 from raftudp.formats.encoding.records import decode_command
 from raftudp.formats.wire.client_messages import (
+    NO_PROCESS,
     Answer,
     Hello,
     LeaseRequest,
@@ -124,7 +126,9 @@ def test_a_stalled_leader_gets_few_repetitions(operation: ClientOperation) -> No
     for _ in range(5_000):
         world.submit(operation)
     world.run_for(8 * SECOND)
-    asked = sum(len(write.commands) for write in world.received(Write))
+    probes = [write for write in world.received(Write) if write.process == NO_PROCESS]
+    assert len(probes) <= CREDITS_MAXIMUM
+    asked = sum(len(write.commands) for write in world.received(Write) if write not in probes)
     asked += sum(len(read.gets) for read in world.received(Read)) + len(world.received(RangePages))
     first = 256 if isinstance(operation, ListKeys) else 1_024
     assert first < asked < first + 600
@@ -293,7 +297,7 @@ def test_watches_stay_with_a_replica_that_answers_nothing_but_its_status(count: 
     handles = [world.submit(WATCH) for _ in range(count)]
     world.run_for(9 * SECOND)
     assert {address for _, address in world.sent} == {address}
-    assert len(world.received(Watch)) < count + min(12 * count, 600)
+    assert len(world.received(Watch)) < count + min(15 * count, 600)  # with early repetitions
     world.run_for(2 * SECOND)
     assert {world.completed[handle] for handle in handles} == {Changes((), 2, more=True)}
     handles = [world.submit(WATCH._replace(prefix=b"first", after=1)) for _ in range(count)]

@@ -81,7 +81,8 @@ class EarlyRequests:
     def repeat(self, server: KnownServer, delivery: Delivery, now_us: int) -> None:
         """Send a request again, if that is of use and the budget allows it."""
         request, sent_us = delivery.request, delivery.progress_us
-        if request is None or delivery.is_under_way:
+        # A request that was cancelled before it left may have ended as "not done".
+        if request is None or delivery.is_under_way or not delivery.may_have_arrived:
             return
         if _is_held(request):
             if self._first_waits[type(request)].take(now_us):

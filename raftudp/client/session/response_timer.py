@@ -171,7 +171,10 @@ class ResponseTimers:
         response_timer = ResponseTimer(
             self, server, delivery, wait_us, on_timeout, is_held=held_us > 0
         )
-        response_timer.start(now_us)
+        if tries:  # after a timeout, a busy server must not get each request twice
+            response_timer.wait_until(now_us + wait_us)
+        else:
+            response_timer.start(now_us)
         return response_timer
 
     @property
