@@ -40,7 +40,7 @@ class Pause:
     ) -> None:
         self._loop, self._is_needed, self._start_thread = loop, is_needed, start_thread
         self.is_allowed = uwsgi_will_fork()
-        self.waiting: Final = [loop] if self.is_allowed else []
+        self.waiting: Final[list[Callable[[], None]]] = []
         """Has the loop while no thread runs it. Only one `pop` succeeds, so this needs no lock,
         which a signal handler or the garbage collector could not take.
         """

@@ -128,7 +128,9 @@ class SessionThread:
             not ended.
             """
             self._thread = _thread_that_debuggers_ignore(self._run)
-            if not self._pause.is_allowed:
+            if self._pause.is_allowed:
+                self._pause.waiting.append(self._run)  # not earlier: `open_link` can call `wake`
+            else:
                 self._thread.start()
             opened.pop_all()  # the thread closes them
         RUNNING.add(self)

@@ -13,7 +13,6 @@ from typing import Final
 
 from raftudp.client.inspection.json_fields import text_or_base64
 from raftudp.gateways.shared.log_backlog import LogBacklog
-from raftudp.gateways.shared.responses import HttpError
 from raftudp.limits import KIB
 from raftudp.server.runtime.log.telemetry import is_console, new_logger, standard_output
 
@@ -21,10 +20,6 @@ OTHER_BYTES_MAXIMUM: Final = 128 * KIB
 """If so much waits for the log's reader, only audit lines are added."""
 URGENT_BYTES_MAXIMUM: Final = 512 * KIB
 STALLED: Final = "this gateway can't write its audit log: check the reader of its standard output"
-
-
-class LogStalled(HttpError):
-    """Unlike other errors with the status 503, it says nothing about the cluster."""
 
 
 class _OtherLines:

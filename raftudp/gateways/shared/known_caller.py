@@ -17,8 +17,8 @@ from raftudp.gateways.shared.authentication import (
 )
 from raftudp.gateways.shared.connections import Connection
 from raftudp.gateways.shared.gateway import Gateway
-from raftudp.gateways.shared.gateway_log import STALLED, LogStalled
-from raftudp.gateways.shared.responses import DONE, NOT_DONE, UNKNOWN, HttpError
+from raftudp.gateways.shared.gateway_log import STALLED
+from raftudp.gateways.shared.responses import DONE, NOT_DONE, UNKNOWN, HttpError, LogStalled
 from raftudp.gateways.shared.turns import MESSAGE_WORK
 
 WRITERS_MAXIMUM: Final = 4_096

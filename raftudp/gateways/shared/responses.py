@@ -55,6 +55,10 @@ class HttpError(RaftudpError):
         return response
 
 
+class LogStalled(HttpError):
+    """Unlike other errors with the status 503, it says nothing about the cluster."""
+
+
 class BytesResponse(Response):
     """A response from parts that are encoded already, which is faster."""
 

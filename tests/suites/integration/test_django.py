@@ -118,7 +118,7 @@ def test_its_tests_leave_the_real_cluster_alone(
     )
     with (tmp_path / "pytest.ini").open("a") as settings:
         print("", *added, sep="\n", file=settings)
-    assert "4 passed" in run(start, "pytest")
+    assert "shop/tests.py .... " in run(start, "pytest")
     work = tmp_path / "shop/management/commands/work.py"
     work.write_text(work.read_text().replace("    job.finish", "    assert False\n    job.finish"))
     assert "FAIL: test_order" in run(start, "python manage.py test shop", 1)

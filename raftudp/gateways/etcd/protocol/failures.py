@@ -23,8 +23,7 @@ from raftudp.errors import (
     RestoreInProgress,
     StoreFull,
 )
-from raftudp.gateways.shared.gateway_log import LogStalled
-from raftudp.gateways.shared.responses import HttpError
+from raftudp.gateways.shared.responses import HttpError, LogStalled
 
 
 class Code(IntEnum):
