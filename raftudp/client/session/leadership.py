@@ -83,8 +83,8 @@ class LeaderSearch:
         until another answer is late.
         """
         self._asked: OrderedDict[int, _PendingHello] = OrderedDict()
-        self._round_trips = RoundTrips()
         self.latest_round_trip_us = 0
+        self._round_trips = RoundTrips()
         """Round trips of Hellos. If many clients lose their leader, too many questions would keep
         the servers from electing a new one.
         """
