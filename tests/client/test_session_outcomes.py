@@ -599,3 +599,20 @@ def test_a_command_that_the_replicas_reject_is_not_done(outcome: Outcome) -> Non
     world["ss-0"].script = for_kind(Write, reject)
     text = "the replicas rejected the command" if outcome is Outcome.INVALID else "being restored"
     expect(world.ask(Put(b"a", b"1")), NotDone, text)
+
+
+@pytest.mark.parametrize("by_named", [True, False])
+def test_only_the_named_process_knows_that_a_probed_write_is_missing(by_named: bool) -> None:
+    world = opened()
+    world["ss-0"].script = ignores(Write)
+    world.submit(Put(b"k", b"v"))
+    world.run_for(30 * MS)
+    *_, probe = before = world.received(Write)
+    assert probe.process == NO_PROCESS
+    source = world["ss-0"].source()
+    if not by_named:
+        source = source._replace(process=b"another process.")
+    missing = refusal_of(probe, RefusalReason.PENDING_LOST)
+    world.session.receive(source, encode_answer(missing), world.now_us)
+    world.run_for(5 * MS)
+    assert len(world.received(Write)) - len(before) == by_named

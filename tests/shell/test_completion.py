@@ -7,8 +7,12 @@ from unittest import mock
 
 import pytest
 
+from raftudp.diagnosis.places import NOWHERE
 from raftudp_shell.parsing.command_table import command_tree
+from raftudp_shell.printing.output import Output
 from raftudp_shell.reading.line_completion import complete
+from raftudp_shell.reading.prompt import session
+from raftudp_shell.shell import Shell
 from tests.shell.fakes import FakeCluster, context_for
 
 KEYS = {b"alpha": (b"1", 1), b"alpine": (b"2", 2), b"my key": (b"3", 3), b"it's": (b"4", 4)}
@@ -137,3 +141,15 @@ def test_keys_are_completed_one_segment_at_a_time() -> None:
     assert offered("get ", cluster) == ["app/", "'z z/'"]
     assert offered("get 'z z/'", cluster) == ["'z z/a' "]
     assert offered('submit transaction "write app/z', cluster) == ['"write app/zones/']
+
+
+def test_the_next_prompt_offers_the_keys_of_a_new_client(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("PromptTerminal", "Keyboard", "SharedHistory", "LineEditor"):
+        monkeypatch.setattr(session, name, mock.Mock())
+    monkeypatch.setattr("raftudp_shell.running.context.settings_of", lambda _: (NOWHERE, 10))
+    shell = Shell.with_context(context_for(FakeCluster(values=dict(KEYS))), Output())
+    terminal = session.TerminalSession(shell._runner, lambda _: None)
+    *_, suggestions = session.LineEditor.call_args.args
+    shell.client = FakeCluster(values={b"almond": (b"1", 1)})
+    terminal.read("> ")
+    assert [one.text for one in suggestions.completions("get al")] == ["almond "]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 from textwrap import dedent
 
 import pytest
@@ -9,12 +10,15 @@ from rich.cells import cell_len
 
 from raftudp.common.durations import duration_text
 from raftudp.core.store.keys.items import Item
+from raftudp.diagnosis.evidence import Evidence
 from raftudp_shell.parsing import command_table
 from raftudp_shell.parsing.arguments import ShellCommand
 from raftudp_shell.parsing.texts import VALUE_CHARACTERS_SHOWN
 from raftudp_shell.printing.command_results import TableLayout
 from raftudp_shell.printing.long_results import item_texts
 from raftudp_shell.printing.output import Output
+from raftudp_shell.printing.rendering import console, rendered
+from tests.diagnosis.situation import Situation
 from tests.shell.fakes import (
     Captured,
     FakeCluster,
@@ -311,3 +315,32 @@ def test_at_a_terminal_words_and_commands_stay_whole(
     assert [line.rstrip() for line in capsys.readouterr().err.splitlines()] == [
         line.replace(COMMAND, pod + COMMAND).rstrip() for line in lines
     ]
+
+
+def test_forced_colours_wrap_no_line_in_a_pipe(monkeypatch: pytest.MonkeyPatch) -> None:
+    """`rich` would take the pipe for a dumb terminal of 80 columns."""
+    monkeypatch.setenv("FORCE_COLOR", "1")
+    monkeypatch.setenv("TERM", "dumb")
+    for name in ("COLUMNS", "LINES"):
+        monkeypatch.delenv(name, raising=False)
+    line = " ".join(["word"] * 40)
+    assert rendered(line, console(io.StringIO())) == f"{line}\n"
+
+
+@pytest.mark.parametrize(
+    ("line", "blames_pod"),
+    [
+        ("leader data unresolved | kubernetes", True),
+        ("unresolved unresolved unresolved,pod=missing | kubernetes", True),
+        ("unresolved unresolved unresolved | kubernetes", False),
+        ("leader data unresolved", False),
+    ],
+)
+def test_status_suspects_a_missing_pod_only_if_the_addresses_are_right(
+    capsys: Captured, monkeypatch: pytest.MonkeyPatch, line: str, blames_pod: bool
+) -> None:
+    cluster = Situation(line)
+    evidence = Evidence(cluster.status(), places=cluster.places, pods=cluster.pods)
+    monkeypatch.setattr("raftudp_shell.running.commands.status.evidence_of", lambda _: evidence)
+    text = printed(capsys, cluster, "status")
+    assert ("ss-2: has no address now: its pod may be missing" in text) is blames_pod

@@ -10,6 +10,7 @@ import pytest
 from raftudp.client.requests import Get, Release
 from raftudp.core.store.commands import Put, PutWithTtl, RenewTtl, Transaction
 from raftudp.errors import NoAnswer, NotDone, OutcomeUnknown
+from raftudp.gateways.shared.gateway_log import URGENT_BYTES_MAXIMUM
 from raftudp.server.replica.requests.write_requests import WriteRequests
 from tests.gateways.http.world import Served, World
 from tests.in_memory_async_client import Pause, failing
@@ -144,3 +145,14 @@ def test_the_key_of_the_lock_is_no_second_condition(http: Served, world: World) 
     answer = http("POST /v1/transaction", body)
     assert (answer.status, world.store.value(b"a")) == (400, None)
     assert "remove it from expect" in answer["error"]
+
+
+def test_a_holder_can_renew_while_the_log_is_stalled(http: Served, world: World) -> None:
+    """Until too many audit lines wait for the reader."""
+    token = http("POST /v1/locks/job?ttl=60")["token"]
+    world.log._backlog.size_bytes = URGENT_BYTES_MAXIMUM
+    assert http("POST /v1/locks/other").status == 503
+    assert http(f"PUT /v1/locks/job?token={token}&ttl=600").status == 200
+    world.log._backlog.size_bytes += 1
+    assert http(f"PUT /v1/locks/job?token={token}&ttl=900").status == 503
+    assert world.store.ttl_s(KEY) == 600

@@ -12,7 +12,13 @@ from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.core.store.user_machine.runner import MachineRunner
 from raftudp.feature_level import FLOOR
 from raftudp.formats.encoding.records import decode_command, encode_command
-from raftudp.formats.wire.client_messages import Write, WriteAnswer, WriteRefused
+from raftudp.formats.wire.client_messages import (
+    NO_PROCESS,
+    RefusalReason,
+    Write,
+    WriteAnswer,
+    WriteRefused,
+)
 from raftudp.server.replica.received import Origin, ReceivedRequest
 from raftudp.server.replica.requests import write_requests
 from raftudp.server.replica.requests.write_requests import WriteRequests
@@ -100,3 +106,15 @@ def test_the_bytes_of_puts_count_before_they_are_accepted(
     write = client.write(leader, {n: Put(b"k", bytes(1_000)) for n in range(1, 1_001)})
     _arrive_together(cluster, (client, write))
     assert 0 < len(leader.replica.service.writes) < len(write.commands)
+
+
+def test_a_probe_is_answered_only_if_no_write_waits_for_its_turn(
+    cluster: InMemoryCluster, client: InMemoryClient, leader: Node
+) -> None:
+    """A small probe overtakes the write, which would seem to be lost."""
+    probe = client.write(leader, {1_000: Delete(b"k")}, NO_PROCESS)
+    assert client.ask(leader, probe, WriteRefused).reason is RefusalReason.PENDING_LOST
+    write = client.write(leader, dict.fromkeys(range(1, 1_001), Delete(b"k")))
+    _arrive_together(cluster, (client, write), (client, probe))
+    cluster.run(0)
+    assert {type(answer) for answer in client.take(leader)} == {WriteAnswer}

@@ -58,6 +58,7 @@ from raftudp.formats.wire.envelope import (
     KeyRing,
     Kind,
 )
+from raftudp.formats.wire.replica_states import CATCHING_UP
 from raftudp.server.replica.replica import Instance, Replica
 from raftudp.server.replica.self_report import Identity
 from raftudp.server.replica.storage import MemoryStorage
@@ -508,3 +509,22 @@ def test_keygen_prints_the_key_without_a_file() -> None:
     first, second = (CommandRunner().invoke(keygen).stdout for _ in range(2))
     assert first != second
     assert KeyRing.parse(first)
+
+
+@pytest.mark.parametrize("lasts", [False, True])
+def test_catching_up_is_logged_only_if_it_lasts(
+    monkeypatch: pytest.MonkeyPatch, lasts: bool
+) -> None:
+    with capture_logs() as lines, closing(Running()) as running:
+        running.loop.request_stop()  # so that only the test publishes
+        assert running.ended()
+        lines.clear()
+        publisher = running.loop._publisher
+        monkeypatch.setattr(Replica, "state", lambda *_: CATCHING_UP)
+        publisher.log_new_state(running.began_us)
+        if lasts:
+            publisher.publish(None, running.began_us)
+        monkeypatch.setattr(Replica, "state", lambda *_: "ready")
+        publisher.log_new_state(running.began_us)
+    states = [line["state"] for line in lines if line["event"] == "state"]
+    assert states == ([CATCHING_UP, "ready"] if lasts else ["ready"])
