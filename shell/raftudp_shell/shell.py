@@ -727,9 +727,9 @@ class Shell(cmd.Cmd):
             seems_done = self._runner.was_interrupted and self.exit_status is ExitStatus.DONE
             is_unfinished = seems_done and not is_typed and self._has_work(rest)
         except (KeyboardInterrupt, Ended):
-            # A signal is the normal end of an `up` that waits for further lines.
-            is_up = self._runner.context.processes is not None
-            is_unfinished = not is_typed and (not is_up or self._has_work(rest))
+            # A signal is the normal end of an `up` that waits for further lines of a pipe.
+            may_wait = self._runner.context.processes is not None and not self.stdin.seekable()
+            is_unfinished = not is_typed and (not may_wait or self._has_work(rest))
         if is_unfinished:
             self._runner.end_unfinished(f"{place} {number + 1}" if place else "")
 

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import io
 import json
+import os
 import signal
 from collections.abc import Iterator
 
@@ -137,6 +139,16 @@ class Interrupted(tuple[str, ...]):
     def __iter__(self) -> Iterator[str]:
         yield self[0]
         raise KeyboardInterrupt
+
+
+@pytest.mark.parametrize(("is_file", "status"), [(True, 1), (False, 0)])
+def test_a_signal_is_a_normal_end_of_up_only_at_a_pipe(is_file: bool, status: int) -> None:
+    shell = Shell.with_context(context_for(FakeCluster(), processes=FakeProcessManager()), Output())
+    reader, writer = os.pipe()
+    with os.fdopen(reader) as pipe, os.fdopen(writer, "w"):
+        shell.stdin = io.StringIO() if is_file else pipe
+        shell.run_all(Interrupted(["servers"]), "line")
+    assert shell.exit_status == status
 
 
 def test_commands_that_were_never_run_are_no_success(
