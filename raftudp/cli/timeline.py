@@ -62,7 +62,8 @@ def timeline(*, files: tuple[str, ...], output: Path) -> None:
         found += log.events
         notes += _left_out(name, log)
     if not found:
-        raise click.ClickException("\n".join([*notes, NOTHING_FOUND, hint_for_up("timeline")]))
+        hints = [hint_for_up("timeline")] if "-" in names else []
+        raise click.ClickException("\n".join([*notes, NOTHING_FOUND, *hints]))
     servers = sorted({event.server for event in found})
     if missing := sorted({event.other for event in found if event.other} - {*servers}):
         notes.append(f"there are no log lines of {listed(missing)}: give all logs")
