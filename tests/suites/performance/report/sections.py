@@ -153,18 +153,30 @@ SECTIONS = (
         (Row("failover", "time until the next write", "time_s", "pause after the leader dies"),),
     ),
     Section(
+        "One caller under loss",
+        "One Python caller uses emulated links that all lose 1% of their packets. Only those of the"
+        " last row have a delay. A round has 400 calls, 200 changes for the local watch, and 100"
+        " for the other rows. The slowest 2% are given as their mean. The medians show the time"
+        " without a loss: etcd hands a lock over slowly even then.",
+        (
+            Row("loss-put", "slowest 2% of writes", "slowest_ms", "slowest writes at 1% loss"),
+            Row("loss-put", "median of writes", "p50_ms"),
+            Row("loss-get", "slowest 2% of reads", "slowest_ms"),
+            Row("loss-follower-down", "slowest 2% of writes, one follower down", "slowest_ms"),
+            Row("loss-lock", "slowest 2% of a lock's handovers", "slowest_ms"),
+            Row("loss-lock", "median of a lock's handovers", "p50_ms"),
+            Row("loss-watch", "slowest 2% from a write to a watch", "slowest_ms"),
+            Row("loss-distant-watch", "the same with round trips of 30 ms", "slowest_ms"),
+        ),
+    ),
+    Section(
         "Lossy links",
         "16 Python clients write over emulated links with a round trip of 30 ms and 100 Mbit/s."
         " All links lose packets at random, in both directions. Rounds are four times as long as"
         " usual. At 1% loss, p99 lies at the edge of the writes that wait for a timeout, and jumps"
         " between two values. So that row has the mean of the slowest 5%, which includes them all.",
         (
-            Row(
-                "loss-1",
-                "slowest 5% of writes at 1% loss",
-                "slowest_ms",
-                "slowest distant writes, 1% loss",
-            ),
+            Row("loss-1", "slowest 5% of writes at 1% loss", "slowest_ms"),
             Row("loss-5", "median of writes at 5% loss", "p50_ms"),
             Row("loss-5", "p99 of writes at 5% loss", "p99_ms"),
         ),
