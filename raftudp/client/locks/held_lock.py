@@ -346,7 +346,7 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
     @property
     def held(self) -> HeldT:
         """After `acquire`: what a `with` block gets. Raises ClientError before that."""
-        job, call = self._running_job, self._counting_failure()
+        job, call = self._running_job, self._failed_call()
         is_of_another = call is not None and call.lost_to(job) and not self._is_holder()
         if job is None or job.held is None or is_of_another:
             raise NotHeld("this lock object is not held: call `acquire` first")
@@ -396,11 +396,6 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         """The caller's latest `acquire`, if it has raised an error or returned False."""
         call = self._own_call()
         return call if call and call.lacks_lock and call.has_ended() else None
-
-    def _counting_failure(self) -> AcquireCall | None:
-        """A False from `acquire` counts only within the pool's job that got it."""
-        call = self._failed_call()
-        return None if call and call.is_poll and call.was_in_another_job() else call
 
     def _is_holder(self) -> bool:
         return (job := self._running_job) is not None and job.caller is self._caller()
@@ -456,7 +451,9 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
 
         `is_whole_job`: whether a pool itself made the call, as after `pool.submit(lock.release)`.
         """
-        call, error = self._counting_failure(), sys.exception()
+        call, error = self._failed_call(), sys.exception()
+        if call and call.is_poll and call.was_in_another_job():
+            call = None  # a False counts only within the pool's job that got it
         if (
             call
             and (is_whole_job or call.was_in_another_job())

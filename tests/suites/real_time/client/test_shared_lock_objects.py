@@ -247,7 +247,7 @@ def test_a_lambda_around_a_job_changes_nothing(servers: ScriptedServers, blockin
         lock = client.lock("n", ttl=TTL_S, wait=False)
         with lock, suppress(LockHeld):
             assert not pool.submit(lambda: lock.acquire(blocking)).result()
-            assert pool.submit(hasattr, lock, "held").result()
+            assert not pool.submit(hasattr, lock, "held").result()
         assert lock.acquire()
         pool.submit(lambda: Lock.release(lock)).result()
         assert not taken(servers)
