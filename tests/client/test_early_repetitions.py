@@ -93,7 +93,7 @@ async def many_watches(network: TimedNetwork) -> None:
     [
         *(slow_disk, follower_down, slow_consumer),
         *(pytest.param(one, marks=pytest.mark.thorough) for one in (pauses, contended_lock)),
-        pytest.param(many_watches, marks=pytest.mark.release),
+        pytest.param(many_watches, marks=[pytest.mark.release, pytest.mark.timeout(600)]),
     ],
 )
 def test_a_network_without_loss_pays_little(
