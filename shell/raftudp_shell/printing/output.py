@@ -99,7 +99,9 @@ class Output:
 
     @property
     def _errors(self) -> _Stream:
-        if sys.stderr is not self._messages.file:  # as within `redirect_stderr`
+        # This follows `redirect_stderr`. A spinner replaces the file too, but only its own console
+        # can erase it.
+        if sys.stderr is not self._messages.file and self._waiting is None:
             self._messages = _Stream(sys.stderr)
         return self._messages
 
