@@ -6,7 +6,7 @@ from typing import Final
 
 from raftudp import native
 
-__version__ = "0.11.2"
+__version__ = "0.11.3"
 """The build reads it here. `importlib.metadata` would slow down the start of each program."""
 
 VERSION_MESSAGE: Final = f"%(prog)s, version %(version)s (native module {native.describe()})"

@@ -19,6 +19,7 @@ COMMITS = {
     "0.10.0": "796795cf",
     "0.11.0": "ec826568",
     "0.11.1": "135dedaa",
+    "0.11.2": "40c6b808",
 }
 RELEASES = tuple(COMMITS)
 PREVIOUS = "0.10.0"
