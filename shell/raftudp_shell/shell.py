@@ -13,12 +13,12 @@ import threading
 from collections.abc import Iterable, Iterator
 from contextlib import nullcontext
 from functools import partial
-from typing import IO, TYPE_CHECKING, Any, Self
+from typing import IO, TYPE_CHECKING, Any, NoReturn, Self
 
 from raftudp.client.blocking_client import Client
 from raftudp.common.standard_streams import without_waiting
 from raftudp.common.user_text import Undecodable
-from raftudp_shell.parsing.arguments import Node, first_word
+from raftudp_shell.parsing.arguments import Node, WrongUsage, first_word
 from raftudp_shell.parsing.command_lines import (
     END_OF_INPUT,
     InputLine,
@@ -78,7 +78,7 @@ class Shell(cmd.Cmd):
         """End servers in a planned way.
 
         A leader first hands over: it tells a follower to begin an election at once, so nobody waits
-        for a timeout. 'kill' is a crash instead.
+        for a timeout.
 
         A replica without a disk loses its data. It starts empty, and gets the data from the leader
         before it votes again. On Kubernetes it restarts by itself.
@@ -291,7 +291,7 @@ class Shell(cmd.Cmd):
         self._runner.run("unlock", arguments, locks.unlock)
 
     def do_queue(self, arguments: str) -> None:
-        """Look into the job queues of Python programs.
+        """Show the job queues of Python programs, or retry their failed jobs.
 
         A retried job runs again from its beginning, when a worker takes it.
 
@@ -352,7 +352,8 @@ class Shell(cmd.Cmd):
     def do_compare(self, arguments: str) -> None:
         """Compare checksums of all stores at the same log index.
 
-        Writes can go on meanwhile. To compare one value, use 'submit compare'.
+        This changes nothing, and writes can go on meanwhile. To see the values on each server,
+        use 'store'.
 
         Example: compare
         """
@@ -547,14 +548,18 @@ class Shell(cmd.Cmd):
     def do_clear(self, arguments: str) -> None:
         """Clear the screen.
 
-        This works only at a terminal.
+        This works only at the shell's prompt, in a terminal.
 
         Example: clear
         """
         if self._session is None or arguments:
-            self._runner.run("clear", arguments, {})  # the parser says why it is refused
+            self._runner.run("clear", arguments, self._refuse_clear)
         else:
             self._session.clear()
+
+    def _refuse_clear(self, _context: CommandContext) -> NoReturn:
+        reason = "works only at a terminal" if self._session is None else "has no options"
+        raise WrongUsage(f"'clear' {reason}")
 
     def do_exit(self, arguments: str) -> bool:
         """End the shell, with the highest exit status of its commands.
@@ -602,6 +607,10 @@ class Shell(cmd.Cmd):
         runner.output.results_file = lambda: self.stdout
         self._tree = with_docstrings(runner.context.command_tree)
         self._session: TerminalSession | None = None
+        self._has_typed_input = False
+        """Whether `cmdloop` gives `run_all` lines that a user types. `cmdloop` cannot pass
+        `is_typed`, because a subclass may override `run_all` without that parameter.
+        """
         names = (name.removeprefix("do_") for name in self.get_names() if name.startswith("do_"))
         self._added = [name for name in names if self._is_added(name)]
         """The commands that have a method, and no row in the table."""
@@ -621,7 +630,8 @@ class Shell(cmd.Cmd):
         if name in self._tree.children or name == "EOF":
             return False
         # `do_kill` exists in each shell, but is a command only under `raftudp up`.
-        return name not in self._tree.elsewhere or self._is_overridden(name)
+        is_known = name in self._tree.elsewhere or name in self._tree.unlisted
+        return not is_known or self._is_overridden(name)
 
     def _is_overridden(self, name: str) -> bool:
         return getattr(type(self), f"do_{name}", None) is not getattr(Shell, f"do_{name}", None)
@@ -637,8 +647,6 @@ class Shell(cmd.Cmd):
         is_end = line.upper() == "EOF" if source is END_OF_INPUT else line == "EOF"
         if is_end and not source.is_from_script:
             return "EOF", "", "EOF"
-        if line.strip() == "clear":
-            return "clear", "", line
         name, arguments = first_word(self._tree, line)
         return name, arguments, line
 
@@ -713,6 +721,16 @@ class Shell(cmd.Cmd):
         `place`: the word for a line, which errors name with its number. An interrupted script has
         failed. If a user types the lines (`is_typed`), Ctrl-C between them is a normal end.
         """
+        # If one of these commands calls `run_all`, the lines of that call are a script.
+        has_typed_input, self._has_typed_input = self._has_typed_input, False
+        try:
+            self._run_lines(lines, place, is_typed=is_typed or has_typed_input)
+        finally:
+            self._has_typed_input = has_typed_input
+
+    def _run_lines(
+        self, lines: Iterable[str | Words | Undecodable], place: str, *, is_typed: bool
+    ) -> None:
         number, rest = 0, iter(lines)
         try:
             if self._run_queued():
@@ -746,8 +764,10 @@ class Shell(cmd.Cmd):
             runner.context = runner.context._replace(ask=partial(runner.output.ask, self.stdin))
         try:
             self._show_intro()
-            self.run_all(joined_lines(self._prompted_lines()), "line", is_typed=is_typed)
+            self._has_typed_input = is_typed
+            self.run_all(joined_lines(self._prompted_lines()), "line")
         finally:
+            self._has_typed_input = False
             runner.context = runner.context._replace(ask=before)
 
     def _run_at_terminal(self) -> None:
@@ -808,7 +828,7 @@ class Shell(cmd.Cmd):
 
 def with_docstrings(root: Node) -> Node:
     """Give each command the docstring of its method. `submit read` gets that of `get`."""
-    for name, first in root.children.items():
+    for name, first in (root.unlisted | root.children).items():
         for node in (first, *first.children.values()):
             short_names = node.command.other_names if node.command and node is not first else ()
             method = getattr(Shell, f"do_{short_names[0] if short_names else name}", None)

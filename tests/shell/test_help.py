@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import re
 
 import pytest
 
@@ -37,3 +38,34 @@ def test_the_prompt_says_where_a_command_of_the_program_runs(capsys: Captured) -
     for name in (one for one in names if not any(own.startswith(one) for own in TREE.children)):
         run(FakeCluster(), f"help {name}")
         assert f"'raftudp {name} ...' in another terminal" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("topic", [" ".join(one.words) for one in TREE.commands() if one.words[1:]])
+def test_each_subcommand_has_its_own_example(topic: str, capsys: Captured) -> None:
+    text = printed(capsys, FakeCluster(), f"help {topic}").partition("\nExample: ")[2]
+    example = parse(TREE, text.strip().removeprefix("raftudp "))
+    assert isinstance(example, CommandCall) and " ".join(example.command.full_words) == topic
+
+
+def test_the_example_of_a_transaction_works(capsys: Captured) -> None:
+    text = printed(capsys, FakeCluster(), "help submit transaction").partition("\nExample: ")[2]
+    assert run(FakeCluster(), "put colour red", text.strip()) == 0
+
+
+def test_help_recommends_no_command_that_this_shell_lacks(capsys: Captured) -> None:
+    tree = command_tree(with_start=False)
+    missing = TREE.children.keys() - tree.children.keys()
+    for command in tree.commands():
+        text = printed(capsys, FakeCluster(), f"help {' '.join(command.words)}")
+        assert not missing.intersection(re.findall(r"'(\w+)", text)), text
+
+
+def test_the_help_of_compare_recommends_no_write(capsys: Captured) -> None:
+    text = printed(capsys, FakeCluster(), "help compare")
+    assert "'store'" in text and "submit" not in text
+
+
+@pytest.mark.parametrize("line", ["help clear", "clear --help", "clear ?"])
+def test_clear_has_help(line: str, capsys: Captured) -> None:
+    assert run(FakeCluster(), line) == 0
+    assert "clear the screen" in capsys.readouterr().out

@@ -135,6 +135,8 @@ class ShellCommand(NamedTuple):
     """For help: `get` for `submit read`, and `submit read` for `get`."""
     is_added: bool = False
     """Whether it has only a method, which reads the rest of the line itself."""
+    example: str = ""
+    """The example of a subcommand. In `help`, it replaces the one in the method's docstring."""
 
     @property
     def description(self) -> str:
@@ -172,6 +174,8 @@ class Node:
         self.command: ShellCommand | None = None
         self.docstring = ""
         self.children: dict[str, Node] = {}
+        self.unlisted: dict[str, Node] = {}
+        """Commands that have help, but are not listed, completed or abbreviated."""
         self.elsewhere: dict[str, str] = {}
         """Words that are commands elsewhere, and the end of a sentence that says where."""
         self.synonyms: dict[str, str] = {}
@@ -339,6 +343,8 @@ def _child(root: Node, node: Node, letters: str, *, has_more_words: bool) -> Nod
     if letters in node.children:
         return node.children[letters]
     found = candidates(node.children, node.synonyms.get(letters.lower(), letters.lower()))
+    if letters.lower() in node.unlisted and letters.lower() not in found:
+        return node.unlisted[letters.lower()]
     children = [node.children[word] for word in found]
     # An added command takes no abbreviation away from the others.
     children = [child for child in children if not child.is_added] or children

@@ -192,24 +192,34 @@ _LEASES = (
         ("lease", "run"),
         (Argument("COMMAND", ArgumentKind.FILE, "see 'raftudp lease run --help'", repeated=True),),
         "run a program with a new lease",
+        example="raftudp lease run --ttl 30 -- ./worker",
         options=(_detail("--ttl", "the time to live of the lease", "TIME"),),
     ),
-    ShellCommand(("lease", "renew"), (_LEASE,), "restart its timer"),
+    ShellCommand(
+        ("lease", "renew"), (_LEASE,), "restart its timer", example="lease renew 5f3a9c0e12b47d68"
+    ),
     ShellCommand(
         ("lease", "keep-alive"),
         (_LEASE,),
         "renew it until Ctrl-C",
+        example="lease keep-alive 5f3a9c0e12b47d68",
         is_endless=True,
     ),
     ShellCommand(
         ("lease", "revoke"),
         (_LEASE,),
         "end it, and delete its keys",
+        example="lease revoke 5f3a9c0e12b47d68",
         options=(_YES,),
         changes_state=True,
     ),
-    ShellCommand(("lease", "show"), (_LEASE,), "its time left, and its keys"),
-    ShellCommand(("lease", "list"), (), "the IDs of all leases"),
+    ShellCommand(
+        ("lease", "show"),
+        (_LEASE,),
+        "its time left, and its keys",
+        example="lease show 5f3a9c0e12b47d68",
+    ),
+    ShellCommand(("lease", "list"), (), "the IDs of all leases", example="lease list"),
 )
 _IN_QUEUE = Argument("ID", ArgumentKind.QUEUE, "", optional=True)
 _MORE = (
@@ -322,6 +332,7 @@ _MORE = (
 )
 """`help` only names these, and abbreviations mean the other commands first."""
 _EXIT = ShellCommand(("exit",), (), "leave the shell, like Ctrl-D")
+_CLEAR = ShellCommand(("clear",), (), "clear the screen, like Ctrl-L")
 _REST = (
     ShellCommand(
         ("store",),
@@ -352,6 +363,7 @@ _REST = (
         ("submit", "compare"),
         (_KEY, _value("OLD", "the expected value"), _value("NEW", "the new value")),
         "write NEW if the value is OLD",
+        example="submit compare colour red blue",
         options=_FOR_LEASES,
         changes_state=True,
     ),
@@ -366,6 +378,7 @@ _REST = (
             ),
         ),
         "change several keys at once, or none",
+        example='submit transaction "is colour red" "write colour blue" "delete draft"',
         changes_state=True,
     ),
     _LIST,
@@ -405,6 +418,7 @@ _REST = (
         ("member", "add"),
         (_MEMBER,),
         "let a removed server join again",
+        example="member add ss-2",
         changes_state=True,
         is_in_overview=False,
     ),
@@ -462,7 +476,7 @@ def command_tree(*, with_start: bool) -> Node:
     submit.synonyms = {name: _ALIASES[name].words[1] for name in ("get", "put", "set", "ls")}
     root.children["lease"].synonyms = {"ls": "list", "timetolive": "show"}
     root.elsewhere = dict.fromkeys(("raftudp", "raftudp-shell", "kubectl"), _FOR_TERMINAL)
-    root.elsewhere["clear"] = "works only at a terminal"
+    root.unlisted = tree_of([_CLEAR]).children
     for name in _OF_PROGRAM.split():
         root.elsewhere[name] = (
             f"is not a command of this shell: keep the shell open, and run 'raftudp {name} ...' in"

@@ -50,16 +50,10 @@ def about(node: Node, width: int) -> CommandResult:
     lines: list[str] = []
     for paragraph in filter(None, node.docstring.split("\n\n")):
         text = " ".join(paragraph.split())
-        if _is_example_of_sibling(text, node):
-            continue
+        if text.startswith("Example: ") and node.command and node.command.example:
+            text = f"Example: {node.command.example}"
         lines += ["", *wrap(text, min(width, _OVERVIEW_WIDTH), break_on_hyphens=False)]
     return _result(width, rows, lines)
-
-
-def _is_example_of_sibling(text: str, node: Node) -> bool:
-    """`lease grant` and `lease revoke` share a docstring, but not its example."""
-    is_shared = len(node.path) > 1 and text.startswith(f"Example: {node.path[0]} ")
-    return is_shared and text.split()[2] != node.path[1]
 
 
 def _overview(root: Node, width: int) -> CommandResult:
