@@ -20,19 +20,39 @@ SILENCE_S: Final = 1.0
 
 def default_source(command: str, if_none: str) -> str:
     """A pipe or file on standard input, or else the directory of `raftudp up`."""
-    # A terminal is no input. `nohup` replaces it by a file that can't be read.
-    is_readable = not os.isatty(0) and fcntl.fcntl(0, fcntl.F_GETFL) & os.O_ACCMODE != os.O_WRONLY
-    if is_readable and not os.path.samestat(os.fstat(0), Path(os.devnull).stat()):
-        if not select.select([0], [], [], SILENCE_S)[0]:
-            click.echo(f"Waiting for log lines on standard input. {hint_for_up(command)}", err=True)
+    if _has_input():
+        # Under cron, a slow pipe is normal, and any output on standard error causes a mail.
+        if not select.select([0], [], [], SILENCE_S)[0] and (os.isatty(2) or _is_up_running()):
+            notes = ["Waiting for log lines on standard input.", *hints_for_up(command)]
+            click.echo(" ".join(notes), err=True)
         return "-"
     if directory := directory_of_up():
         return directory
-    raise (click.ClickException if is_readable and command == "logs" else click.UsageError)(if_none)
+    is_failure = _is_input_readable() and command == "logs"
+    raise (click.ClickException if is_failure else click.UsageError)(if_none)
 
 
-def hint_for_up(command: str) -> str:
-    return f"For the logs of a running `raftudp up`, use `raftudp {command} </dev/null`."
+def hints_for_up(command: str) -> list[str]:
+    """The advice on how to read the logs of `up`, if standard input takes their place."""
+    hint = f"For the logs of a running `raftudp up`, use `raftudp {command} </dev/null`."
+    return [hint] if _has_input() else []
+
+
+def _is_input_readable() -> bool:
+    # A terminal is no input. `nohup` replaces it by a file that can't be read.
+    return not os.isatty(0) and fcntl.fcntl(0, fcntl.F_GETFL) & os.O_ACCMODE != os.O_WRONLY
+
+
+def _has_input() -> bool:
+    """Whether standard input is a pipe or a file that may have log lines."""
+    return _is_input_readable() and not os.path.samestat(os.fstat(0), Path(os.devnull).stat())
+
+
+def _is_up_running() -> bool:
+    try:
+        return up_at(find_connection().servers) is not None
+    except ConfigurationError:  # none runs, or several do
+        return bool(running_gateways())
 
 
 def directory_of_up() -> str | None:

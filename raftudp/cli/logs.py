@@ -16,7 +16,7 @@ from typing import Final, assert_never
 
 import click
 
-from raftudp.cli.log_places import default_source, files_in, hint_for_up
+from raftudp.cli.log_places import default_source, files_in, hints_for_up
 from raftudp.common.durations import parse_duration
 from raftudp.common.program import examples
 from raftudp.timeline.log_files import time_of
@@ -28,11 +28,6 @@ from raftudp.timeline.merged_logs.merger import NEW_WAIT_S, LogMerger
 from raftudp.timeline.merged_logs.sources import AllEnded, PastExpected, Problem, Sources
 from raftudp_shell.running.signals import Ended, ending_by_signals
 
-FOR_UP: Final = hint_for_up("logs")
-NO_INPUT: Final = (
-    f"there are no log lines. Name files, or use a pipe; `kubectl exec` needs -i. {FOR_UP}"
-    " For pods, run:\nraftudp logs --kubernetes"
-)
 RIGHTS: Final = "You need the rights to list and watch `pods`, and to get `pods/log`."
 POLL_S: Final = 0.1
 _UNIX_TIME: Final = re.compile(r"@?(\d{10,}(?:\.\d+)?)")
@@ -138,7 +133,7 @@ def logs(
                 sources.start("the list of pods", pods.read)
                 is_live = follow
             else:
-                names = files_in(files or [default_source("logs", NO_INPUT)])
+                names = files_in(files or [default_source("logs", _no_lines_message())])
                 opened = {name: _open(name) for name in names}
                 is_live = follow or not all(map(is_regular, opened.values()))
                 read = partial(read_files, opened, sources, selection, follows=follow)
@@ -153,7 +148,12 @@ def logs(
     if any("(Forbidden)" in problem for problem in problems):
         problems.append(RIGHTS)
     if problems or not (has_lines or kubernetes):
-        raise click.ClickException("\n".join(problems) or NO_INPUT)
+        raise click.ClickException("\n".join(problems) or _no_lines_message())
+
+
+def _no_lines_message() -> str:
+    problem = "there are no log lines. Name files, or use a pipe; `kubectl exec` needs -i."
+    return " ".join([problem, *hints_for_up("logs"), "For pods, run:\nraftudp logs --kubernetes"])
 
 
 def _has_colours() -> bool:

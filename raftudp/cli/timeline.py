@@ -7,7 +7,7 @@ from typing import BinaryIO, cast
 
 import click
 
-from raftudp.cli.log_places import default_source, files_in, hint_for_up
+from raftudp.cli.log_places import default_source, files_in, hints_for_up
 from raftudp.common.program import examples, option, possible_path
 from raftudp.common.sentences import listed
 from raftudp.errors import TextError
@@ -62,7 +62,7 @@ def timeline(*, files: tuple[str, ...], output: Path) -> None:
         found += log.events
         notes += _left_out(name, log)
     if not found:
-        hints = [hint_for_up("timeline")] if "-" in names else []
+        hints = hints_for_up("timeline") if "-" in names else []
         raise click.ClickException("\n".join([*notes, NOTHING_FOUND, *hints]))
     servers = sorted({event.server for event in found})
     if missing := sorted({event.other for event in found if event.other} - {*servers}):

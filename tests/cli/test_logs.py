@@ -8,12 +8,14 @@ import os
 import pty
 import signal
 import sys
+from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from subprocess import DEVNULL, PIPE, Popen, run
 
 import pytest
 
+from raftudp.cli import log_places
 from raftudp.cli.main import main
 from raftudp.common.connection import recorded
 from raftudp.server.runtime.log.telemetry import new_logger
@@ -110,10 +112,36 @@ def test_a_script_gets_the_logs_of_up_or_of_a_directory(
     assert f"`raftudp up` in {tmp_path}" in done.stderr
 
 
-@pytest.mark.thorough
-def test_a_silent_pipe_is_named() -> None:
-    with Popen([sys.executable, "-m", "raftudp", "logs"], stdin=PIPE, stderr=PIPE) as process:
-        assert b"raftudp logs </dev/null" in process.stderr.readline()
+@pytest.mark.parametrize("place", ["cron", "terminal", "beside up"])
+def test_a_silent_pipe_is_named(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], place: str
+) -> None:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    monkeypatch.setattr(log_places, "SILENCE_S", 0)
+    monkeypatch.setattr(os, "isatty", lambda descriptor: (descriptor, place) == (2, "terminal"))
+    (tmp_path / "key").touch()
+    with ExitStack() as stack:
+        before, pipe = os.dup(0), os.pipe()
+        for descriptor in (before, *pipe):
+            stack.callback(os.close, descriptor)
+        stack.callback(os.dup2, before, 0)
+        os.dup2(pipe[0], 0)
+        if place == "beside up":
+            stack.enter_context(recorded("ss-0=127.0.0.1:1", tmp_path / "key", tmp_path / "marker"))
+        assert log_places.default_source("logs", "") == "-"
+    said = capsys.readouterr().err
+    assert said == "" if place == "cron" else "raftudp logs </dev/null" in said
+
+
+@pytest.mark.parametrize("words", ["logs", "timeline -"])
+def test_only_an_empty_pipe_gets_the_advice_to_use_dev_null(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, words: str
+) -> None:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    command = [sys.executable, "-m", "raftudp", *words.split()]
+    for source in (DEVNULL, PIPE):
+        done = run(command, stdin=source, capture_output=True, text=True, check=False)
+        assert (done.returncode, "</dev/null" in done.stderr) == (1, source == PIPE)
 
 
 @pytest.fixture
