@@ -528,3 +528,22 @@ def test_catching_up_is_logged_only_if_it_lasts(
         publisher.log_new_state(running.began_us)
     states = [line["state"] for line in lines if line["event"] == "state"]
     assert states == ([CATCHING_UP, "ready"] if lasts else ["ready"])
+
+
+def test_a_missing_leader_is_logged_only_if_that_lasts(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Health checks get the state at once."""
+    monkeypatch.setitem(globals(), "monotonic_us", lambda: 10**9)  # only `skipped_us` moves time
+    with capture_logs() as lines, closing(Running(others=2)) as running:
+
+        def is_logged_after(duration_us: int) -> bool:
+            running.skipped_us += duration_us
+            now_us = running.began_us + running.skipped_us
+            while not (snapshot := running.health.snapshot) or snapshot.iteration_us < now_us:
+                running.ask(Hello(1))
+            assert snapshot.state == "no-quorum"
+            return any(line.get("state") == "no-quorum" for line in lines)
+
+        running.skipped_us = 5_000_000  # the time before the state does not count
+        running.create_cluster()
+        assert not is_logged_after(600_000)
+        assert is_logged_after(1_000_000)

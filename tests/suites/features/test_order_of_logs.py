@@ -33,5 +33,5 @@ def test_elections_on_one_processor(tmp_path: Path) -> None:
             assert (
                 events.index("grant_vote") < events.index("become_leader") < events.index("follow")
             )
-        # A state of a few milliseconds has its line too.
-        assert sum(one.get("state") == "no-quorum" for one in lines) >= ELECTIONS
+        # A handover is no alarm. On a busy machine, a few elections may last long enough for one.
+        assert sum(one.get("state") == "no-quorum" for one in lines) < ELECTIONS

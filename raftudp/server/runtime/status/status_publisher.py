@@ -22,7 +22,7 @@ from raftudp.server.replica.replica import Replica
 from raftudp.server.replica.self_report import ROLE_NAMES
 from raftudp.server.runtime.disk_storage import DiskStorage
 from raftudp.server.runtime.log.restore_log import RestoreLog, report_of
-from raftudp.server.runtime.log.telemetry import Telemetry
+from raftudp.server.runtime.log.telemetry import NO_QUORUM, Telemetry
 from raftudp.server.runtime.status.cpu_throttling import CpuThrottling
 from raftudp.server.runtime.status.health import HealthState, StatusSnapshot, message_label
 from raftudp.server.runtime.status.history_age import HistoryAge
@@ -43,6 +43,10 @@ it waits for.
 REFUSALS_INTERVAL_US: Final = 10_000_000
 """The shortest time between two log lines about refused datagrams, so that a flood of datagrams
 does not fill the log.
+"""
+QUIET_ELECTION_US: Final = 1_000_000
+"""The state `no-quorum` is logged when it has lasted this long. Every replica passes through it in
+each election, also in a planned handover, and the election has log lines of its own.
 """
 DROPS_TOLD_US: Final = 10_000_000
 """For so long after a request was dropped, a diagnosis tells of it."""
@@ -96,7 +100,9 @@ class StatusPublisher:
         self.iteration_us = self.cpu_us = 0
         """The longest iteration since then, and the most CPU time of one."""
         self.state = ""
-        """The one that was logged last."""
+        """The replica's state at the latest check."""
+        self._leader_lost_us = now_us
+        """When the state last became `no-quorum`."""
         self.wakeups = self.datagrams_received = 0
 
     def publish(self, shutdown: GracefulShutdown | None, now_us: int) -> None:
@@ -166,8 +172,12 @@ class StatusPublisher:
         stopped = self._stopped_machine()
         if stopped is not None and state == replica_states.CATCHING_UP:
             found = stopped.finding(["this replica"], self._site)
+        if state == NO_QUORUM and self.state != NO_QUORUM:
+            self._leader_lost_us = now_us
         self.state = state
-        self._telemetry.handle_state(state, found.log_line, is_removed=status.is_dismissed)
+        is_brief = state == NO_QUORUM and now_us - self._leader_lost_us < QUIET_ELECTION_US
+        if not is_brief or status.is_dismissed:
+            self._telemetry.handle_state(state, found.log_line, is_removed=status.is_dismissed)
         if state == "ready":
             cluster = self._transport.cluster
             self._restore_log.update(
