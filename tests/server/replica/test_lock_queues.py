@@ -283,3 +283,35 @@ def test_the_deadline_of_a_removed_queue_does_not_disturb_another_lock() -> None
     leader.wait(1, 1, 100)
     assert leader.run_for(4 * SECOND) == [WatchPage(1, Loss.NONE, 1, Place(1), b"")]
     assert leader.run_for(2 * SECOND) == [WatchPage(2, Loss.NONE, 1, Place(1), b"")]
+
+
+@pytest.mark.parametrize("copy_ms", [990, 1_010])
+def test_a_copy_of_a_wait_that_has_had_its_turn_takes_no_place(copy_ms: int) -> None:
+    """Three tasks of one client wait. The longer copy is an original that was overtaken."""
+    leader = Leader()
+    for number in (1, 2, 3):
+        leader.wait(number, number)
+    for number in (1, 2):
+        assert leader.change(FREE) == [LockTurn(number)]
+        leader.change(TAKEN)
+        leader.run_for(ATTEMPT_US + TICK_US)
+    assert leader.wait(1, 1, copy_ms) == [LockTurn(1)]
+    assert leader.change(FREE) == [LockTurn(3)]
+
+
+def test_a_late_copy_of_a_wait_whose_time_was_up_takes_no_place() -> None:
+    leader = Leader()
+    leader.wait(1, 1, 100)
+    leader.wait(2, 2)
+    only(leader.run_for(100_000 + TICK_US), WatchPage)
+    leader.wait(1, 1, 90)
+    assert leader.change(FREE) == [LockTurn(2)]
+
+
+def test_a_busy_queue_forgets_old_turns() -> None:
+    leader = Leader()
+    leader.change(FREE)
+    for number in range(1, 20):
+        assert leader.wait(number, number) == [LockTurn(number)]
+        leader.run_for(KEPT_US // 2)
+    assert len(leader.queues.by_key[KEY].turns) == 2

@@ -33,7 +33,7 @@ from raftudp.server.replica.scheduling.budget import WorkBudget
 ATTEMPT_US: Final = 50_000
 """How long a client has for its attempt before the next one is told."""
 KEPT_US: Final = 1_000_000
-"""How long an empty queue is kept after a client was told."""
+"""How long a turn is remembered, and an empty queue is kept, after a client was told."""
 CONTENDED_US: Final = 1_000_000
 """How long a client whose attempt has failed may need to join the queue."""
 REJOIN_US: Final = 300_000
@@ -50,11 +50,22 @@ class _Waiting:
 
 
 @dataclass(slots=True)
+class _Turn:
+    """A request that was answered with a `LockTurn`."""
+
+    wait_ms: int
+    """The wait of the request. Each early repetition has a different one."""
+    told_us: int
+
+
+@dataclass(slots=True)
 class _Queue:
     """The clients that wait for one lock."""
 
     waiting: dict[tuple[bytes, int], _Waiting] = field(default_factory=dict)
     """By the client's process and the number of the request."""
+    turns: OrderedDict[tuple[bytes, int], _Turn] = field(default_factory=OrderedDict)
+    """The requests that have recently had their turn, the oldest first."""
     next_us: int = 0
     """When the next client is told, if the lock is free then."""
 
@@ -104,6 +115,13 @@ class LockQueues:
         """Called when a client waits for its turn. It is told in this iteration if the lock is
         free.
         """
+        queue, place = self.by_key.get(request.key), (origin.process, request.request)
+        turn = None if queue is None else queue.turns.get(place)
+        if turn is not None and request.wait_ms not in (0, turn.wait_ms):
+            # This copy has crossed its turn. In the queue it would get a second turn, which nobody
+            # uses. The first turn may also have been lost, so the client gets it again.
+            self._responses.add(origin, LockTurn(request.request))
+            return
         if not self.early.admit(origin, request, now_us):
             return
         if self._count >= WATCHES_MAXIMUM:
@@ -112,11 +130,9 @@ class LockQueues:
             return
         if not self.by_key:
             self._searched = self._state_machine.last_applied
-        queue = self.by_key.get(request.key)
         if queue is None:
             queue = self.by_key[request.key] = _Queue()
         until_us = now_us + request.wait_ms * 1_000
-        place = (origin.process, request.request)
         self._count += place not in queue.waiting
         queue.waiting[place] = _Waiting(origin, request, until_us)
         self._due.setdefault(request.key, False)
@@ -230,6 +246,9 @@ class LockQueues:
         place = (first.origin.process, first.request.request)
         self._work += len(queue.waiting) // PASSED_PER_KEY
         del queue.waiting[place]
+        queue.turns[place] = _Turn(first.request.wait_ms, now_us)
+        while next(iter(queue.turns.values())).told_us + KEPT_US <= now_us:
+            queue.turns.popitem(last=False)
         self.early.send(first.origin, first.request, LockTurn(place[1]), now_us, has_news=True)
         self._count -= 1
         queue.next_us = now_us + ATTEMPT_US
