@@ -192,7 +192,8 @@ CLOCKS_DIFFER = Case(
 )
 LOSSY_PATH = Case(
     "",
-    "The network loses datagrams: up to {percent}% of the leader's messages or their answers.",
+    "The network is unreliable: up to {percent}% of the leader's messages or their answers are lost"
+    " or late.",
     "Raft sends the messages again, so requests take longer.",
 )
 REMOVED = Case(

@@ -282,6 +282,12 @@ class Path:
         if lost or self.loss:
             self.loss += (lost - self.loss * count) / max(self._counted, count)
 
+    def note_late_arrival(self) -> None:
+        """Correct `loss` and the counts for a datagram that arrived after it counted as lost."""
+        self.arrived_count += 1
+        self.lost_count -= 1
+        self.loss = max(0.0, self.loss - 1 / self._counted)
+
     def sent(self, size_bytes: int, now_us: int) -> Sent:
         """Record a datagram or a run. Later, pass the result to `arrived`, `lost` or `forget`."""
         # Such a datagram meets no queue of this sender.

@@ -83,6 +83,7 @@ class EntryTransfer:
         "_lone",
         "_lone_us",
         "_messages",
+        "_overdue",
         "_watched",
         "flight",
         "lost",
@@ -103,6 +104,10 @@ class EntryTransfer:
         self._watched: dict[int, int] = {}
         """Rounds with a heartbeat or a copy, and how many answers each still needs. They measure
         the path. A heartbeat also shows that the messages before it were lost.
+        """
+        self._overdue: dict[int, int] = {}
+        """The latest watched rounds that were counted as lost, and how many answers each lacks. If
+        the answers still come, the network has only reordered them.
         """
         self._lone: SentMessage | None = None
         """A small message that is the only one under way. It is recorded only if another one
@@ -183,10 +188,10 @@ class EntryTransfer:
         if self._lone is not None:
             self._record_lone()
         if len(self._watched) == WATCHED_ROUNDS_MAXIMUM:
+            # This is no loss: the answer may still wait for the follower's disk.
             oldest = next(iter(self._watched))
             del self._watched[oldest]
             self.flight.forget(single(-oldest))
-            self.flight.path.note_outcome(0, 1)
         self._watched[round_] = answers
         self.flight.sent(single(-round_), 0, now_us)
 
@@ -200,6 +205,11 @@ class EntryTransfer:
             self.flight.arrived((single(-round_),), now_us)
         elif missing:
             self._watched[round_] = missing - 1
+        elif round_ in self._overdue:
+            self._overdue[round_] -= 1
+            if not self._overdue[round_]:
+                del self._overdue[round_]
+                self.flight.path.note_late_arrival()
 
     def accepted(self, index: Index, now_us: int) -> None:
         """Record that the follower has all entries up to `index`."""
@@ -259,7 +269,9 @@ class EntryTransfer:
         """Add the datagrams that count as lost now to `lost`."""
         for keys in self.flight.take_overtaken(now_us):
             if keys.start < 0:
-                del self._watched[-keys.start]
+                self._overdue[-keys.start] = self._watched.pop(-keys.start)
+                if len(self._overdue) > WATCHED_ROUNDS_MAXIMUM:
+                    del self._overdue[next(iter(self._overdue))]
             else:
                 self.lost.add(keys)
 

@@ -6,7 +6,12 @@ import pytest
 
 from raftudp.core.congestion.path import Path
 from raftudp.core.consensus import replication
-from raftudp.core.consensus.entry_transfer import EntryTransfer, SentMessage, key_of
+from raftudp.core.consensus.entry_transfer import (
+    WATCHED_ROUNDS_MAXIMUM,
+    EntryTransfer,
+    SentMessage,
+    key_of,
+)
 from raftudp.core.consensus.inputs import LogCompacted
 from raftudp.core.consensus.replication_messages import AppendEntries, AppendEntriesResponse
 from raftudp.limits import BODY_BYTES_MINIMUM, MIB, REORDER_BYTES_MAXIMUM
@@ -140,3 +145,24 @@ def test_a_run_has_a_piece_even_if_the_message_before_has_taken_the_room() -> No
     transfer.send(SentMessage(1, 2, 500), 1, 0)
     assert path.may_send(0)
     assert transfer.send(SentMessage(2, 3, 5_000, 872), 2, 0) == range(1)
+
+
+def test_heartbeats_whose_answers_wait_for_a_slow_disk_are_not_lost() -> None:
+    transfer, rounds = EntryTransfer(path := Path(1_000)), range(1, 2 * WATCHED_ROUNDS_MAXIMUM)
+    for round_ in rounds:
+        transfer.watch(round_, 1, round_)
+    for round_ in rounds:
+        transfer.answered(round_, 4_000_000)
+        transfer.find_losses(4_000_000)
+    assert (path.lost_count, path.loss) == (0, 0)
+
+
+def test_an_overtaken_round_is_lost_only_until_all_its_answers_have_come() -> None:
+    transfer = EntryTransfer(path := Path(1_000))
+    transfer.watch(1, 2, 0)
+    transfer.watch(2, 1, 0)
+    transfer.answered(2, 1_000)
+    transfer.find_losses(50_000)
+    for lost in (1, 0, 0):
+        transfer.answered(1, 60_000)
+        assert (path.lost_count, path.arrived_count, path.loss) == (lost, 2 - lost, lost / 2)

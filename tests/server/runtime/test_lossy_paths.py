@@ -12,7 +12,7 @@ from raftudp.server.runtime.log.silent_members import SILENT_US
 from tests.timed_network import DELAY_S, TimedNetwork
 
 
-def test_loss_is_reported_and_a_stop_is_not() -> None:
+def test_loss_is_reported_but_not_a_stop_or_reordering() -> None:
     network, paths, random = TimedNetwork(), LossyPaths(SILENT_US), Random(1)
     cluster, follower = network.cluster, network.cluster.follower()
 
@@ -29,9 +29,13 @@ def test_loss_is_reported_and_a_stop_is_not() -> None:
             assert not await lines_within(seconds)
             cluster.cut_off = set()
             assert not await lines_within(8)
+        network.keeps_order = False
+        network.delay_s = lambda _: 0.08 if random.random() < 0.2 else DELAY_S
+        assert not await lines_within(20)
         network.delay_s = lambda _: None if random.random() < 0.2 else DELAY_S
         lines = await lines_within(12)
         assert [line.event for line in lines] == ["path_lossy"] * 2 and len(paths.percents) == 2
+        assert "lost or late" in lines[0].message
         assert 15 < int(re.search(r"(\d+)%", lines[0].message)[1]) < 50
         network.delay_s, cluster.cut_off = lambda _: DELAY_S, {follower.name}
         events = [line.event for line in await lines_within(14)]

@@ -61,15 +61,15 @@ class LossyPaths:
         if name not in self.percents:
             recent = [*samples][-LOSSY_PERIODS - 1 :]
             losses = [after.lost_count - before.lost_count for before, after in pairwise(recent)]
-            is_lasting = len(losses) == LOSSY_PERIODS and all(losses)
+            is_lasting = len(losses) == LOSSY_PERIODS and min(losses) > 0
             percent = _percent(recent[0], latest)
             if not is_lasting or sum(losses) < LOST_MINIMUM or percent < BEGINS_PERCENT:
                 return None
             self.percents[name] = percent
             message = (
-                f"The network {between} loses datagrams: {percent}% of the messages or their"
-                " answers. Raft sends the messages again, so no data is lost, but requests take"
-                " longer."
+                f"The network {between} is unreliable: {percent}% of the messages or their answers"
+                " are lost or late. Raft sends the messages again, so no data is lost, but requests"
+                " take longer."
             )
             return NewsLine(logging.WARNING, "path_lossy", message, name)
         self.percents[name] = percent = _percent(samples[0], latest)
@@ -81,5 +81,5 @@ class LossyPaths:
 
 
 def _percent(first: FollowerStatus, last: FollowerStatus) -> int:
-    lost = last.lost_count - first.lost_count
+    lost = max(0, last.lost_count - first.lost_count)  # a late answer lowers the count
     return round(100 * lost / max(1, lost + last.arrived_count - first.arrived_count))

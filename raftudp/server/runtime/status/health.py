@@ -87,7 +87,7 @@ PEER_GAUGES: Final = {
     "peer_lag_bytes": "the size of the committed entries in the log that the peer lacks",
     "peer_lag_entries": "log entries that the peer lacks; only the leader reports it",
     "peer_round_trip_seconds": "smoothed time until the peer answers; only the leader reports it",
-    "peer_loss_ratio": "share of recent messages to the peer that were lost, or whose answers were",
+    "peer_loss_ratio": "share of recent exchanges with the peer with a lost or late message",
 }
 COUNTERS: Final = {
     "wakeups": "event-loop iterations with work",
