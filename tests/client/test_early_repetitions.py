@@ -247,3 +247,33 @@ def test_the_budget_limits_an_overload_and_recovers_in_a_quiet_hour() -> None:
     assert taken == CREDITS_MAXIMUM + 10 and budget.wait_us(None, 10**6) > 10**7
     assert budget.wait_us(None, 3_600 * 10**6) == new_wait_us
     assert sum(budget.take(3_600 * 10**6) for _ in range(100)) == CREDITS_MAXIMUM
+
+
+def test_lists_that_are_always_slow_stop_being_repeated() -> None:
+    """Their timeout follows their own round trips, although writes and gets are fast."""
+
+    async def run() -> None:
+        await (client := network.client()).put("a", "1")
+        await client.list("")
+        network.keeps_order, network.delay_s = False, slow("RangePages", 0.3)
+        for count in (10, 5):
+            network.sent = []
+            for _ in range(count):
+                await client.list("")
+        assert network.sent.count("RangePages") == 5
+
+    (network := TimedNetwork()).run(run())
+
+
+def test_a_watch_whose_answers_are_always_late_stops_doubting_its_replica() -> None:
+    async def run() -> None:
+        following = asyncio.create_task(follow(network.client(), "a"))
+        network.keeps_order, network.delay_s = False, slow("WatchPage", 0.5)
+        await asyncio.sleep(10)
+        assert "Status" in network.sent
+        network.sent = []
+        await asyncio.sleep(10)
+        assert "Watch" in network.sent and "Status" not in network.sent
+        following.cancel()
+
+    (network := TimedNetwork()).run(run())

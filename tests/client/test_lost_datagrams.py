@@ -25,7 +25,8 @@ from raftudp.gateways.shared.settings import GatewaySettings
 from tests.gateways.http.world import ADMINISTRATOR_TOKEN, GATEWAY_API
 from tests.timed_network import DELAY_S, TimedNetwork
 
-COST_MS_MAXIMUM = 50
+COST_MS_MAXIMUM = 30
+"""Well below the interval of ordinary heartbeats, which would hide a missing early one."""
 SOON_S, LATER_S = 0.01, 1.2
 """When the awaited event comes. By the later time, a waiting request has had an empty answer."""
 
