@@ -189,7 +189,7 @@ class Caller(KnownCaller):
 
     async def put(self, key: bytes, value: bytes, lifetime: Lifetime) -> Position:
         await self._permit(write=[key])
-        with self.audited("put", key, size_bytes=len(key) + len(value)):
+        async with self.audited("put", key, size_bytes=len(key) + len(value)):
             return await self._keys.put(key, value, lifetime, self._rights.write.prefixes)
 
     async def put_if(
@@ -198,20 +198,20 @@ class Caller(KnownCaller):
         """Write a key, or raise ConditionFailed."""
         await self._permit(read=[key], write=[key])
         within = self._rights.write.prefixes
-        with self.audited("put", key, size_bytes=len(key) + len(value)):
+        async with self.audited("put", key, size_bytes=len(key) + len(value)):
             return _met(await self._keys.put_if(key, expected, value, lifetime, within))
 
     async def delete(self, key: bytes) -> tuple[int, bool | None]:
         """Delete a key. Returns the revision, and if the token may read it, whether it existed."""
         await self._permit(write=[key])
-        with self.audited("delete", key):
+        async with self.audited("delete", key):
             deleted = await self._gateway.client.delete(key)
         return deleted.revision, deleted.found if key in self._rights.read else None
 
     async def delete_if(self, key: bytes, expected: Expectation) -> tuple[int, bool]:
         """As `delete`, or raise ConditionFailed."""
         await self._permit(read=[key], write=[key])
-        with self.audited("delete", key):
+        async with self.audited("delete", key):
             version = _met(await self._keys.transact({key: expected}, {}, [key]))
         return version.revision, expected is not None
 
@@ -226,7 +226,7 @@ class Caller(KnownCaller):
         await self._permit(read=[*expect], write=[*put, *delete, *([lock.name] if lock else [])])
         size_bytes = sum(len(key) + len(value) for key, value in put.items())
         await self._connection.share.take(work_of(size_bytes, len(expect) + len(put) + len(delete)))
-        with self.audited("transaction", *put, *delete, size_bytes=size_bytes):
+        async with self.audited("transaction", *put, *delete, size_bytes=size_bytes):
             if lock is None:
                 return _met(await self._keys.transact(expect, put, delete))
             key, value, _ = (await self._held(lock)).item
@@ -265,7 +265,7 @@ class Caller(KnownCaller):
 
     async def grant_lease(self, ttl_s: int) -> LeaseInfo:
         await self._permit_leases()
-        with self.audited("grant"):
+        async with self.audited("grant"):
             return await self._gateway.client.grant_lease(ttl_s)
 
     async def renew_lease(self, lease: int) -> LeaseInfo:
@@ -278,7 +278,7 @@ class Caller(KnownCaller):
     async def revoke_lease(self, lease: int) -> int:
         """End a lease and delete its keys. Returns the revision."""
         within = await self._permit_leases()
-        with self.audited("revoke", b"%x" % lease):
+        async with self.audited("revoke", b"%x" % lease):
             return await self._gateway.keyspace.revoke(lease, within=within)
 
     async def _permit_leases(self) -> Prefixes:
@@ -354,11 +354,10 @@ class Caller(KnownCaller):
         await self._permit_lock(name)
         claims: list[AsyncLock] = []
         try:
-            with (
-                self._shared.lock_quota.use(wait_s > 0, self.identity.name),
-                self.audited("lock", name),
-            ):
-                return await self._take_lock(name, owner, ttl_s, wait_s, claims)
+            with self._shared.lock_quota.use(wait_s > 0, self.identity.name):
+                left_s = max(wait_s - await self.wait_for_log(wait_s=wait_s), 0)
+                async with self.audited("lock", name, has_waited=True):
+                    return await self._take_lock(name, owner, ttl_s, left_s, claims)
         finally:
             self.may_have_changed = any(each.may_be_taken for each in claims)
 
@@ -394,7 +393,7 @@ class Caller(KnownCaller):
     async def renew_lock(self, lock: LockClaim, ttl_s: float) -> None:
         """Hold a lock for at least `ttl_s` from now."""
         await self._permit_lock(lock.name)
-        with self.audited("renew", lock.name):
+        async with self.audited("renew", lock.name):
             tried = None
             for _ in range(RENEWAL_ATTEMPTS_MAXIMUM):
                 found = await self._held(lock)
@@ -408,7 +407,7 @@ class Caller(KnownCaller):
     async def release_lock(self, lock: LockClaim) -> None:
         """Delete the lock's key, but only while it has the caller's fencing token."""
         await self._permit_lock(lock.name)
-        with self.audited("release", lock.name):
+        async with self.audited("release", lock.name):
             key, value, _ = (await self._held(lock)).item
             if await self._keys.transact({key: value}, {}, [key]) is None:
                 raise _not_held(lock)
@@ -425,7 +424,7 @@ class Caller(KnownCaller):
     async def call(self, command: bytes) -> bytes:
         self.require(Right.CALL)
         await self.confirm()
-        with self.audited("call"):
+        async with self.audited("call"):
             return await self._gateway.client.call(command)
 
     async def ask(self, query: bytes, *, stale: bool) -> bytes:

@@ -86,6 +86,11 @@ class Gateway:
         self.keep_running(self._monitor)
         self.keep_running(self._check_files)
 
+    @property
+    def is_log_stalled(self) -> bool:
+        """Whether a line has waited for the log's reader longer than a change would."""
+        return self.log.is_stalled(self.settings.timeout_s)
+
     def start_task(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Run this in the background, until the gateway ends at the latest."""
         task = asyncio.create_task(work)

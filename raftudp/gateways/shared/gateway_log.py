@@ -41,7 +41,7 @@ class GatewayLog:
         """Without a `descriptor`, it writes to standard output."""
         descriptor = standard_output() if descriptor is None else descriptor
         self._backlog = backlog = LogBacklog(descriptor)
-        self.finish = backlog.finish
+        self.drain, self.finish = backlog.drain, backlog.finish
         self._audit_log = new_logger(log_format, log_level, descriptor, backlog)
         log = new_logger(log_format, log_level, descriptor, _OtherLines(backlog))
         self.debug, self.info, self.warning = log.debug, log.info, log.warning
@@ -52,12 +52,16 @@ class GatewayLog:
         self._json = None if is_console(log_format, descriptor) else backlog
         self._held: str | None = None
 
-    def is_stalled(self, *, is_urgent: bool = False) -> bool:
-        """Whether nothing may begin that needs an audit line.
+    def is_behind(self, *, is_urgent: bool = False) -> bool:
+        """Whether a request that needs an audit line must wait for `drain` before it begins.
 
         `is_urgent`: for a sign-in or the renewal of a lock, which readers and holders depend on.
         """
         return self._has_info and self._backlog.size_bytes > is_urgent * URGENT_BYTES_MAXIMUM
+
+    def is_stalled(self, timeout_s: float) -> bool:
+        """Whether changes must wait, and the reader is more than `timeout_s` behind."""
+        return self.is_behind() and self._backlog.delay_s() > timeout_s
 
     def hold_changes(self) -> None:
         """Let the next lines of `audit_change` share system calls, until `write_changes`."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import AbstractContextManager
+from contextlib import AbstractAsyncContextManager
 from typing import Final
 
 from starlette.requests import ClientDisconnect
@@ -58,20 +58,36 @@ class KnownCaller:
             await self._gateway.authenticator.confirm(self.identity)
             self._confirmed_us = boot_us()
 
-    def require_log(self, *, is_urgent: bool = False) -> None:
-        """Refuse the request if its audit line could not be written."""
-        if self._gateway.log.is_stalled(is_urgent=is_urgent):
-            raise LogStalled(503, STALLED)
+    async def wait_for_log(self, *, is_urgent: bool = False, wait_s: float = 0.0) -> float:
+        """Wait until the log's reader has taken the earlier lines. Returns the seconds waited.
+
+        The request is refused after the gateway's timeout, or after `wait_s` if that is longer.
+        """
+        gateway = self._gateway
+        if not gateway.log.is_behind(is_urgent=is_urgent):
+            return 0.0
+        clock = asyncio.get_running_loop().time
+        began_s = clock()
+        try:
+            async with asyncio.timeout(max(gateway.settings.timeout_s, wait_s)):
+                await gateway.log.drain()
+        except TimeoutError:
+            raise LogStalled(503, STALLED) from None
+        await self.confirm()  # the token may have ended meanwhile
+        return clock() - began_s
 
     def audit(self, operation: str, outcome: str = DONE, **fields: object) -> None:
         """Log a change. `fields` must not contain values or secrets."""
         self._gateway.log.audit(self.identity.name, self.address, operation, outcome, **fields)
 
     def audited(
-        self, operation: str, *keys: bytes, size_bytes: int = 0
-    ) -> AbstractContextManager[None]:
-        """Make a change in this block. `size_bytes`: the keys and values that it writes."""
-        return _Change(self, operation, keys, size_bytes)
+        self, operation: str, *keys: bytes, size_bytes: int = 0, has_waited: bool = False
+    ) -> AbstractAsyncContextManager[None]:
+        """Make a change in this block. `size_bytes`: the keys and values that it writes.
+
+        The block begins with `wait_for_log`, unless `has_waited` says that this was just called.
+        """
+        return _Change(self, operation, keys, size_bytes, has_waited=has_waited)
 
     def note_executed(self, keys: tuple[bytes, ...], size_bytes: int) -> None:
         """Record which part of the running change its conditions have selected, for its audit line.
@@ -104,29 +120,39 @@ class KnownCaller:
 class _Change:
     """The block of `KnownCaller.audited`. It ends with an audit line."""
 
-    __slots__ = ("_caller", "_keys", "_operation", "_size_bytes")
+    __slots__ = ("_caller", "_has_waited", "_keys", "_operation", "_size_bytes")
 
     def __init__(
-        self, caller: KnownCaller, operation: str, keys: tuple[bytes, ...], size_bytes: int
+        self,
+        caller: KnownCaller,
+        operation: str,
+        keys: tuple[bytes, ...],
+        size_bytes: int,
+        *,
+        has_waited: bool,
     ) -> None:
         self._caller = caller
         self._operation = operation
         self._keys = keys
         self._size_bytes = size_bytes
+        self._has_waited = has_waited
 
-    def __enter__(self) -> None:
+    async def __aenter__(self) -> None:
         """Begin the change, unless the caller has gone."""
+        caller = self._caller
+        if not self._has_waited:
+            await caller.wait_for_log(is_urgent=self._operation == "renew")
         # A caller that has gone may have repeated its request elsewhere, and made later changes. So
         # its change does not begin, and one that has begun is not sent to the cluster again.
-        caller = self._caller
-        caller.require_log(is_urgent=self._operation == "renew")
         if not caller._connection.is_connected():
-            self.__exit__(None, ClientDisconnect(), None)
+            await self.__aexit__(None, ClientDisconnect(), None)
             raise ClientDisconnect
         if not caller.finishes_changes:
             caller._connection.task_to_cancel = asyncio.current_task()
 
-    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+    async def __aexit__(
+        self, _kind: object, error: BaseException | None, _traceback: object
+    ) -> None:
         self._caller._connection.task_to_cancel = None
         self._caller.audit_change(self._operation, self._keys, self._size_bytes, error)
 

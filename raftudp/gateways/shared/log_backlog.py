@@ -2,27 +2,32 @@
 
 from __future__ import annotations
 
+import asyncio
 import fcntl
 import os
 import select
-import socket
 import threading
 from collections import deque
 from contextlib import suppress
+from time import monotonic
 from typing import Final
 
 from raftudp.common.system import IS_LINUX
 from raftudp.limits import MIB
 
-WAIT_MS: Final = 250
-"""The event loop waits so long for a reader, so that a short pause refuses no change."""
+POLL_MS: Final = 50
+"""How often the writing thread checks whether the gateway ends."""
 END_S: Final = 1.0
 LAST_BUFFER_BYTES: Final = MIB
 """The largest pipe that Linux allows by default."""
 
 
 class LogBacklog:
-    """A file for structlog. Usually the caller writes itself, so a line precedes its answer."""
+    """A file for structlog that does not block the event loop.
+
+    While the reader keeps up, the caller writes itself, so a line precedes its answer. Otherwise
+    the lines wait in memory, and a thread writes them.
+    """
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
@@ -30,7 +35,13 @@ class LogBacklog:
         self._room = select.poll()
         self._room.register(descriptor, select.POLLOUT)
         self._lock = threading.Lock()
-        self._waiting: deque[bytes] = deque()
+        self._waiting: deque[tuple[bytes, float]] = deque()
+        """The lines that wait, each with the time of its arrival."""
+        self._position = 0
+        """How many bytes have left the backlog since the start."""
+        self._events: dict[int, tuple[asyncio.AbstractEventLoop, asyncio.Event]] = {}
+        """The events that `drain` waits for, by the position at which they are set."""
+        self._is_finishing = False
         self._writer: threading.Thread | None = None
         self.size_bytes = 0
         """Of the lines that wait."""
@@ -38,10 +49,10 @@ class LogBacklog:
     def write(self, text: str) -> None:
         data = text.encode("utf-8", "backslashreplace")
         with self._lock:
-            while data and not self._waiting and self._room.poll(WAIT_MS):
+            while data and not self._waiting and self._room.poll(0):
                 data = self._write_some(data)
             if data:
-                self._waiting.append(data)
+                self._waiting.append((data, monotonic()))
                 self.size_bytes += len(data)
                 if len(self._waiting) == 1:
                     self._writer = threading.Thread(target=self._write_waiting, daemon=True)
@@ -49,6 +60,22 @@ class LogBacklog:
 
     def flush(self) -> None:
         """structlog calls this after each line. It must not wait."""
+
+    def delay_s(self) -> float:
+        """How long the oldest line has waited; 0 if none waits."""
+        with self._lock:
+            return monotonic() - self._waiting[0][1] if self._waiting else 0.0
+
+    async def drain(self) -> None:
+        """Wait until the lines that wait now are written."""
+        # Later lines don't count, because a slow reader may never empty the backlog.
+        with self._lock:
+            if not self.size_bytes:
+                return
+            _, written = self._events.setdefault(
+                self._position + self.size_bytes, (asyncio.get_running_loop(), asyncio.Event())
+            )
+        await written.wait()
 
     def _write_some(self, data: bytes) -> bytes:
         """Returns the rest. A pipe with any room takes PIPE_BUF bytes without blocking."""
@@ -61,11 +88,20 @@ class LogBacklog:
 
     def _write_waiting(self) -> None:
         while True:
-            data = self._waiting[0]
-            while data and self._room.poll():
-                data = self._write_some(data)
+            data = rest = self._waiting[0][0]
+            while rest:
+                # `poll` reports no room once a quarter of a Unix socket's buffer is used, as that
+                # of systemd's journal. The other three quarters take the last lines.
+                if self._is_finishing or self._room.poll(POLL_MS):
+                    rest = self._write_some(rest)
             with self._lock:
-                self.size_bytes -= len(self._waiting.popleft())
+                self._waiting.popleft()
+                self.size_bytes -= len(data)
+                self._position += len(data)
+                if self._position in self._events:
+                    loop, written = self._events.pop(self._position)
+                    with suppress(RuntimeError):  # the event loop has ended
+                        loop.call_soon_threadsafe(written.set)
                 if not self._waiting:
                     return
 
@@ -76,10 +112,5 @@ class LogBacklog:
         if IS_LINUX:
             with suppress(OSError):
                 fcntl.fcntl(self._descriptor, fcntl.F_SETPIPE_SZ, LAST_BUFFER_BYTES)
-        with suppress(OSError):
-            journal = socket.socket(fileno=self._descriptor)  # as under systemd
-            try:
-                journal.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, LAST_BUFFER_BYTES)
-            finally:
-                journal.detach()
+        self._is_finishing = True
         self._writer.join(END_S)

@@ -151,7 +151,7 @@ class Probes:
             (
                 "ready",
                 "1 if /readyz passes.",
-                lambda: gateway.is_ready and not gateway.log.is_stalled(),
+                lambda: gateway.is_ready and not gateway.is_log_stalled,
             ),
             ("watches", "Open watches of callers.", gauges.watches),
             ("shared_watches", "Watches at the replicas.", gauges.shared_watches),
@@ -181,7 +181,7 @@ class Probes:
         return PlainTextResponse("live\n")
 
     async def _ready(self, _request: Request) -> Response:
-        if self._gateway.log.is_stalled():
+        if self._gateway.is_log_stalled:
             return PlainTextResponse(f"{STALLED}\n", 503)
         if self._gateway.is_ready:
             return PlainTextResponse("ready\n")

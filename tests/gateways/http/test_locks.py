@@ -147,8 +147,9 @@ def test_the_key_of_the_lock_is_no_second_condition(http: Served, world: World) 
     assert "remove it from expect" in answer["error"]
 
 
-def test_a_holder_can_renew_while_the_log_is_stalled(http: Served, world: World) -> None:
+def test_a_holder_can_renew_while_the_log_is_stalled(world: World) -> None:
     """Until too many audit lines wait for the reader."""
+    http = world.gateway(timeout_s=1)
     token = http("POST /v1/locks/job?ttl=60")["token"]
     world.log._backlog.size_bytes = URGENT_BYTES_MAXIMUM
     assert http("POST /v1/locks/other").status == 503

@@ -1,4 +1,4 @@
-"""A gateway whose log is not read refuses changes, and does all else."""
+"""A gateway whose log is not read refuses changes after its timeout, and does all else."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_no_audit_line_vanishes(
     (tmp_path / "token").write_text(TOKEN)
     command = [sys.executable, "-m", "raftudp", api, f"--listen=127.0.0.1:{port}"]
     command += [f"--servers={cluster.servers}", f"--key-file={cluster.key_file}"]
-    command += [f"--token-file={tmp_path / 'token'}"]
+    command += [f"--token-file={tmp_path / 'token'}", "--timeout=3"]
 
     def status(*request: str) -> int:
         with closing(HTTPConnection("127.0.0.1", port, TIMEOUT_S)) as connection:

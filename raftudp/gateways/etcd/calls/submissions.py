@@ -117,7 +117,7 @@ class Submissions:
 
     def _answer(self) -> None:
         """Answer the calls whose requests have ended."""
-        # Sockets are written after this, so each audit line is in the log before its answer.
+        # Sockets are written after this, so the log gets each audit line before its answer.
         ended, self._ended = self._ended, []
         self._log.hold_changes()
         try:

@@ -20,7 +20,7 @@ from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
 from raftudp.gateways.etcd.protocol.failures import Code, EtcdError
 from raftudp.gateways.etcd.protocol.messages import Proto
 from raftudp.gateways.etcd.protocol.streams import UnaryStream
-from raftudp.gateways.etcd.services.plans import AuditedChange, Later
+from raftudp.gateways.etcd.services.plans import AuditedChange, Later, Plan
 from raftudp.gateways.shared.turns import CALL_WORK, SMALL_CALL_WORK
 
 _Wait: TypeAlias = Callable[[], Awaitable[None]]
@@ -120,11 +120,18 @@ class UnaryCall:
             self._wait(partial(self._run_long, Later(method.answer, caller, request)))
         elif isinstance(plan := method.plan(caller, request), Later):
             self._wait(partial(self._run_long, plan))
+        elif plan.change is not None and caller.gateway.log.is_behind():
+            self._wait(partial(self._submit_later, plan))
         else:
-            if plan.change is not None:
-                caller.known.require_log()
-            submission = self._submissions.add(plan, self, caller.origin.connection)
-            self._submitted, self._change = (submission, plan.respond), plan.change
+            self._submit(plan)
+
+    async def _submit_later(self, plan: Plan) -> None:
+        await self.caller.known.wait_for_log()
+        self._submit(plan)
+
+    def _submit(self, plan: Plan) -> None:
+        submission = self._submissions.add(plan, self, self.caller.origin.connection)
+        self._submitted, self._change = (submission, plan.respond), plan.change
 
     async def _run_long(self, later: Later) -> None:
         """Run a call that has no plan."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
+from contextlib import AbstractAsyncContextManager, nullcontext
 from functools import lru_cache
 from time import monotonic
 from typing import Final, NamedTuple
@@ -211,10 +211,10 @@ class EtcdCaller:
             await asyncio.sleep(RETRY_S)
 
     def audited(
-        self, operation: str, *keys: bytes, size_bytes: int = 0
-    ) -> AbstractContextManager[None]:
+        self, operation: str, *keys: bytes, size_bytes: int = 0, has_waited: bool = False
+    ) -> AbstractAsyncContextManager[None]:
         """Make a change in this block. It gets a line in the audit log."""
-        return self.known.audited(operation, *keys, size_bytes=size_bytes)
+        return self.known.audited(operation, *keys, size_bytes=size_bytes, has_waited=has_waited)
 
     def may_read(self, key: bytes, end: bytes) -> None:
         """Refuse the call unless the token may read the whole range."""

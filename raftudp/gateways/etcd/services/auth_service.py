@@ -32,7 +32,7 @@ async def authenticate(caller: EtcdCaller, request: Proto) -> Proto:
             raise
         raise EtcdError(*failures.WRONG_PASSWORD) from error
     caller.accept(identity)
-    caller.known.require_log(is_urgent=True)
+    await caller.known.wait_for_log(is_urgent=True)
     caller.known.audit("sign-in")
     response = caller.response(pb.AuthenticateResponse, 0)
     response.token = authenticator.login_of(identity) if is_user else password

@@ -43,6 +43,6 @@ async def watch(caller: EtcdCaller, stream: MessageStream) -> None:
 
 def _status(caller: EtcdCaller) -> int:
     statuses = pb.ServingStatus
-    is_ready = caller.gateway.is_ready and not caller.gateway.log.is_stalled()
+    is_ready = caller.gateway.is_ready and not caller.gateway.is_log_stalled
     status: int = statuses.SERVING if is_ready else statuses.NOT_SERVING
     return status

@@ -34,6 +34,6 @@ def needs_key(txn: Txn) -> bool:
 
 async def create_key_if_absent(caller: EtcdCaller) -> None:
     """Create the key. Only a creation has an audit line."""
-    caller.known.require_log()
+    await caller.known.wait_for_log()
     if (await caller.space.txn(CREATE_IF_ABSENT)).outcomes[0]:
         caller.known.audit_change("put", (KEY,), len(KEY) + 1, None)

@@ -200,7 +200,7 @@ async def _transact_in_steps(caller: EtcdCaller, request: Proto, step_work: int)
     if kubernetes_compactor.needs_key(txn):
         await kubernetes_compactor.create_key_if_absent(caller)
     operation, keys, size_bytes = change
-    with caller.audited(operation, *keys, size_bytes=size_bytes):
+    async with caller.audited(operation, *keys, size_bytes=size_bytes):
         return await execute(caller, txn, request, within)
 
 
@@ -218,7 +218,7 @@ async def _failure_of(caller: EtcdCaller, wanted: Range) -> Failure:
 async def compact(caller: EtcdCaller, request: Proto) -> Proto:
     """KV.Compact. It ends the watches of others, so the token must be able to write all keys."""
     caller.may_write(b"", NO_END)
-    with caller.audited("compact"):
+    async with caller.audited("compact"):
         revision = await caller.space.compact(max(request.revision, 0))
     return caller.response(pb.CompactionResponse, revision)
 

@@ -38,7 +38,7 @@ async def grant(caller: EtcdCaller, request: Proto) -> Proto:
     caller.lease_prefixes()  # it needs any right to write
     if request.TTL > TTL_S_MAXIMUM:
         raise EtcdError(*failures.LEASE_TOO_LONG)
-    with caller.audited("grant"):
+    async with caller.audited("grant"):
         lease = await caller.space.grant(max(request.TTL, TTL_S_MINIMUM), request.ID)
     response = caller.response(pb.LeaseGrantResponse, lease.revision)
     response.ID, response.TTL = lease.id, lease.ttl
@@ -48,7 +48,7 @@ async def grant(caller: EtcdCaller, request: Proto) -> Proto:
 async def revoke(caller: EtcdCaller, request: Proto) -> Proto:
     """Lease.LeaseRevoke."""
     within = caller.lease_prefixes()
-    with caller.audited("revoke", b"%x" % request.ID):
+    async with caller.audited("revoke", b"%x" % request.ID):
         revision = await caller.space.revoke(request.ID, within=within)
     return caller.response(pb.LeaseRevokeResponse, revision)
 

@@ -64,7 +64,7 @@ async def _wait_for_lock(caller: EtcdCaller, name: bytes, entering: asyncio.Task
 async def unlock(caller: EtcdCaller, request: Proto) -> Proto:
     """Lock.Unlock."""
     _check_key(caller, request.key)
-    with caller.audited("release", request.key):
+    async with caller.audited("release", request.key):
         deleted = await caller.space.delete(DeleteRange(request.key))
     return caller.response(pb.UnlockResponse, deleted.revision)
 
@@ -88,6 +88,7 @@ async def proclaim(caller: EtcdCaller, request: Proto) -> Proto:
     """Election.Proclaim."""
     is_leader, leader = _leader_test(caller, request), request.leader
     put = PutKey(leader.key, request.value, leader.lease or await _grant(caller, new_lease_id()))
+    await caller.known.wait_for_log()
     result = await _write(caller, "proclaim", put, Txn((is_leader,), (put,)))
     if not result.outcomes[0]:
         raise EtcdError(*failures.NOT_ELECTED)
@@ -98,7 +99,7 @@ async def resign(caller: EtcdCaller, request: Proto) -> Proto:
     """Election.Resign."""
     is_leader = _leader_test(caller, request)
     txn = Txn((is_leader,), (DeleteRange(is_leader.key),))
-    with caller.audited("resign", is_leader.key):
+    async with caller.audited("resign", is_leader.key):
         result = await caller.space.txn(txn)
         note_outcomes(caller, txn, result.outcomes)
     return caller.response(pb.ResignResponse, result.revision)
@@ -185,6 +186,7 @@ async def _join(
     caller.known.finishes_changes = True  # only its result tells which key must be deleted
     if not lease:
         await _grant(caller, chosen)
+    await caller.known.wait_for_log()  # not in the task, so that a cancelled call writes no key
     entering = asyncio.create_task(_enter(caller, operation, prefix, put))
     async with _leave_on_error(caller, prefix, entering):
         await asyncio.wait([entering])  # it goes on if this call is cancelled
@@ -305,14 +307,15 @@ def _leader_test(caller: EtcdCaller, request: Proto) -> Compare:
 
 
 async def _grant(caller: EtcdCaller, lease: int) -> int:
-    with caller.audited("grant"):
+    async with caller.audited("grant"):
         return (await caller.space.grant(DEFAULT_TTL_S, lease)).id
 
 
 async def _write(caller: EtcdCaller, operation: str, put: PutKey, txn: Txn) -> TxnResult:
-    """Execute a transaction whose only change is this put."""
+    """Execute a transaction whose only change is this put. Call `wait_for_log` first."""
+    size_bytes = len(put.key) + len(put.value)
     try:
-        with caller.audited(operation, put.key, size_bytes=len(put.key) + len(put.value)):
+        async with caller.audited(operation, put.key, size_bytes=size_bytes, has_waited=True):
             result = await caller.space.txn(txn, within=caller.lease_prefixes())
             note_outcomes(caller, txn, result.outcomes)
             return result

@@ -87,7 +87,7 @@ async def _act(controls: Controls, request: Request, caller: Caller) -> Response
         controls.check(action, names)
     except ConfigurationError as error:
         raise HttpError(400, str(error)) from error
-    caller.require_log()
+    await caller.wait_for_log()
     try:
         await asyncio.to_thread(controls.run, action, names)
     except (RaftudpError, OSError) as error:

@@ -34,7 +34,7 @@ _COPIES_STAY: Final = (
 async def _new_code(request: Request, caller: Caller) -> Response:
     Query(request)
     _require_token(request)
-    caller.require_log(is_urgent=True)
+    await caller.wait_for_log(is_urgent=True)
     code = await shared_of(request).sign_in.new_code(caller.identity)
     caller.audit("code")
     url = sign_in_url(public_url(request), code)
@@ -54,7 +54,7 @@ async def _sign_in(request: Request) -> Response:
         raise HttpError(400, 'the code is a text: write {"code": "CODE"}')
     cookie = await sign_in.new_cookie(identity)
     caller = caller_of(request, identity)
-    caller.require_log(is_urgent=True)
+    await caller.wait_for_log(is_urgent=True)
     caller.audit("sign-in")
     response = await _describe(request, caller)
     response.set_cookie(
