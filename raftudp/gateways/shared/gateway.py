@@ -31,6 +31,8 @@ from raftudp.version import __version__
 
 MONITOR_INTERVAL_S: Final = 1.0
 RESTART_PAUSE_S: Final = 5.0
+STOP_LOG_WAIT_S: Final = 1.0
+"""How long changes may still wait for the log's reader after a stop has begun."""
 
 
 class Gateway:
@@ -80,16 +82,40 @@ class Gateway:
         """As the latest leader has named it. When it changes, data may have been lost."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._is_closed = False
+        self._log_timeouts: set[asyncio.Timeout] = set()
+        self._may_wait_for_log = True
         if settings.users_file is not None:
             users = self.authenticator.users
             self.watch_files("users_file", users.files, self.authenticator.read_users_file)
         self.keep_running(self._monitor)
         self.keep_running(self._check_files)
+        self.keep_running(self._end_log_waits)
 
     @property
     def is_log_stalled(self) -> bool:
         """Whether a line has waited for the log's reader longer than a change would."""
         return self.log.is_stalled(self.settings.timeout_s)
+
+    async def drain_log(self, timeout_s: float) -> None:
+        """Wait until the log's earlier lines are written.
+
+        Raises TimeoutError after `timeout_s`, or `STOP_LOG_WAIT_S` after a stop has begun.
+        """
+        async with asyncio.timeout(timeout_s if self._may_wait_for_log else 0) as timeout:
+            self._log_timeouts.add(timeout)
+            try:
+                await self.log.drain()
+            finally:
+                self._log_timeouts.remove(timeout)
+
+    async def _end_log_waits(self) -> None:
+        """End the waits of `drain_log` during a stop, which a hung log would otherwise delay."""
+        await self.stopping.wait()
+        await asyncio.sleep(STOP_LOG_WAIT_S)
+        self._may_wait_for_log = False
+        for timeout in self._log_timeouts:
+            if not timeout.expired():
+                timeout.reschedule(asyncio.get_running_loop().time())
 
     def start_task(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Run this in the background, until the gateway ends at the latest."""

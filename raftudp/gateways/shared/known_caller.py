@@ -38,6 +38,7 @@ class KnownCaller:
         self._connection = connection
         self._confirmed_us = boot_us()
         self._executed: tuple[tuple[bytes, ...], int] | None = None
+        self._log_deadline_s: float | None = None
         self.may_have_changed = False
         """Whether a change was made, or may still be made."""
         self.finishes_changes = False
@@ -62,15 +63,17 @@ class KnownCaller:
         """Wait until the log's reader has taken the earlier lines. Returns the seconds waited.
 
         The request is refused after the gateway's timeout, or after `wait_s` if that is longer.
+        The first wait of a request sets the deadline for its later ones.
         """
         gateway = self._gateway
         if not gateway.log.is_behind(is_urgent=is_urgent):
             return 0.0
         clock = asyncio.get_running_loop().time
         began_s = clock()
+        if self._log_deadline_s is None:
+            self._log_deadline_s = began_s + max(gateway.settings.timeout_s, wait_s)
         try:
-            async with asyncio.timeout(max(gateway.settings.timeout_s, wait_s)):
-                await gateway.log.drain()
+            await gateway.drain_log(self._log_deadline_s - began_s)
         except TimeoutError:
             raise LogStalled(503, STALLED) from None
         await self.confirm()  # the token may have ended meanwhile

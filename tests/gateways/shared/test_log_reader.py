@@ -104,6 +104,50 @@ def test_a_request_is_refused_when_its_time_is_over(world: World, reader: Reader
     assert http("GET /v1/keys/a").status == 404
 
 
+@pytest.mark.parametrize(("pause_s", "status"), [(0.5, 200), (1.5, 503)])
+def test_a_stop_shortens_the_wait(
+    world: World, reader: Reader, pause_s: float, status: int
+) -> None:
+    http = world.gateway()
+    reader.pause()
+    calls = [http.begin("PUT /v1/keys/a")]
+    let_pass(world, 2)
+    http.gateway.stopping.set()
+    let_pass(world, pause_s)
+    calls.append(http.begin("PUT /v1/keys/b"))
+    let_pass(world, 0.2)
+    reader.catch_up()
+    assert [call.answer().status for call in calls] == [status, status]
+    reader.catch_up()
+    assert reader.text.count(b'"audit"') == (2 if status == 200 else 0)
+
+
+def test_the_wait_for_the_log_is_part_of_the_wait_for_a_lock(world: World, reader: Reader) -> None:
+    http = world.gateway()
+    http("POST /v1/locks/job?ttl=600")
+    reader.pause()
+    began_s = world.loop.time()
+    lock = http.begin("POST /v1/locks/job?wait=30")
+    let_pass(world, 20)
+    reader.catch_up()
+    assert lock.answer().status == 409
+    assert 29 < world.loop.time() - began_s < 40  # the clock is simulated
+
+
+def test_the_waits_of_one_call_share_its_timeout(world: World, reader: Reader) -> None:
+    client = RawClient(world, serve(world))
+    reader.pause()
+    lock = begin(client, "Lock", name=b"n")  # it waits before the grant and before the put
+    let_pass(world, 7)
+    world.log.info("filler", message="x" * MIB)
+    while world.log._backlog.delay_s() > 1:
+        reader.read()
+    let_pass(world, 7)
+    reader.catch_up()
+    assert error(client, lock) == f"raftudp: {STALLED}"
+    assert b'"grant"' in reader.text
+
+
 def test_a_change_does_not_wait_for_later_lines(world: World, reader: Reader) -> None:
     http = world.gateway()
     reader.pause()
