@@ -11,6 +11,7 @@ BRIEF_RUNS = {
     f"performance.ceilings {ONCE}": "reads, etcd's API",
     f"performance.compare api-read-different http-write {ONCE}": f"(?s)({RATES}.*){{2}}",
     f"performance.compare threads-read-1MB asyncio-write-64B {ONCE}": RATES,
+    f"performance.compare planned-stop {ONCE}": r"quiet_watch_ms +\| +\d[^|]+\| +\d",
     f"performance.compare mirror-read {ONCE}": RATES,
     f"performance.compare release-steady release-watch {ONCE}": f"(?s)({RATES}.*){{2}}",
     f"performance.compare release-serial {ONCE}": RATES,

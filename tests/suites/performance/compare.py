@@ -30,6 +30,7 @@ from tests.suites.performance.comparison import (
     gateways,
     locks,
     lossy_links,
+    planned_stop,
     queues,
     restores,
 )
@@ -51,6 +52,7 @@ GROUPS = (
     gateways.RELEASE_GROUP,
     *clients.GROUPS,
     failover.GROUP,
+    planned_stop.GROUP,
     *lossy_links.GROUPS,
     *footprint.GROUPS,
     restores.GROUP,

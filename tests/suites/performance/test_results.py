@@ -193,3 +193,11 @@ def test_a_round_ends_at_the_alarm_of_its_time_limit() -> None:
 
     with pytest.raises(AbsentError, match="took longer"):
         alternate(Pair(None, None), hang, lambda *_: True, 1, limit_s=10_000)
+
+
+def test_a_load_that_is_measured_again_does_not_change_the_versions_of_others() -> None:
+    old = measured(RATE, [1, 2])._replace(versions=["previous release 1"])
+    new = measured(RATE, [1, 2], "second")._replace(versions=["previous release 2"])
+    page = " ".join(page_text({"release-write-one": old, "release-jobs": new}).split())
+    assert "on first machine. Versions: previous release 1." in page
+    assert "on second machine: jobs of 8 workers. Versions: previous release 2." in page

@@ -39,19 +39,19 @@ class EtcdFailover(Etcd):
     def fail_over(self) -> float:
         place = self._clients.index(find_leader(self._clients))
         follower = self._clients[place - 1]
-        _write(follower)
+        write_to_member(follower)
         began_s = time.monotonic()
         self._processes[place].kill()
         self._processes[place].wait()
-        _write(follower)
+        write_to_member(follower)
         took_s = time.monotonic() - began_s
         self.start_member(place)
         self._processes[place] = self._processes.pop()
-        _write(self._clients[place])
+        write_to_member(self._clients[place])
         return took_s
 
 
-def _write(member: str) -> None:
+def write_to_member(member: str) -> None:
     for _ in until_timeout(0.005):
         with (
             suppress(OSError, HTTPException),

@@ -89,13 +89,20 @@ def _write(loss_percent: float, writers: Callers, seconds: float) -> Values:
     return values | {"slowest_ms": fmean(sorted_s[len(sorted_s) * 95 // 100 :]) * 1e3}
 
 
-def _one_caller(operation: str, link: Link, times: int, callers: Callers, seconds: float) -> Values:
+def _one_caller(
+    operation: str,
+    link: Link,
+    times: int,
+    callers: Callers,
+    seconds: float,
+    loss_percent: float = 1,
+) -> Values:
     """Both sides make equally many operations, so that they meet about as many losses."""
     hosts = callers.hosts
     hosts.set_links(link)
     task = callers.begin("one_caller", operation=operation, times=ceil(times * seconds))
     hosts.result_of(task)
-    hosts.set_links(link._replace(loss_percent=1))
+    hosts.set_links(link._replace(loss_percent=loss_percent))
     hosts.tell(task)
     sorted_s = hosts.result_of(task)
     slowest_s = sorted_s[len(sorted_s) * 98 // 100 :]
@@ -127,6 +134,10 @@ GROUPS = (
             "loss-watch": partial(_one_caller, "watch", LOCAL, 200),
             "loss-lock": partial(_one_caller, "lock", LOCAL, 100),
             "loss-distant-watch": partial(_one_caller, "watch", LINK, 100),
+            "heavy-loss-put": partial(_one_caller, "put", LOCAL, 400, loss_percent=5),
+            "heavy-loss-get": partial(_one_caller, "get", LOCAL, 400, loss_percent=5),
+            "heavy-loss-watch": partial(_one_caller, "watch", LOCAL, 200, loss_percent=5),
+            "heavy-loss-lock": partial(_one_caller, "lock", LOCAL, 100, loss_percent=5),
         },
     ),
     Group(

@@ -167,17 +167,21 @@ def _winner(verdict: Verdict, other: str, ours: str = "raftudp") -> str:
 def _circumstances(section: Section, results: Results) -> list[str]:
     """A paragraph for each run that the rows are from. The largest run does not list its rows."""
     titles = defaultdict(list)
+    versions: defaultdict[str, set[str]] = defaultdict(set)
     for row in section.rows:
         if one := results.get(row.load):
             run = f"at commit {one.commit} with `--seconds {one.seconds:g}` on {one.machine}"
             titles[run].append(row.title)
+            versions[run].update(one.versions)
     if not titles:
         return []
     usual, *others = sorted(titles, key=lambda run: -len(titles[run]))
-    loads = [results[row.load] for row in section.rows if row.load in results]
-    versions = ", ".join(sorted({version for one in loads for version in one.versions}))
-    exceptions = [f"These were measured {run}: {'; '.join(titles[run])}." for run in others]
-    return [*map(_wrapped, [f"Measured {usual}. Versions: {versions}.", *exceptions])]
+    texts = {usual: f"Measured {usual}."}
+    texts |= {run: f"These were measured {run}: {'; '.join(titles[run])}." for run in others}
+    return [
+        _wrapped(f"{text} Versions: {', '.join(sorted(versions[run]))}.")
+        for run, text in texts.items()
+    ]
 
 
 def _wrapped(text: str, indent: str = "") -> str:

@@ -153,6 +153,23 @@ SECTIONS = (
         (Row("failover", "time until the next write", "time_s", "pause after the leader dies"),),
     ),
     Section(
+        "Planned stop",
+        "The leader gets SIGTERM, once in each round, while a client writes a key every 10 ms. A"
+        " pause is the time between two answers or two changes, so it is about 10 ms without a"
+        " stop. The key of the quiet watch is written once, when the leader's process has ended."
+        " Its delay counts from the start of that write.\n\n"
+        "The writer and each watch have their own asyncio client, in one Python process. etcd's"
+        " clients use grpcio, are connected to all members, and begin at a follower."
+        " This favours etcd's watches, because their connections stay open. Its clients go to the"
+        " next member at once after an error, or when a write has had no answer for 50 ms. Unlike"
+        " in raftudp, such a write can be applied twice. A watch resumes after its last change.",
+        (
+            Row("planned-stop", "longest pause of the writes", "put_ms"),
+            Row("planned-stop", "longest pause of a watch of that key", "watch_ms"),
+            Row("planned-stop", "delay of a quiet watch after the next write", "quiet_watch_ms"),
+        ),
+    ),
+    Section(
         "One caller under loss",
         "One Python caller uses emulated links that all lose 1% of their packets. Only those of the"
         " last row have a delay. A round has 400 calls, 200 changes for the local watch, and 100"
