@@ -20,6 +20,7 @@ from raftudp.core.consensus.messages import AddressedMessage
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.formats.wire.client_messages import Request
 from raftudp.server.replica.received import AnswerTo, ReceivedRequest
+from raftudp.server.runtime.stopping.graceful_shutdown import ANNOUNCEMENT_US, GracefulShutdown
 from tests.in_memory_async_client import InMemoryAsyncClient, InMemoryLink
 from tests.in_memory_cluster import InMemoryCluster, Node
 
@@ -79,6 +80,25 @@ class TimedNetwork:
     def client(self, servers: Sequence[str] = ()) -> InMemoryAsyncClient:
         self._clients.append(_Client(self, servers))
         return self._clients[-1]
+
+    def stop(self, node: Node) -> None:
+        """Begin to stop a replica, with the steps that its event loop takes after SIGTERM."""
+        cluster, replica = self.cluster, node.replica
+        shutdown = GracefulShutdown(cluster.now_us, 10**7, leaves=False, peers=cluster.nodes)
+
+        def take_step() -> None:
+            status = replica.status(cluster.now_us)
+            if shutdown.should_announce_end(status):
+                replica.announce_end(cluster.now_us)
+                self.loop.call_later(ANNOUNCEMENT_US / 1e6, cluster.cut_off.add, node.name)
+            else:
+                if shutdown.should_transfer_leadership(status, cluster.now_us):
+                    replica.transfer_leadership(cluster.now_us)
+                self.loop.call_later(0.005, take_step)
+            self.iterate(node)
+
+        replica.ask_to_stop(cluster.now_us, leaves=False)
+        take_step()
 
     def carry(
         self, path: object, message: object, deliver: Callable[..., None], *args: Any

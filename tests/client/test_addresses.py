@@ -220,3 +220,21 @@ def test_the_oldest_of_very_many_servers_is_forgotten() -> None:
     assert addresses.address_of("one:6000", 0) is None
     addresses.end_all()
     assert addresses.address_of("one:6000", 0) == ("10.0.0.1", 6000)
+
+
+def test_a_reported_address_replaces_that_of_dns_only_if_it_answers() -> None:
+    """DNS keeps giving the old address. That one is tried again when the server falls silent."""
+    old, new = ("10.0.0.1", 6000), ("10.0.0.2", 6000)
+    addresses = ScriptedAddresses({"one": [old], "10.0.0.2": [new]})
+    addresses.address_of("one:6000", 0)
+    addresses.end_all()
+    addresses.take_report("one:6000", "10.0.0.2:6000", "other:6000")
+    addresses.refresh()
+    assert addresses.address_of("one:6000", 0) == old and not addresses.moved
+    addresses.use_spare(addresses.spares_to_try.pop("one:6000"))
+    assert addresses.server_of(new) == "one:6000" and addresses.moved == {"one:6000"}
+    addresses.fell_silent(["one:6000"], LOOK_UP_US)
+    addresses.end_all()
+    assert addresses.address_of("one:6000", 0) == new
+    addresses.use_spare(addresses.spares_to_try.pop("one:6000"))
+    assert addresses.address_of("one:6000", 0) == old

@@ -202,3 +202,12 @@ def test_a_refusal_counts_at_both_addresses_of_a_server() -> None:
     search.search.refused(search.server(1), RefusalReason.NOT_LEADER, hint, SECOND)
     assert search.search.leader is None
     assert search.asked[-1][0] == "host-2"
+
+
+def test_a_longer_form_of_a_given_name_is_the_same_server() -> None:
+    """The other replicas are asked for its address in their own form."""
+    roster, long = Roster(("ss-0.ss-service:6000",)), "ss-0.ss-service.raft.svc:6000"
+    server = roster.locate(LeaderHint("ss-0", long))
+    assert [*roster.servers.values()] == [server] and server.member_address == long
+    roster.resolution_problem = lambda _: "DNS does not know it"
+    assert roster.locate(LeaderHint("ss-0", long)).address == long

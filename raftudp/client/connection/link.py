@@ -32,6 +32,8 @@ from raftudp.errors import NotDone, RemoteError
 from raftudp.formats.wire.batches import decrypt_batch, encrypt_requests
 from raftudp.formats.wire.client_messages import (
     PROBE,
+    Hello,
+    HelloAnswer,
     Part,
     PartsArrived,
     RefusalReason,
@@ -53,6 +55,7 @@ from raftudp.limits import (
     DATAGRAM_BYTES_MINIMUM,
     DATAGRAMS_PER_WAKEUP,
     IDENTIFIER_BYTES,
+    INTEGER_MAXIMUM,
     LARGE_DATAGRAM_BYTES,
 )
 from raftudp.system.network.addresses import look_up_for, start_thread
@@ -61,6 +64,9 @@ from raftudp.system.network.udp import Datagram, SocketAddress, UdpSocket
 
 HELD_MAXIMUM: Final = 64
 """Requests that are kept until their server's name is resolved for the first time."""
+
+SPARE_HELLO: Final = Hello(INTEGER_MAXIMUM)
+"""The question to a spare address (see `server_addresses`). The session never uses this number."""
 
 WRITES_AT_A_TIME: Final = 100
 """When this many operations wait to be sent, they are sent at once. The servers then work on them
@@ -271,15 +277,24 @@ class Link:
             return
         for reported in session.address_requests.take_reported():
             self._addresses.take_report(*reported)
-        outgoing = session.take_outgoing(time_us)
+        held: list[Outgoing] = []
         if self._addresses.refresh():
-            outgoing = self._held + outgoing
-            self._held = []
-        wanted = self._send(outgoing, time_us)
-        silent = session.roster.take_newly_silent()
-        if silent:
-            self._addresses.fell_silent(silent, time_us)
-            wanted |= {server for server in silent if self._addresses.is_reported(server)}
+            held, self._held = self._held, []
+        while self._addresses.moved:
+            session.note_moved(self._addresses.moved.pop(), time_us)
+        unresolved = self._send(held + session.take_outgoing(time_us), time_us)
+        if unresolved or session.roster.maybe_moved or self._addresses.spares_to_try:
+            self._look_for_addresses(unresolved, time_us)
+
+    def _look_for_addresses(self, unresolved: set[str], time_us: int) -> None:
+        """Ask DNS and the other replicas where the silent and the `unresolved` servers are."""
+        session, addresses = self.session, self._addresses
+        addresses.fell_silent(session.roster.take_newly_silent(), time_us)
+        while addresses.spares_to_try:
+            hello = [((addresses.spares_to_try.popitem()[1], None), SPARE_HELLO)]
+            self.socket.send_batch(encrypt_requests(self._encryptor, self._identity, hello))
+        wanted = unresolved.union(filter(addresses.has_name, session.roster.maybe_moved))
+        session.roster.maybe_moved.clear()
         if wanted:
             for server in sorted(wanted):
                 session.address_requests.ask(server, time_us)
@@ -296,6 +311,11 @@ class Link:
             return False
         if session.take_usual_answer((sender, process, cluster), answer, time_us):
             return True
+        if type(answer) is HelloAnswer and answer.request == SPARE_HELLO.request:
+            # Behind NAT, a private address can lead to another cluster.
+            if cluster is None or session.cluster_id in (None, cluster.cluster_id):
+                self._addresses.use_spare(address)
+            return False
         server = self._addresses.server_of(address)
         if type(answer) is Part and answer.transfer >= PROBE:
             requests = [((address, None), probe_arrived(answer))]

@@ -1,8 +1,13 @@
 """The addresses of the servers. Names are resolved on another thread.
 
 A name can have several addresses. The client uses one until its server stops answering. Then it
-uses the next one and resolves the name again, because the server may have moved. While a name can't
-be resolved, the client uses the address that another server reports.
+uses the next one and resolves the name again, because the server may have moved.
+
+Other replicas can report a server's address too. The client uses that address at once if the name
+can't be resolved. Otherwise either may be wrong: a cache of DNS keeps the address of a deleted pod,
+and behind NAT only the address from DNS works. So while the server is silent, the client sends a
+Hello to the *spare* address, which is the one not in use, and changes to it if it answers. No other
+request goes to both addresses, because a write must not arrive twice.
 """
 
 import os
@@ -86,7 +91,9 @@ class _ServerAddress:
         self.addresses: list[SocketAddress] = []
         """The client uses the first one."""
         self.is_reported = False
-        """Whether another server reported them, because the name could not be resolved."""
+        """Whether another server reported them. Otherwise they come from DNS."""
+        self.spare: list[SocketAddress] = []
+        """The addresses from the other source: from DNS if `is_reported`, or else from a report."""
         self.problem = NOT_ANSWERED
         """Why the name has no address, if known."""
         self.is_loopback = False
@@ -111,6 +118,10 @@ class ServerAddresses:
         """By host and port."""
         self._found: deque[_Found] = deque()
         """Other threads add to it, `refresh` empties it. That is safe for a deque."""
+        self.spares_to_try: dict[str, SocketAddress] = {}
+        """By server: the spare addresses that must get a Hello. The link empties it."""
+        self.moved: set[str] = set()
+        """The servers whose address in use was replaced. The link empties it."""
 
     def address_of(self, server: str, now_us: int) -> SocketAddress | None:
         """The address to which requests for a server are sent. None if it is not known yet."""
@@ -141,10 +152,14 @@ class ServerAddresses:
         place = self._places.get(server)
         return place is not None and place.is_reported
 
-    def take_report(self, server: str, address: str, reporter: str) -> None:
-        """Use an address that another server reported, unless the name was resolved."""
+    def has_name(self, server: str) -> bool:
+        """Whether the server is known by a host name, so that its IP address can change."""
         place = self._places.get(server)
-        if place is None or place.is_fixed or (place.addresses and not place.is_reported):
+        return place is not None and not place.is_fixed
+
+    def take_report(self, server: str, address: str, reporter: str) -> None:
+        """Record an address that another server reported. `refresh` processes it."""
+        if not self.has_name(server):
             return
         host, port = parse_host_port(address)
         if _is_numeric(host):
@@ -154,21 +169,37 @@ class ServerAddresses:
             self._found.append(_Found(server, addresses, is_reported=True))
 
     def fell_silent(self, servers: Iterable[str], now_us: int) -> None:
-        """Called when these servers did not answer: use their next addresses, and resolve their
-        names again.
+        """Called when these servers did not answer: try their spare addresses, use their next
+        ones, and resolve their names again.
         """
         for server in servers:
             place = self._places.get(server)
-            if place is None or place.is_under_way or place.is_fixed:
+            if place is None or place.is_fixed:
+                continue
+            self._try_spare(server, place)
+            if place.is_under_way:
                 continue
             if place.asked_us is None or now_us - place.asked_us >= LOOK_UP_US:
                 self._use(server, place, place.addresses[1:] + place.addresses[:1])
                 self._ask(server, now_us)
 
+    def _try_spare(self, server: str, place: _ServerAddress) -> None:
+        if place.spare:
+            place.spare.append(address := place.spare.pop(0))
+            if address != place.addresses[0]:
+                self.spares_to_try[server] = address
+
+    def use_spare(self, address: SocketAddress) -> None:
+        """Change to a spare address, because a replica has answered the Hello that went there."""
+        for server, place in self._places.items():
+            if address in place.spare and address != place.addresses[0]:
+                answering_first = sorted(place.spare, key=lambda one: one != address)
+                self._replace(place, _Found(server, answering_first, "", not place.is_reported))
+
     @property
     def has_news(self) -> bool:
-        """Whether `refresh` has something to process."""
-        return bool(self._found)
+        """Whether `refresh` has something to process, or a server has `moved`."""
+        return bool(self._found or self.moved)
 
     def refresh(self) -> bool:
         """Process the results of lookups. Returns whether there were any."""
@@ -215,13 +246,26 @@ class ServerAddresses:
             return [], str(error)
 
     def _take(self, place: _ServerAddress, found: _Found) -> None:
-        """Use the result of a lookup. If it has no address, the old ones stay in use."""
+        """Process a lookup or a report. If it has no address, the old ones stay in use."""
         if not found.addresses:
             place.problem = found.problem
-            return
-        place.is_reported = found.is_reported
-        if set(found.addresses) != set(place.addresses):
-            self._use(found.server, place, found.addresses)
+        elif found.is_reported and place.addresses and not place.is_reported:
+            if found.addresses != place.spare:
+                place.spare = found.addresses
+                self._try_spare(found.server, place)
+        else:
+            # An unchanged answer of DNS must not displace the reported address that replaced it.
+            known = place.addresses if found.is_reported == place.is_reported else place.spare
+            if set(found.addresses) != set(known):
+                self._replace(place, found)
+
+    def _replace(self, place: _ServerAddress, found: _Found) -> None:
+        """Use these addresses. If those in use are from the other source, they become the spare."""
+        if place.addresses and place.addresses[0] != found.addresses[0]:
+            self.moved.add(found.server)
+        if found.is_reported != place.is_reported:
+            place.spare, place.is_reported = list(place.addresses), found.is_reported
+        self._use(found.server, place, found.addresses)
 
     def _use(self, server: str, place: _ServerAddress, addresses: list[SocketAddress]) -> None:
         for address in place.addresses:

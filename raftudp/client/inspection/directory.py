@@ -11,7 +11,7 @@ from raftudp.diagnosis.advice import SILENT_ADVICE
 from raftudp.diagnosis.reports import failure_report
 from raftudp.errors import ClientError, InvalidRequest, NoAnswer, NotDone
 from raftudp.formats.wire.client_messages import Status, StatusAnswer
-from raftudp.system.network.addresses import is_short_form
+from raftudp.system.network.addresses import is_same_server
 
 SILENT_TIMEOUT_S = 0.3
 """The timeout of a status request to a server that did not answer the last one."""
@@ -70,7 +70,7 @@ class Directory:
         length of the domain name. Otherwise a silent server would be reported twice.
         """
         for server in self.servers:
-            if is_short_form(server, address) or is_short_form(address, server):
+            if is_same_server(server, address):
                 return server
         return address
 

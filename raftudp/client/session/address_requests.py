@@ -1,7 +1,7 @@
-"""Asks reachable servers for the IP addresses of servers whose names can't be resolved here.
+"""Asks reachable servers for the IP addresses of servers that this client can't reach by name.
 
-Members know each other by names that a client may not be able to resolve, for example in another
-namespace of Kubernetes, or while DNS does not answer.
+A client may not be able to resolve the name of a member, for example in another namespace of
+Kubernetes. Or a cache of DNS may still give the address that the member had before its restart.
 """
 
 from collections import OrderedDict
@@ -15,7 +15,7 @@ from raftudp.formats.wire.client_messages import AddressAnswer, AddressRequest
 K = TypeVar("K")
 V = TypeVar("V")
 
-ASK_US: Final = 500_000
+ASK_US: Final = 250_000
 """The shortest time between two requests for the same address."""
 ASKED_AT_A_TIME: Final = 3
 REQUESTS_REMEMBERED_MAXIMUM: Final = 64
@@ -48,15 +48,21 @@ class AddressRequests:
         asked_us = self._asked_us.get(server)
         if asked_us is not None and now_us - asked_us < ASK_US:
             return
+        servers = self._requests.roster.servers
+        wanted = servers.get(server)
+        # A new client first waits for DNS. After a timeout, it also asks servers that it has not
+        # tried yet.
+        is_silent = wanted is not None and wanted.unanswered_count > 0
         answering = [
             known
-            for known in self._requests.roster.servers.values()
+            for known in servers.values()
             if known.address != server
-            and known.answered_us is not None
+            and (known.answered_us is not None or is_silent)
             and not known.unanswered_count
         ]
         answering.sort(key=lambda known: known.answered_us or 0, reverse=True)
-        message = partial(AddressRequest, server=server)
+        # Replicas up to 0.11.2 know a member only by the exact form of its address.
+        message = partial(AddressRequest, server=wanted.member_address if wanted else server)
         for known in answering[:ASKED_AT_A_TIME]:
             number = self._requests.send_once(known.address, message, now_us)
             _remember(self._asked, number, server)

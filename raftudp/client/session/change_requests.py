@@ -7,6 +7,10 @@ does not have the changes, the next one is asked. If its answer is late, it is a
 status. A replica that gives it is busy, and the session stays with it: moving on would spread the
 overload.
 
+When a replica announces its end or falls silent, the others may have new addresses too, as in a
+rollout. So the search for the leader runs, which asks three servers at once, and the watches go to
+a server that has answered since then.
+
 The watches of etcd's API and of a queue's first idle worker prefer the leader in any session.
 
 A large revision comes in many answers of one replica. They are joined here, so callers see only
@@ -61,6 +65,10 @@ SHORT_MARGIN_US: Final = 1_000
 """Like `MARGIN_US`, for the first repetition, which finds out whether the replica still runs."""
 PROBE_INTERVAL_US: Final = 50_000
 """Requests that are sent within this time share one question for the server's status."""
+MOVE_US: Final = 10_000
+"""How long a watch still waits for the server that it chose after the search has found another one.
+Without this wait, all clients would go to the server that answers first.
+"""
 REQUESTS_PER_BURST: Final = 128
 BURST_INTERVAL_US: Final = 10_000
 """A replica does not acknowledge a request that waits for changes. So the clock limits how fast
@@ -106,6 +114,10 @@ class WatchedServers:
         """By address: when the server was last asked for its status."""
         self._silent_us: dict[str, int] = {}
         """By address: when it was last found that the server does not answer that either."""
+        self._lost_us = 0
+        """When a watched server last announced its end, or fell silent."""
+        self.searching: dict[PendingChanges, KnownServer] = {}
+        """The requests that wait for a server which has not answered since then."""
         self.leaving: dict[tuple[ReadChanges, int], PendingChanges] = {}
         """The first requests since the latest `flush`, by what they ask and their timeout. None
         has left yet, so its answer is recent enough for an equal request too.
@@ -141,7 +153,37 @@ class WatchedServers:
         """Called when the server has answered neither a request for changes nor the question for
         its status.
         """
+        if not self.is_silent(server):
+            self._lost_us = now_us
         self._silent_us[server.address] = now_us
+
+    def note_end(self, server: KnownServer, now_us: int) -> None:
+        """Move all watches away from a server that has announced its end."""
+        self._lost_us = now_us
+        for request in self._requests:
+            if isinstance(request, PendingChanges):
+                request.leave(server)
+        if self.current is server:
+            self.current = None
+        if self.failed_leader is server:  # its next process deserves a new try
+            self.failed_leader = None
+
+    def is_confirmed(self, server: KnownServer) -> bool:
+        """Whether the server has answered since the session last lost a watched server."""
+        return (server.answered_us or 0) >= self._lost_us and server.ended_process is None
+
+    def note_hello(self, found: KnownServer, now_us: int) -> None:
+        """Soon move the `searching` requests to a server that has answered the search."""
+
+        def move(_now_us: int) -> None:
+            for request, server in list(self.searching.items()):
+                if self.is_confirmed(server):
+                    del self.searching[request]
+                elif self.is_confirmed(found) and request.may_ask(found):
+                    request.leave(server)
+
+        if self.searching:
+            self._timers.schedule(now_us + MOVE_US, move)
 
     def is_silent(self, server: KnownServer) -> bool:
         """Whether the server has answered nothing since `note_silence`."""
@@ -205,6 +247,25 @@ class PendingChanges(PendingRequest):
         first._equals.append(self)
         return True
 
+    @property
+    def waits_for_leader(self) -> bool:
+        """Whether the search must go on, because it also finds a server for this request."""
+        server = self._watched.searching.get(self)
+        return server is not None and not self._watched.is_confirmed(server)
+
+    def leader_changed(self) -> None:
+        """Do nothing: any server will do, and `WatchedServers.note_hello` moves the request."""
+
+    def may_ask(self, server: KnownServer) -> bool:
+        """Whether the server has not failed this request in the current round."""
+        return server.address not in self.avoided and server.address not in self.without_changes
+
+    def leave(self, server: KnownServer) -> None:
+        """Ask another server, if this request waits for the given one."""
+        if self._is_asking(server):
+            self._avoid(server)
+            self.repeat()
+
     def extend_deadline(self, now_us: int, /) -> bool:
         if self._first is None:
             self._is_time_over = True
@@ -225,6 +286,7 @@ class PendingChanges(PendingRequest):
 
     def drop(self, *, is_answered: bool = False) -> None:
         super().drop(is_answered=is_answered)
+        self._watched.searching.pop(self, None)
         self._release_equals()
 
     def _release_equals(self) -> None:
@@ -255,6 +317,9 @@ class PendingChanges(PendingRequest):
         request = self._message(wait_ms)
         delivery = self.requests.transport.send(server.address, request, now_us, wanted.cluster)
         probed_us = None if answers else watched.probe(server, now_us)
+        if not answers and not watched.is_confirmed(server):
+            watched.searching[self] = server
+            self.requests.search.verify(now_us)
         self.tries += 1
         self._due_us = self._due_us or now_us + wait_ms * 1_000
         is_first_repetition = self._late_count == 1 and self.tries == 2
@@ -321,10 +386,11 @@ class PendingChanges(PendingRequest):
             return current
         possible = [s for s in roster.servers.values() if s.address not in useless]
         if not possible:
-            members = [roster.server_at(address) for address in roster.members]
+            members = [roster.member_at(address) for address in roster.members]
             possible = [s for s in members if s.address not in useless]
-        answering = [s for s in possible if s.unanswered_count == 0]
-        return self._watched.random.choice(answering or possible) if possible else None
+        answering = [s for s in possible if s.is_answering]
+        confirmed = [s for s in answering if self._watched.is_confirmed(s)]
+        return self._watched.random.choice(confirmed or answering or possible) if possible else None
 
     def _preferred_leader(self) -> KnownServer | None:
         wanted, watched, search = self.wanted, self._watched, self.requests.search
@@ -359,6 +425,7 @@ class PendingChanges(PendingRequest):
         if self._leader is server:
             self._watched.failed_leader = server
         self.avoided.add(server.address)
+        self._watched.searching.pop(self, None)
         self._late_at, self._late_count = None, 0
         self.stop_waiting()
         if self._held:  # only the same replica can continue within a revision
@@ -482,7 +549,7 @@ class PendingChanges(PendingRequest):
         server = self._late_at or self._leader or self._watched.current
         if server is None or self.overloaded_server or self._watched.is_silent(server):
             return False
-        if server.address in self.avoided or server.address in self.without_changes:
+        if not self.may_ask(server):
             return False
         return (server.answered_us or -1) > max(self.submitted_us, self._due_us)
 

@@ -60,6 +60,7 @@ from raftudp.core.store.keys.commands import Increment, PlainPut, Txn
 from raftudp.diagnosis.places import NOWHERE, Places
 from raftudp.errors import ClientError, NoAnswer, NotDone
 from raftudp.formats.wire.client_messages import (
+    ALL_WATCHES,
     AddressAnswer,
     Answer,
     Ask,
@@ -368,6 +369,11 @@ class Session:
                 self._search.receive_refusal(number, answer.reason, now_us)
         if server := self.roster.server_of(source):
             self.roster.note_refusal(server, answer.reason, answer.leader)
+            if ALL_WATCHES in answer.requests and server.ended_process is None:
+                self.roster.note_end(server, source.process)
+                self._search.refused(server, answer.reason, answer.leader, now_us)
+                if self._watched is not None:
+                    self._watched.note_end(server, now_us)
         self._pass_refusal(source, answer, now_us)
 
     def _pass_refusal(
@@ -391,8 +397,20 @@ class Session:
         if answer.is_open:
             self._served(source)
         self._search.receive(server, source, answer, now_us)
+        if self._watched is not None:
+            self._watched.note_hello(server, now_us)
         if not answer.leader.name:
             self._member_discovery.has_no_leader(server)
+
+    def note_moved(self, address: str, now_us: int) -> None:
+        """Repeat the unanswered questions to a server that has another IP address now."""
+        if (server := self.roster.servers.get(address)) is None:
+            return
+        self._search.note_moved(server, now_us)
+        for request in self._requests:
+            timer = request.response_timer
+            if isinstance(request, PendingQuestion) and timer and timer.server is server:
+                request.enqueue()
 
     def _served(self, source: AnswerSource) -> None:
         """Record that the source's cluster accepts clients in this recovery epoch."""

@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterator
 from random import Random
 from typing import Final, NamedTuple, TypeAlias
 
-from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
-from raftudp.client.session.timers import RoundTrips, Timer, Timers, retry_us
+from raftudp.client.session.roster import OUTDATED_US, AnswerSource, KnownServer, Roster
+from raftudp.client.session.timers import RETRY_US_MINIMUM, RoundTrips, Timer, Timers, retry_us
 from raftudp.diagnosis.failed_request import Condition
 from raftudp.formats.wire.client_messages import Hello, HelloAnswer, LeaderHint, RefusalReason
 
@@ -26,9 +26,16 @@ milliseconds. If answers take longer, rounds are further apart.
 SLOWER_US_PER_ROUND: Final = 10_000
 SLOW_ROUND_US_MAXIMUM: Final = 500_000
 """If an election takes seconds, for example with slow disks, rounds get further apart."""
-PAUSE_US: Final = 50_000
-"""The pause before others are asked, after a server said that it does not lead and knows no leader.
+PAUSE_US_MINIMUM: Final = 10_000
+PAUSE_US_MAXIMUM: Final = 75_000
+"""The limits of the pause before the next round, after the leader has refused a request. A planned
+handover takes milliseconds, so the first pause is short. Each later one is as long as the time
+since that refusal.
 """
+HANDOVER_US: Final = 500_000
+"""Refusals that are less than this apart belong to one change of leader."""
+UNANSWERED_US: Final = RETRY_US_MINIMUM * 3 // 4
+"""The age at which a Hello counts as unanswered: the shortest time between ordinary rounds."""
 HINTS_PER_ROUND: Final = 3
 """Hints that are followed at once. More wait for the next round, because two servers may name each
 other.
@@ -92,6 +99,10 @@ class LeaderSearch:
         self._rounds = 0
         self._since_us = 0
         """When the first round of this search began."""
+        self._handover_began_us = self._no_leader_us = -HANDOVER_US
+        """When a request first and last found no leader, in the latest change of leader."""
+        self._is_round_unanswered = False
+        """Whether no server has answered since the latest round began."""
         self._hints_left = HINTS_PER_ROUND
 
     @property
@@ -107,17 +118,27 @@ class LeaderSearch:
     def want(self, now_us: int) -> None:
         """Called when a request needs the leader: start a search, unless one is running."""
         if self._round_timer is None and self.serving is None:
+            if self.leader is None:  # a new client can arrive in the middle of a handover
+                self._note_no_leader(now_us)
             self._ask_round(now_us)
 
     def doubt(self, server: KnownServer, now_us: int) -> None:
         """Called when the server did not answer a request."""
         self._roster.went_unanswered(server)
-        if server is not self.leader:
-            return
-        if not self._is_doubted or self._is_busy:
+        if server is self.leader:
+            self.verify(now_us)
+
+    def verify(self, now_us: int) -> None:
+        """Search even if a leader is known. Requests go to that leader until another is found."""
+        if self.leader is not None and (not self._is_doubted or self._is_busy):
             self._is_doubted, self._is_busy = True, False
             self._rounds = 0
         self.want(now_us)
+
+    def note_moved(self, server: KnownServer, now_us: int) -> None:
+        """Repeat an unanswered Hello at once, because the server has another IP address now."""
+        if self._hellos_to(server):
+            self._ask(server, now_us)
 
     def confirm(self, server: KnownServer | None) -> None:
         """Called when the server did something that only a leader can do."""
@@ -169,11 +190,25 @@ class LeaderSearch:
             self._give_up_if_all_agree()
 
     def _pause(self, now_us: int) -> None:
-        """Start the next round after a short pause."""
+        """Start a new search after a short pause, because the leader has refused a request."""
+        self._note_no_leader(now_us)
+        self._restart_after(min(self._pause_us(now_us), PAUSE_US_MAXIMUM), now_us)
+
+    def _note_no_leader(self, now_us: int) -> None:
+        if now_us >= self._no_leader_us + HANDOVER_US:
+            self._handover_began_us = now_us
+        self._no_leader_us = now_us
+
+    def _pause_us(self, now_us: int) -> int:
+        # A crowd of clients makes the round trips long, and so slows its own questions down.
+        waited_us = now_us - self._handover_began_us
+        return max(PAUSE_US_MINIMUM, waited_us, 2 * self.latest_round_trip_us)
+
+    def _restart_after(self, pause_us: int, now_us: int) -> None:
         if self._round_timer is not None:
             self._round_timer.cancel()
-        self._rounds = 0
-        spread_us = int(PAUSE_US * (1 + self._random.random()))
+        self._rounds, self._is_round_unanswered = 0, False
+        spread_us = retry_us(0, self._random, pause_us)
         self._round_timer = self._timers.schedule(now_us + spread_us, self._ask_round)
 
     def _ask_round(self, now_us: int) -> None:
@@ -191,9 +226,14 @@ class LeaderSearch:
         servers = self._roster.take_turns(ASKED_AT_A_TIME)
         if self.leader is not None and self.leader not in servers:
             servers.append(self.leader)
-        unanswered = [asked.server for asked in self._asked.values()]
+        first_asked_us = {asked.server: asked.when_us for asked in reversed(self._asked.values())}
+        self._is_round_unanswered = True
         for server in servers:
-            if server in unanswered:
+            if server in first_asked_us:
+                # In a rollout, the stopping leader may be the only server that can be asked for the
+                # new address, so this question does not wait for a timeout.
+                self._roster.maybe_moved.add(server.address)
+            if now_us - first_asked_us.get(server, now_us) >= UNANSWERED_US:
                 self._roster.went_unanswered(server)
                 # A leader that is not open gets no requests, so only an unanswered Hello shows that
                 # it is gone.
@@ -265,6 +305,9 @@ class LeaderSearch:
         for number in self._hellos_to(server):
             if number <= answer.request:
                 del self._asked[number]
+        # Only an answer brings the next round forward, so overloaded servers get no early rounds.
+        if self._is_round_unanswered and (pause_us := self._pause_us(now_us)) < PAUSE_US_MAXIMUM:
+            self._restart_after(pause_us, now_us)
         was_open = server.is_open
         is_other_process = self._roster.handle_hello(server, source, answer)
         claims_to_lead = answer.leader.name and answer.leader.name == source.identity.name
@@ -304,7 +347,9 @@ class LeaderSearch:
         if self._hints_left == 0:
             return
         self._hints_left -= 1
-        is_known = server.process is not None and server.is_open and server.unanswered_count == 0
+        # A server that has not answered lately may have been restarted at another address.
+        is_present = server.is_answering and now_us - (server.answered_us or 0) < OUTDATED_US
+        is_known = server.process is not None and server.is_open and is_present
         if is_known and self.leader is None and server.condition is Condition.SERVING:
             self._lead(server)
         else:

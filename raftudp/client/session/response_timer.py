@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from random import Random
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftudp.client.session.early_requests import EarlyRequests
 from raftudp.client.session.leadership import LeaderSearch
@@ -12,6 +12,11 @@ from raftudp.client.session.request_transport import Delivery, RequestTransport
 from raftudp.client.session.roster import KnownServer
 from raftudp.client.session.timers import RoundTrips, Timer, Timers, retry_us
 from raftudp.limits import TRANSFER_SILENCE_US
+
+IDLE_US: Final = 150_000
+"""A leader that is told to stop answers for at least this long. A client that has not heard from it
+for longer may have missed its end.
+"""
 
 
 class SentRequest(NamedTuple):
@@ -77,8 +82,14 @@ class ResponseTimer:
             self.wait_until(now_us + self._wait_us)
 
     def _repeat_early(self, now_us: int) -> None:
-        if now_us < self.delivery.progress_us + self._wait_us:
-            self._shared.early.repeat(self.server, self.delivery, now_us)
+        server, search, sent_us = self.server, self._shared.search, self.delivery.progress_us
+        if now_us < sent_us + self._wait_us:
+            self._shared.early.repeat(server, self.delivery, now_us)
+            was_idle = sent_us - (server.answered_us or 0) > IDLE_US
+            # The budget of early repetitions limits this too. A large request has none.
+            is_late = server.repeated_us == now_us or self.delivery.is_under_way
+            if was_idle and is_late and server is search.leader:
+                search.verify(now_us)
         self._check(now_us)
 
     def wait_until(self, when_us: int) -> None:

@@ -10,6 +10,7 @@ from raftudp.diagnosis.places import NOWHERE, Places
 from raftudp.errors import NoAnswer
 from raftudp.formats.wire.client_messages import HelloAnswer, LeaderHint, RefusalReason
 from raftudp.limits import MEMBERS_MAXIMUM
+from raftudp.system.network.addresses import is_same_server
 
 UNANSWERED_MAXIMUM: Final = 8
 """A server that was only named by a hint is dropped after this many unanswered questions, unless it
@@ -51,6 +52,8 @@ class KnownServer:
 
     def __init__(self, address: str, configured: bool) -> None:
         self.address = address
+        self.member_address = address
+        """The form of the address that the replicas use, as far as is known."""
         self.configured = configured
         """Whether the user named it. Otherwise a hint did."""
         self.name: str | None = None
@@ -72,6 +75,13 @@ class KnownServer:
         """The leader that it has named. It counts only while its condition is `SERVING`."""
         self.checked_process: bytes | None = None
         """Its process, if that has shown that it speaks the protocol of this version."""
+        self.ended_process: bytes | None = None
+        """The process that has announced its end, until another process answers here."""
+
+    @property
+    def is_answering(self) -> bool:
+        """Whether the server has missed no request since its latest answer, and is not ending."""
+        return not self.unanswered_count and self.ended_process is None
 
     def has_fallen_silent(self, now_us: int) -> bool:
         """Whether its latest answer says nothing about the present."""
@@ -122,6 +132,8 @@ class Roster:
         self._by_process: dict[bytes, KnownServer] = {}
         self._turn = 0
         self._newly_silent: set[str] = set()
+        self.maybe_moved: set[str] = set()
+        """Servers whose address the link should ask the other replicas for. The link empties it."""
 
     def server_of(self, source: AnswerSource) -> KnownServer | None:
         """Return the server that answered. The process ID counts first, because addresses can be
@@ -143,6 +155,8 @@ class Roster:
             server.name = source.identity.name
             if server.checked_process != source.process:
                 server.checked_process = None
+            if server.ended_process != source.process:
+                server.ended_process = None
             if refusal is not None:
                 self._note(server, refusal)
         return refusal is None
@@ -256,7 +270,22 @@ class Roster:
             is_there = not server.unanswered_count and server.condition is not Condition.EMPTY
             if server.name == hint.name and server.configured and is_there:
                 return server
-        return self.server_at(hint.address)
+        return self.member_at(hint.address)
+
+    def member_at(self, address: str) -> KnownServer:
+        """Like `server_at`, for an address that a replica has named. If the user has given the same
+        host with a shorter or longer domain name, the server is not added a second time.
+        """
+        if address not in self.servers:
+            for server in self.servers.values():
+                if (
+                    is_same_server(server.address, address)
+                    and server.condition is not Condition.OTHER_CLUSTER
+                    and not self.resolution_problem(server.address)
+                ):
+                    server.member_address = address
+                    return server
+        return self.server_at(address)
 
     def note_names(self, membership: Membership) -> None:
         """Name the servers that have never answered."""
@@ -280,11 +309,20 @@ class Roster:
         """Record that a request to this server was not answered in time."""
         server.unanswered_count += 1
         self._newly_silent.add(server.address)
+        self.maybe_moved.add(server.address)
         if not server.configured and server.unanswered_count >= UNANSWERED_MAXIMUM:
             self._drop(server)
-        if self.members and all(known.unanswered_count for known in self.servers.values()):
+        self._add_members_if_needed()
+
+    def note_end(self, server: KnownServer, process: bytes) -> None:
+        """Record that this process of the server has announced its end."""
+        server.ended_process = process
+        self._add_members_if_needed()
+
+    def _add_members_if_needed(self) -> None:
+        if self.members and not any(known.is_answering for known in self.servers.values()):
             for address in self.members:
-                self.server_at(address)
+                self.member_at(address)
 
     def _drop(self, server: KnownServer) -> None:
         if self.is_leader(server):
@@ -310,7 +348,7 @@ class Roster:
 
     def most_likely(self) -> KnownServer:
         """Return the server that is most likely to answer: the one that answered last."""
-        answered = [server for server in self.servers.values() if server.unanswered_count == 0]
+        answered = [server for server in self.servers.values() if server.is_answering]
         ready = [server for server in answered if server.condition is Condition.SERVING]
         bound = [
             server

@@ -561,6 +561,13 @@ class RequestRefused(NamedTuple):
     """The name and address of the member that is the reason, if there is one."""
 
 
+ALL_WATCHES: Final = 0
+"""No request has this number. A replica that is about to end refuses it with NOT_READY, and so
+refuses all watches of the client. Clients up to 0.11.2 ignore that refusal. After the refusal of a
+single watch, they would return to the stopped leader and wait there for another second.
+"""
+
+
 class UnknownRequest(NamedTuple):
     """What the decoder makes of a request or an action of a later version. It is never sent."""
 

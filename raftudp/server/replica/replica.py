@@ -125,6 +125,7 @@ class Replica:
         """Messages that the core ignored, since the start."""
         self.instances_started = 0
         """Instances that this process has started."""
+        self._is_ending = False
         self.budget: Final = WorkBudget(identity.started_us, share_work)
         self._events = EventHistory()
         self._begin_instance()
@@ -204,7 +205,10 @@ class Replica:
         """
         self._now_us = now_us
         self.budget.begin_iteration()
-        self._receive_from_servers(addressed_messages)
+        if self._is_ending:
+            requests = self.service.announce_end(requests)
+        else:
+            self._receive_from_servers(addressed_messages)
         self._receive_from_clients(requests)
         if self._inputs or now_us >= self._committed.next_step_us():
             self._step()  # the core, then storage, messages and the store
@@ -246,6 +250,15 @@ class Replica:
         self._now_us = now_us
         self._facts.note_ending(LeaveRequested() if leaves else StopRequested())
         self._step_and_answer()
+
+    def announce_end(self, now_us: int) -> None:
+        """Send clients to other replicas from now on, because the process is about to end.
+
+        Messages of other servers are ignored from now on. A new leader knows nothing of this
+        replica's permission to stop. If it got answers, it could permit a second stop.
+        """
+        self._is_ending = True
+        self.handle((), (), now_us)
 
     def next_deadline(self) -> int:
         """When `handle` must be called at the latest, in microseconds of the same clock."""

@@ -14,8 +14,10 @@ from raftudp.core.consensus.server import Server
 from raftudp.core.consensus.vocabulary import Role
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.formats.wire.client_messages import (
+    ALL_WATCHES,
     LeaderHint,
     RefusalReason,
+    Watch,
 )
 from raftudp.limits import (
     PENDING_READS_MAXIMUM,
@@ -34,6 +36,7 @@ from raftudp.server.replica.received import (
     Origin,
     ReceivedRequest,
     Transport,
+    UnversionedOrigin,
 )
 from raftudp.server.replica.requests.history_release import HistoryRelease
 from raftudp.server.replica.requests.keyspace_requests import KeyspaceRequests
@@ -200,6 +203,15 @@ class ClientService:
     def receive(self, requests: Sequence[ReceivedRequest]) -> None:
         """Take the requests of an iteration. The stage `requests` handles them."""
         self.intake.add(requests)
+
+    def announce_end(self, requests: Sequence[ReceivedRequest]) -> list[ReceivedRequest]:
+        """Tell the senders of these requests, and the clients of waiting watches, that this process
+        is about to end. Returns the requests that are still handled: all but the watches.
+        """
+        for origin in dict.fromkeys(self.watches.drop_all() + [one.origin for one in requests]):
+            if not isinstance(origin, UnversionedOrigin):
+                self.sender.responses.add_refused(origin, RefusalReason.NOT_READY, ALL_WATCHES)
+        return [one for one in requests if type(one.request) is not Watch]
 
     def _take_requests(self, allowance: int, now_us: int) -> int:
         """Handle requests, and propose the leader's own commands that they need."""

@@ -20,7 +20,7 @@ from raftudp.server.runtime.disk_storage import DiskStorage
 from raftudp.server.runtime.log.telemetry import Telemetry
 from raftudp.server.runtime.stand_in import StandIn
 from raftudp.server.runtime.status.status_publisher import StatusPublisher
-from raftudp.server.runtime.stopping.graceful_shutdown import GracefulShutdown
+from raftudp.server.runtime.stopping.graceful_shutdown import ANNOUNCEMENT_US, GracefulShutdown
 from raftudp.server.runtime.stopping.stop_intent import ALL_STOP, Intent, StopIntent
 from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
 from raftudp.server.runtime.waker import Waker
@@ -85,6 +85,8 @@ class Loop:
         self._stop_intent = stop_intent
         self._run_periodic_tasks = run_periodic_tasks
         self._shutdown: GracefulShutdown | None = None
+        self._announced_end_us: int | None = None
+        """When the process ends, once the replica has begun to announce that to its clients."""
         self._stops_wanted = 0
         self._do_all_stop = False
         self._periodic_tasks_wanted = self._ended = False
@@ -244,7 +246,8 @@ class Loop:
             SLEEP_US_MAXIMUM,
         )
         if self._shutdown is not None:
-            sleep_us = min(sleep_us, SHUTDOWN_CHECK_US, self._shutdown.deadline_us - now_us)
+            end_us = self._announced_end_us or self._shutdown.deadline_us
+            sleep_us = min(sleep_us, SHUTDOWN_CHECK_US, end_us - now_us)
         elif self._stops_wanted:
             sleep_us = min(sleep_us, SHUTDOWN_CHECK_US)
         return (sleep_us + 999) // 1_000 if sleep_us > 0 else 0
@@ -274,6 +277,9 @@ class Loop:
         if self._stops_wanted > 1:
             self._ended = True
             return
+        if self._announced_end_us is not None:
+            self._ended = now_us >= self._announced_end_us
+            return
         intent = (
             ALL_STOP if self._do_all_stop else self._stop_intent.update(now_us, self._waker.wake)
         )
@@ -292,7 +298,10 @@ class Loop:
         if shutdown is None or (intent.leaves and not shutdown.leaves):
             shutdown = self._begin_shutdown(intent, now_us)
         status = self._replica.status(now_us)
-        if shutdown.may_end(status, now_us):
+        if shutdown.should_announce_end(status):
+            self._announced_end_us = now_us + ANNOUNCEMENT_US
+            self._replica.announce_end(now_us)
+        elif shutdown.may_end(status, now_us):
             self._ended = True
             why = shutdown.what_it_waits_for(status)
             # With a timeout of 0 there was nothing to wait for.

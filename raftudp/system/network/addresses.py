@@ -151,6 +151,11 @@ def is_short_form(short: str, full: str) -> bool:
     )
 
 
+def is_same_server(one: str, other: str) -> bool:
+    """Whether two `HOST:PORT` are equal, or differ only in the length of the domain name."""
+    return is_short_form(one, other) or is_short_form(other, one)
+
+
 def _is_ip(host: str, version: int) -> bool:
     try:
         return ipaddress.ip_address(host).version == version
@@ -291,7 +296,7 @@ class AddressBook:
         """
         for place in self._places.values():
             address = place.heard_from or place.resolved
-            if place.host_port == host_port and address is not None:
+            if is_same_server(place.host_port, host_port) and address is not None:
                 return numeric_host_port(address)
         return ""
 

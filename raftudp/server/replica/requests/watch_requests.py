@@ -148,6 +148,13 @@ class Watches:
             self._refuse(watch, reason)
         return len(watches)
 
+    def drop_all(self) -> list[Origin]:
+        """End all watches without an answer. Returns their clients."""
+        watches = list(self.pending.values())
+        for watch in watches:
+            self._end(watch)
+        return [watch.origin for watch in watches]
+
     def find_due(self, allowance: int, now_us: int) -> int:
         """Give a turn to watches that may have changes, or whose time is up. Returns the work.
 

@@ -17,6 +17,10 @@ from raftudp.core.consensus.quorum import quorum_size
 from raftudp.core.consensus.vocabulary import Role
 
 TRANSFER_INTERVAL_US: Final = 100_000
+ANNOUNCEMENT_US: Final = 100_000
+"""How long a replica that may end still sends clients to other replicas. Over UDP, they would learn
+of the end only by a timeout. A busy watch may be between two requests at any one moment.
+"""
 
 
 class GracefulShutdown:
@@ -62,6 +66,13 @@ class GracefulShutdown:
             later_us = min(now_us + self.timeout_us, self.began_us + self._missing_pods_timeout_us)
             self._deadline_us = max(self._deadline_us, later_us)
         return self._may_end_now(status) or now_us >= self._deadline_us
+
+    def should_announce_end(self, status: ServerStatus) -> bool:
+        """Whether the replica may end, and other replicas go on serving its clients. It then runs
+        for another `ANNOUNCEMENT_US`.
+        """
+        has_successor = status.role is not Role.LEADER and (self.leaves or bool(status.leader))
+        return has_successor and self._may_end_now(status)
 
     def members_without_pods(self, status: ServerStatus) -> list[str]:
         """The members that the StatefulSet does not start, if the cluster works and would stop

@@ -114,3 +114,51 @@ def test_a_server_that_reports_no_address_is_no_help(
     told = r"ss-2 leads according to ss-0.* Can't resolve ss-2.service.example \(DNS does not know"
     with Client(known, key=KEY) as client, pytest.raises(NoAnswer, match=told):
         client.get("a", timeout=0.5)
+
+
+def let_dns_give(monkeypatch: pytest.MonkeyPatch, port: int) -> None:
+    """Every name leads to this port of 127.0.0.1."""
+
+    def look_up_with(family: int) -> LookUp:
+        look_up = look_up_for(family)
+        return lambda host, own: look_up("127.0.0.1", own if host == "127.0.0.1" else port)
+
+    monkeypatch.setattr(link, "look_up_for", look_up_with)
+
+
+@pytest.fixture
+def silent_port() -> Iterator[int]:
+    with socket.socket(type=socket.SOCK_DGRAM) as silent:
+        silent.bind(("127.0.0.1", 0))
+        yield silent.getsockname()[1]
+
+
+@pytest.mark.parametrize("is_reused", [False, True])
+def test_a_leader_is_found_while_dns_gives_its_old_address(
+    servers: ScriptedServers, monkeypatch: pytest.MonkeyPatch, silent_port: int, is_reused: bool
+) -> None:
+    """The old address is silent, or belongs to another replica now."""
+    name_the_leader(servers)
+    let_dns_give(
+        monkeypatch, servers.sockets["ss-1"].local_address[1] if is_reused else silent_port
+    )
+    with Client(servers.addresses, key=KEY) as client:
+        client.put("a", "1")
+        assert [report.name for report in client.status()] == ["ss-0", "ss-1", "ss-2"]
+    with Client(servers.addresses, key=KEY) as client:
+        assert [report.error for report in client.status()] == [None] * 3
+
+
+def test_behind_nat_the_address_from_dns_stays_in_use(
+    servers: ScriptedServers, monkeypatch: pytest.MonkeyPatch, silent_port: int
+) -> None:
+    name_the_leader(servers)
+    leader = servers.replicas["ss-2"]
+    servers.state.ip_addresses[leader.address] = f"127.0.0.1:{silent_port}"
+    let_dns_give(monkeypatch, servers.sockets["ss-2"].local_address[1])
+    with Client(servers.addresses, key=KEY) as client:
+        leader.is_up = False
+        with pytest.raises(NoAnswer):
+            client.get("a", timeout=0.4)
+        leader.is_up = True
+        client.put("a", "1")
