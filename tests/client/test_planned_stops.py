@@ -25,6 +25,8 @@ STARTS_MS = {"leader": (-400, -100, 0, 2, 11, 700), "follower": (-48, 0)}
 """When the stop begins, counted from the beginning of the operation."""
 WITH_WAITERS = {"lock", "long lock", "elected worker", "http lock"}
 """A new leader lets the waiters for a lock ask again first, so that they keep their order."""
+IMPOSSIBLE = {("without a follower", "leader"), ("handover", "follower")}
+"""The first would leave no majority. In the second, leadership returns from the stopping server."""
 
 
 async def time_ms(work: Awaitable[object]) -> float:
@@ -51,12 +53,13 @@ def duration_ms(name: str, directory: Path, role: str | None = None, start_ms: i
     return took_ms
 
 
-@pytest.mark.parametrize("role", ["leader", "follower"])
 @pytest.mark.parametrize(
-    "name",
+    ("name", "role"),
     [
-        pytest.param(one, marks=() if one in IN_EACH_RUN else pytest.mark.thorough)
+        pytest.param(one, role, marks=() if one in IN_EACH_RUN else pytest.mark.thorough)
         for one in OPERATIONS
+        for role in STARTS_MS
+        if (one, role) not in IMPOSSIBLE
     ],
 )
 def test_a_stop_costs_milliseconds(name: str, role: str, tmp_path: Path) -> None:

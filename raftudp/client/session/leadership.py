@@ -146,6 +146,7 @@ class LeaderSearch:
             self._is_doubted = self._is_busy = False
             self._rounds = 0
             self._hints_left = HINTS_PER_ROUND
+            self._no_leader_us = -HANDOVER_US
 
     def refused(
         self, server: KnownServer, reason: RefusalReason, hint: LeaderHint, now_us: int

@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
+from unittest import mock
+
+from raftudp.client.session.change_requests import WatchedServers
 from raftudp.operations.local.local_cluster import LocalCluster
 
 
-def test_a_watch_leaves_a_stopped_leader_without_a_timeout() -> None:
-    with LocalCluster() as cluster:
+def test_a_watch_learns_of_the_end_of_its_replica() -> None:
+    original = WatchedServers.note_end
+    with (
+        mock.patch.object(WatchedServers, "note_end", autospec=True, side_effect=original) as told,
+        LocalCluster() as cluster,
+    ):
         client, old = cluster.client(), cluster.leader()
         with client.mirror("a") as mirror:
-            cluster.stop(old)
+            client.stop(old)
+            assert cluster.processes.wait_until_ended(old, 30)
             client.put("a", "1")
             mirror.sync()
             assert mirror[b"a"] == b"1"
-            servers = client._link.session.roster.servers.values()
-            assert [server.name for server in servers if server.ended_process] == [old]
+            assert [call.args[1].name for call in told.call_args_list] == [old]

@@ -412,3 +412,11 @@ def test_a_short_form_is_the_same_server() -> None:
     assert not is_short_form("ss-0.ss:6000", "ss-0.ss2.raft.svc:6000")
     assert not is_short_form("ss-0.ss.raft.svc:6000", "ss-0.ss:6000")
     assert not is_short_form("10.0.0:6000", "10.0.0.1:6000")
+
+
+def test_a_client_can_ask_for_a_member_by_a_shorter_name() -> None:
+    book = AddressBook("ss-0", lambda _host, _port: [], lambda work: work())
+    book.learn([("ss-1", "ss-1.ss-service.raft.svc:6000")], 0)
+    book.heard(ServerId("ss-1", bytes(16)), ("10.0.0.7", 6000), 0)
+    assert book.numeric_address_of("ss-1.ss-service:6000") == "10.0.0.7:6000"
+    assert book.numeric_address_of("ss-1.other:6000") == ""
