@@ -56,7 +56,7 @@ def duration_ms(name: str, directory: Path, role: str | None = None, start_ms: i
 @pytest.mark.parametrize(
     ("name", "role"),
     [
-        pytest.param(one, role, marks=() if one in IN_EACH_RUN else pytest.mark.thorough)
+        pytest.param(one, role, marks=() if one in IN_EACH_RUN | {"handover"} else pytest.mark.thorough)
         for one in OPERATIONS
         for role in STARTS_MS
         if (one, role) not in IMPOSSIBLE
@@ -184,3 +184,19 @@ def test_a_client_that_ignores_the_announcement_waits_no_longer_than_after_a_cra
 
     after_crash_ms = delay_ms(lambda one: one.cluster.cut_off.add(one.cluster.leader().name))
     assert delay_ms(lambda one: one.stop(one.cluster.leader())) <= after_crash_ms + 1
+
+
+def test_the_next_process_of_a_replica_can_announce_its_end_too() -> None:
+    async def run() -> None:
+        client, node = network.client(), network.cluster.leader()
+        following = asyncio.create_task(follow(client, "a"))
+        await asyncio.sleep(0.1)
+        roster = client._link.session.roster
+        roster.note_end(roster.servers[node.address], b"an older process")
+        await asyncio.sleep(2)
+        network.stop(node)
+        await asyncio.sleep(0.2)
+        await network.client().put("a", "last")
+        assert await time_ms(following) < DELAY_MS_MAXIMUM
+
+    (network := TimedNetwork()).run(run())

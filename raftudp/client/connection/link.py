@@ -314,7 +314,9 @@ class Link:
         if type(answer) is HelloAnswer and answer.request == SPARE_HELLO.request:
             # Behind NAT, a private address can lead to another cluster.
             if cluster is None or session.cluster_id in (None, cluster.cluster_id):
-                self._addresses.use_spare(address)
+                servers = session.roster.servers.values()
+                others = {one.address for one in servers if one.name not in (None, sender.name)}
+                self._addresses.use_spare(address, others)
             return False
         server = self._addresses.server_of(address)
         if type(answer) is Part and answer.transfer >= PROBE:

@@ -13,7 +13,7 @@ request goes to both addresses, because a write must not arrive twice.
 import os
 import socket
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from ipaddress import IPv6Address, ip_address
 from typing import Final, NamedTuple
 
@@ -189,9 +189,15 @@ class ServerAddresses:
             if address != place.addresses[0]:
                 self.spares_to_try[server] = address
 
-    def use_spare(self, address: SocketAddress) -> None:
-        """Change to a spare address, because a replica has answered the Hello that went there."""
+    def use_spare(self, address: SocketAddress, others: Collection[str] = ()) -> None:
+        """Change to a spare address, because a replica has answered the Hello that went there.
+
+        `others` are the servers whose names differ from that replica's. They don't return to the
+        address from DNS, because a new pod can get the old address of another one.
+        """
         for server, place in self._places.items():
+            if place.is_reported and server in others:
+                continue
             if address in place.spare and address != place.addresses[0]:
                 answering_first = sorted(place.spare, key=lambda one: one != address)
                 self._replace(place, _Found(server, answering_first, "", not place.is_reported))

@@ -382,7 +382,7 @@ class PendingChanges(PendingRequest):
             self._leader = leader
             return leader
         self._leader = None
-        if current is not None and current.address not in useless:
+        if current is not None and current.address not in useless and not current.ended_process:
             return current
         possible = [s for s in roster.servers.values() if s.address not in useless]
         if not possible:

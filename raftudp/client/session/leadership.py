@@ -348,8 +348,11 @@ class LeaderSearch:
         if self._hints_left == 0:
             return
         self._hints_left -= 1
-        # A server that has not answered lately may have been restarted at another address.
-        is_present = server.is_answering and now_us - (server.answered_us or 0) < OUTDATED_US
+        # A server that has not answered lately may have been restarted at another address. So it
+        # gets a Hello first, unless the link is so long that this would delay each handover.
+        is_recent = now_us - (server.answered_us or 0) < OUTDATED_US
+        is_distant = self.latest_round_trip_us > PAUSE_US_MINIMUM
+        is_present = server.is_answering and (is_recent or is_distant)
         is_known = server.process is not None and server.is_open and is_present
         if is_known and self.leader is None and server.condition is Condition.SERVING:
             self._lead(server)

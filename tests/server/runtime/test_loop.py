@@ -62,6 +62,7 @@ from raftudp.formats.wire.replica_states import CATCHING_UP
 from raftudp.server.replica.replica import Instance, Replica
 from raftudp.server.replica.self_report import Identity
 from raftudp.server.replica.storage import MemoryStorage
+from raftudp.server.runtime import loop
 from raftudp.server.runtime.log.telemetry import Telemetry
 from raftudp.server.runtime.loop import Loop, StopSettings
 from raftudp.server.runtime.status import status_publisher
@@ -404,6 +405,18 @@ def test_the_loop_elects_by_the_clock(running: Running) -> None:
     """The only server of a new cluster becomes the leader, although no datagram wakes it."""
     running.create_cluster()
     assert running.wait_until_it_leads().state == "ready"
+
+
+def test_a_replica_that_may_end_answers_until_its_announcement_is_over(
+    running: Running, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(loop.GracefulShutdown, "should_announce_end", lambda *_: True)
+    monkeypatch.setattr(loop, "ANNOUNCEMENT_US", 10**9)
+    running.loop.request_stop()
+    for number in range(1, 20):
+        assert isinstance(running.ask(Status(number)), StatusAnswer)
+    running.skipped_us = 10**9
+    assert running.ended()
 
 
 def test_a_stop_without_permission_is_a_warning() -> None:

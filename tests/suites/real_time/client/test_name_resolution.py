@@ -162,3 +162,32 @@ def test_behind_nat_the_address_from_dns_stays_in_use(
             client.get("a", timeout=0.4)
         leader.is_up = True
         client.put("a", "1")
+
+
+def test_a_silent_leader_does_not_get_the_address_of_another_replica(
+    servers: ScriptedServers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """DNS gives the leader's old address, which belongs to a follower now."""
+    name_the_leader(servers)
+    let_dns_give(monkeypatch, servers.sockets["ss-1"].local_address[1])
+    with Client(servers.addresses, key=KEY) as client:
+        client.put("a", "1")
+        servers.replicas["ss-2"].is_up = False
+        reports = client.status(timeout=0.5)
+        assert [(one.name, one.error is None) for one in reports] == [
+            ("ss-0", True),
+            ("ss-1", True),
+            ("ss-2", False),
+        ]
+
+
+def test_a_reported_address_that_leads_to_another_cluster_is_not_used(
+    servers: ScriptedServers, monkeypatch: pytest.MonkeyPatch, silent_port: int
+) -> None:
+    name_the_leader(servers)
+    let_dns_give(monkeypatch, silent_port)
+    other = servers.replicas["ss-2"]
+    other.cluster = other.cluster._replace(cluster_id=bytes(16))
+    with Client(servers.addresses, key=KEY) as client, pytest.raises(NoAnswer):
+        client.get("a", timeout=0.6)
+    assert set(other.received) == {link.SPARE_HELLO}
