@@ -289,6 +289,8 @@ check_all_members_start
 check_no_release_is_skipped "$pods"
 
 [[ -z $build ]] || command -v docker >/dev/null || die 'docker is not installed; --no-build takes images that are published'
+# An attestation changes the digest in each build, so an unchanged deployment would restart all pods.
+export BUILDX_NO_DEFAULT_ATTESTATIONS=1
 for image in servidor cliente; do
   full=$registry/$image:$tag
   if [[ -n $build ]]; then

@@ -49,6 +49,15 @@ done
 doing='asking the Docker engine'
 docker info >/dev/null
 state=$(docker inspect --format '{{.State.Running}}' "$registry" 2>/dev/null || true)
+if [[ -n $state ]]; then
+  doing="asking for the port of the registry $registry"
+  # Unlike `docker port`, this also works for a stopped container.
+  ports=$(docker inspect --format '{{range .HostConfig.PortBindings}}{{range .}}{{.HostPort}} {{end}}{{end}}' "$registry")
+  read -r present_port _ <<<"$ports"
+  [[ -z $present_port || " $ports " == *" $port "* ]] \
+    || die "the registry $registry exists with the port $present_port, not $port; nothing was changed. Use --port $present_port, or first remove the registry and its images:
+  docker rm -f $registry"
+fi
 case $state in
   true) say "the registry $registry runs already" ;;
   false)
@@ -82,7 +91,12 @@ else
     echo 'nodes:'
     echo '  - role: control-plane'
     for ((i = 0; i < workers; i++)); do echo '  - role: worker'; done
-  } | kind create cluster --name "$name" ${image:+--image "$image"} --config=-
+  } | kind create cluster --name "$name" ${image:+--image "$image"} --config=- || {
+    say "stopped at: $doing (see the error above)"
+    ((workers == 1)) || say "with several nodes, the usual cause is the limit of inotify instances. Use --workers 1, or raise the limit on the machine that runs Docker:
+  sudo sysctl fs.inotify.max_user_instances=512"
+    exit 1
+  }
 fi
 
 # On a node, localhost is the node: its containerd is told where the registry really is.

@@ -13,6 +13,7 @@ from tests.suites.deployment.manifests import ROOT
 _STAND_IN = r"""#!/bin/sh
 home=${0%/bin/*} call="${0##*/} $*"
 printf '%s\0' "$call" >>"$home/calls"
+if [ "$1" = build ]; then env | grep ^BUILDX_ >"$home/build-environment"; fi
 keep_text() { text=$(cat && echo .) && printf '%s\0' "${text%.}" >>"$home/texts"; }
 for word; do
   case $word in - | --config=- | -i) keep_text ;; esac
@@ -70,6 +71,11 @@ class StandIns:
     def texts(self) -> list[str]:
         """The texts that they got on standard input, or as values for manifests."""
         return self._recorded("texts")
+
+    @property
+    def build_environment(self) -> list[str]:
+        """The BUILDX variables of the latest `docker build`, as NAME=VALUE."""
+        return (self._home / "build-environment").read_text().splitlines()
 
     def _recorded(self, name: str) -> list[str]:
         return [one for one in (self._home / name).read_text().split("\0") if one]

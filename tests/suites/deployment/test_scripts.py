@@ -118,6 +118,30 @@ def test_a_registry_that_was_stopped_is_started(kind: StandIns) -> None:
     assert not kind.called("docker run")
 
 
+@pytest.mark.parametrize("is_running", ["true", "false"])
+def test_a_registry_with_another_port_is_refused(kind: StandIns, is_running: str) -> None:
+    kind.answer("docker inspect --format {{.State.Running}}", is_running)
+    kind.answer("docker inspect --format {{range .HostConfig.PortBindings}}", "15002 \n")
+    done = kind.run(KIND, "--port", "5002")
+    assert done.returncode == 1
+    assert "Use --port 15002," in done.stderr and "docker rm -f kind-registry" in done.stderr
+    assert not kind.called("docker start") and not kind.called("kind")
+    assert kind.run(KIND, "--port", "15002").returncode == 0
+
+
+def test_a_failure_of_kind_names_the_usual_cause(kind: StandIns) -> None:
+    kind.answer("kind create", "failed to join node\n", status=1)
+    told = kind.run(KIND).stderr
+    assert "fs.inotify.max_user_instances" in told and "--workers 1" in told
+    assert "--workers 1" not in kind.run(KIND, "--workers", "1").stderr
+
+
+def test_images_are_built_without_attestations(cluster: StandIns) -> None:
+    """An attestation gives an unchanged image a new digest, which restarts all pods."""
+    assert cluster.run("deployCluster.sh").returncode == 0
+    assert "BUILDX_NO_DEFAULT_ATTESTATIONS=1" in cluster.build_environment
+
+
 def test_remaining_pods_are_reported(cluster: StandIns) -> None:
     """Their names are in use until they end. Other pods can have the same label."""
     cluster.answer("kubectl --namespace default get pods --selector app=rep", "other-1 ")
