@@ -3,6 +3,10 @@
 # The number of replicas, up to 7.
 replicaCount: 3
 
+# The pause between two replicas in a rollout, during which old addresses expire from DNS caches.
+# Kubernetes before 1.34 ignores it.
+minReadySeconds: 0
+
 # The target `servidor` of the Dockerfile. All pods use it.
 image:
   repository: localhost:5001/servidor

@@ -535,3 +535,23 @@ def test_the_guides_use_the_version_as_the_tag() -> None:
     for line in "".join(texts).splitlines():
         if re.search(r"helm install (?!.*values\.yaml)|5001/\S+:|sh .*--tag |servidor, tag", line):
             assert __version__ in line
+
+
+@pytest.mark.parametrize(
+    ("version", "values", "expected"),
+    [
+        ("1.22.9", "minReadySeconds=30", None),
+        ("1.23.0", "minReadySeconds=30", 30),
+        ("1.34.1-eks-1", "minReadySeconds=30", 30),
+        ("1.34.1", "minReadySeconds=null", None),
+        ("1.34.1", "plainManifests=true", None),
+    ],
+)
+def test_rollouts_can_be_paced_where_kubernetes_has_the_field(
+    version: str, values: str, expected: int | None
+) -> None:
+    done = run(
+        "helm", "template", "raftudp", str(CHART), "--kube-version", version, "--set", values
+    )
+    replicas = find(objects(done.stdout), "StatefulSet", "raftudp")
+    assert replicas["spec"].get("minReadySeconds") == expected

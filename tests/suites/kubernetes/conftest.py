@@ -87,13 +87,13 @@ def burying(cluster: Cluster) -> Iterator[None]:
 
 
 @contextmanager
-def namespace(*, made: bool) -> Iterator[Cluster]:
+def namespace(*, made: bool, prefix: str = "raftudp-test") -> Iterator[Cluster]:
     """A new namespace.
 
     It is created here, or by the command that is tested. At the end its removal is started, and
     Kubernetes finishes it.
     """
-    cluster = Cluster(f"raftudp-test-{secrets.token_hex(3)}")
+    cluster = Cluster(f"{prefix}-{secrets.token_hex(3)}")
     if made:
         run("kubectl", "create", "namespace", cluster.namespace)
     try:
