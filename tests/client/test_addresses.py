@@ -225,10 +225,11 @@ def test_the_oldest_of_very_many_servers_is_forgotten() -> None:
 def test_a_reported_address_replaces_that_of_dns_only_if_it_answers() -> None:
     """DNS keeps giving the old address. That one is tried again when the server falls silent."""
     old, new = ("10.0.0.1", 6000), ("10.0.0.2", 6000)
-    addresses = ScriptedAddresses({"one": [old], "10.0.0.2": [new]})
+    addresses = ScriptedAddresses({"one": [old], "10.0.0.1": [old], "10.0.0.2": [new]})
     addresses.address_of("one:6000", 0)
     addresses.end_all()
     addresses.take_report("one:6000", "10.0.0.2:6000", "other:6000")
+    addresses.take_report("one:6000", "10.0.0.1:6000", "one-that-knows-only-dns:6000")
     addresses.refresh()
     assert addresses.address_of("one:6000", 0) == old and not addresses.moved
     addresses.use_spare(addresses.spares_to_try.pop("one:6000"))

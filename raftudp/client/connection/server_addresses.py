@@ -253,8 +253,13 @@ class ServerAddresses:
 
     def _take(self, place: _ServerAddress, found: _Found) -> None:
         """Process a lookup or a report. If it has no address, the old ones stay in use."""
+        from_dns = place.spare if place.is_reported else place.addresses
         if not found.addresses:
             place.problem = found.problem
+        elif found.is_reported and found.addresses[0] in from_dns:
+            # A replica that has just started may only repeat the old answer of DNS. That must not
+            # displace another replica's report.
+            return
         elif found.is_reported and place.addresses and not place.is_reported:
             if found.addresses != place.spare:
                 place.spare = found.addresses
