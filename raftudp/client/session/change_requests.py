@@ -110,6 +110,8 @@ class WatchedServers:
         """The latest leader that did not help, for example because it has no room for watches."""
         self.answered_us = 0
         """When a request for changes was last answered."""
+        self.full_us = self.behind_us = -1
+        """When a watch was last refused for lack of room, and by a follower that is behind."""
         self._probed_us: dict[str, int] = {}
         """By address: when the server was last asked for its status."""
         self._silent_us: dict[str, int] = {}
@@ -450,8 +452,9 @@ class PendingChanges(PendingRequest):
         """Process changes. Raises DecodeError."""
         server, after = self.requests.roster.server_of(source), self.wanted.after
         self._watched.answered_us = now_us
-        if now_us >= self._due_us:  # an earlier answer has changes, and did not wait
-            self._watched.window.round_trips.note_unless_lost(now_us - self._due_us)
+        # An answer with changes comes before it is due, and counts as prompt. Otherwise a busy
+        # watch would measure only its lost answers, and its timeout would grow towards a second.
+        self._watched.window.round_trips.note_unless_lost(max(0, now_us - self._due_us))
         match answer:
             case WatchPage(_, Loss.NONE, current, place, data):
                 changes = decode_page(data, after, current)
@@ -524,8 +527,11 @@ class PendingChanges(PendingRequest):
             self.note_refusal(server, answer.reason)
             self._avoid(server)
             if answer.reason is RefusalReason.OVERLOADED:  # another one may have room for watches
+                self._watched.full_us = now_us
                 self.repeat_later(now_us)
             else:
+                if answer.reason is RefusalReason.NOT_READY and answer.leader.name:
+                    self._watched.behind_us = now_us
                 self.repeat()
 
     def epoch_changed(self) -> None:
@@ -537,7 +543,9 @@ class PendingChanges(PendingRequest):
         """End with an error. Without `why`, the caller's time is over."""
         if not self._is_time_over:  # only this request may be cancelled
             self._release_equals()
-        if why is None and self._is_server_busy():
+        # The other replicas may have no room for the watches of a follower that is behind.
+        waits_for_room = min(self._watched.full_us, self._watched.behind_us) >= self.submitted_us
+        if why is None and (waits_for_room or self._is_server_busy()):
             self._end_without_changes()
         elif why is None and self.without_changes:
             self._lose()

@@ -14,8 +14,10 @@ FIRST_ROUND_TRIP_US: Final = 10_000
 """Assumed until one is measured."""
 CREDITS_MAXIMUM: Final = 10
 CREDITS_PER_ANSWER: Final = 1 / 96
-REFUND: Final = 3 / 4
-"""For a repetition that seems to have helped, because the answer came a round trip after it."""
+REFUND: Final = 1
+"""The credit that is returned for a repetition that seems to have helped, because the answer came a
+round trip after it. With more, a network that only pauses would pay for ever more repetitions.
+"""
 CREDIT_US: Final = 15_000_000
 """One more credit comes in this time. That is 3% of what an idle watch sends."""
 FEW_CREDITS: Final = 5
