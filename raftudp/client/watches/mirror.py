@@ -22,7 +22,7 @@ from raftudp.client.results import Changes, Listing
 from raftudp.client.uwsgi import call_in_workers, uwsgi_will_fork
 from raftudp.client.watches.mirror_form import NO_VALUE, K, MirrorForm, NoValue, PlainForm, V
 from raftudp.client.watches.watch_iterator import Watch, WatchState
-from raftudp.common.clock import monotonic_s, monotonic_us
+from raftudp.common.clock import boot_us, monotonic_s
 from raftudp.errors import ChangesLost, ClientError, InvalidRequest, NoAnswer, NotDone
 from raftudp.formats.wire.forks import fork_count
 
@@ -89,10 +89,11 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
     @property
     def age(self) -> float:
         """For how many seconds no replica has confirmed the contents; infinite before the first
-        answer. A replica may be behind the leader itself, normally by less than a second.
+        answer. The time includes any sleep of this machine. The replica itself may be up to about a
+        second behind the leader.
         """
         self._start_if_possible()
-        return (monotonic_us() - self._current_us) / 1_000_000
+        return (boot_us() - self._current_us) / 1_000_000
 
     def _start_if_possible(self) -> None:
         """For properties, which `hasattr` and mocks read too. They must not raise."""
@@ -285,7 +286,7 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
                     items[key] = value
             self._items, self._source = items, watch
             if is_new or watch.is_current:
-                self._current_us = monotonic_us()
+                self._current_us = boot_us()
         return is_new or bool(changes)
 
 

@@ -6,19 +6,25 @@ TimeoutNow.
 
 from __future__ import annotations
 
+from typing import Final
+
 from raftudp.core.consensus.messages import TimeoutNow
 from raftudp.core.consensus.outputs import Refusal
+from raftudp.core.consensus.quorum import quorum_size
 from raftudp.core.consensus.role_state import LeadershipTransfer
 from raftudp.core.consensus.state import State
-from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.trace import DISK_BEHIND, Action
 from raftudp.core.consensus.vocabulary import Role, ServerId
 
+DISK_LAG_US_MAXIMUM: Final = 10_000_000
+"""A leader whose disk has lacked a committed entry for this long hands over."""
 
-def begin(state: State, target: str | None, now_us: int) -> Refusal | None:
+
+def begin(state: State, target: str | None, now_us: int, detail: str = "") -> Refusal | None:
     """Start a transfer to the named server. None: `_most_complete_follower` chooses.
 
     The target must have been heard from recently. A repeated request changes nothing. In particular
-    it does not extend the time in which the leader accepts no commands.
+    it does not extend the time in which the leader accepts no commands. `detail` is for the trace.
     """
     if state.role is not Role.LEADER:
         return Refusal.EMPTY if state.role is Role.EMPTY else Refusal.NOT_LEADER
@@ -33,8 +39,27 @@ def begin(state: State, target: str | None, now_us: int) -> Refusal | None:
     delays_us = 3 * leadership.progress[chosen].delay_us
     deadline_us = now_us + state.configuration.election_timeout_us_maximum + delays_us
     leadership.transfer = LeadershipTransfer(chosen, deadline_us)
-    state.note(Action.TRANSFER, chosen)
+    state.note(Action.TRANSFER, chosen, detail)
     return None
+
+
+def begin_if_disk_is_behind(state: State, now_us: int) -> None:
+    """Hand over if the followers have long been committing without the leader's disk.
+
+    Such a leader keeps ever more unwritten entries in memory. As a follower, it gets entries only
+    as fast as it acknowledges them.
+    """
+    leadership = state.as_leader
+    leadership.disk_lag.update(leadership.persisted_index, state.commit_index, now_us)
+    # A transfer holds up writes, so one that has failed is not repeated at once.
+    waited_us = now_us - max(leadership.disk_lag.since_us, leadership.disk_transfer_us)
+    if waited_us < DISK_LAG_US_MAXIMUM:
+        return
+    # This server can't save a vote in time, so the others must be a quorum by themselves.
+    since_us = now_us - state.configuration.election_timeout_us_minimum
+    healthy = sum(state.is_healthy(other, since_us) for other in state.others())
+    if healthy >= quorum_size(state.membership) and begin(state, None, now_us, DISK_BEHIND) is None:
+        leadership.disk_transfer_us = now_us
 
 
 def message(state: State) -> tuple[ServerId, TimeoutNow] | None:

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from raftudp.core.congestion.path import NEVER
+from raftudp.core.consensus.lag import Lag
 from raftudp.core.consensus.outputs import Refusal
 from raftudp.core.consensus.progress import Progress
 from raftudp.core.consensus.vocabulary import (
@@ -59,6 +60,10 @@ class Leadership:
     """The leader counts itself only up to this index, which its storage reported as durable. It
     begins at 0, because a report from an earlier term may be about entries that were replaced.
     """
+    disk_lag: Lag = field(default_factory=Lag)
+    """How long `persisted_index` has been below a commit index. The followers can commit entries
+    without the leader's disk.
+    """
     may_commit: bool = False
     """Whether a server acknowledged new entries since the commit index was calculated."""
     uncommitted_bytes: int = 0
@@ -76,6 +81,8 @@ class Leadership:
     quorum_heard_us: int
     """Since when a quorum had answered, at the latest heartbeat. Pauses of the process move it."""
     transfer: LeadershipTransfer | None = None
+    disk_transfer_us: int = -NEVER
+    """When this leader last began a transfer because of `disk_lag`."""
 
     # Reads
     unindexed_reads: list[Hashable] = field(default_factory=list)

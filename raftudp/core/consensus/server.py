@@ -63,6 +63,7 @@ from raftudp.core.consensus.inputs import (
     TransferRequested,
     VoteSaving,
 )
+from raftudp.core.consensus.lag import Lag
 from raftudp.core.consensus.membership_change import ChangeDecision, NextMembership
 from raftudp.core.consensus.messages import (
     AddressedMessage,
@@ -325,6 +326,13 @@ class Server:
     def commit_index(self) -> Index:
         """The index of the last entry that is known to be committed."""
         return self._state.commit_index
+
+    def update_lag(self, lag: Lag, now_us: int) -> None:
+        """Record in `lag` whether this server lacks entries that a leader reported as committed."""
+        state = self._state
+        reported_index = 0 if state.leadership else state.replication.reported_commit_index
+        if reported_index > state.commit_index or lag.since_us != NEVER:
+            lag.update(state.commit_index, reported_index, now_us)
 
     @property
     def last_log_index(self) -> Index:
@@ -1110,6 +1118,7 @@ class Server:
             self._skip_failed()
         heartbeat = now_us >= leadership.heartbeat_deadline_us
         if heartbeat:
+            leadership_transfer.begin_if_disk_is_behind(state, now_us)
             self._update_membership(now_us)
         asked: Collection[ServerId] | None = None
         has_new_reads = leadership.unindexed_reads and reading.index(state, leadership)

@@ -42,6 +42,10 @@ NONCE_BITS = 62
 """The size of the random numbers that identify a question."""
 RELEASE_ELECTION_TIMEOUTS = 4
 """A server that got permission to stop has stopped after this time."""
+HEALTHY_DISK_LAG_US = 5_000_000
+"""The longest lag of its own disk with which a leader counts itself as healthy. Under steady writes,
+a disk whose syncs take 2 s is up to 4 s behind.
+"""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -186,9 +190,12 @@ class State:
         It must have answered a round, and have had all entries committed then. That round was sent
         at or after `asked_us`, and at or after `since_us` less the member's usual delay. It must
         not have permission to stop.
+
+        The leader itself counts if its disk has the entries that were committed before `asked_us`,
+        and is not far behind. Otherwise writes would wait for that disk once a follower is gone.
         """
         if identity == self.identity:
-            return True
+            return self.as_leader.disk_lag.since_us >= max(asked_us, since_us - HEALTHY_DISK_LAG_US)
         progress = self.as_leader.progress.get(identity)
         return (
             not self.is_released(identity)

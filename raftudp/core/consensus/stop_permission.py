@@ -48,6 +48,7 @@ def handle_request(state: State, sender: ServerId, now_us: int) -> MayStop | Non
     leadership = state.as_leader
     if sender not in leadership.stopping:
         state.note(Action.MEMBER_STOPPING, sender)
+    leadership.disk_lag.update(leadership.persisted_index, state.commit_index, now_us)
     asked_us = leadership.stopping.setdefault(sender, now_us)
     since_us = now_us - state.configuration.election_timeout_us_minimum
     # Without this count, B and C could both get permission in a cluster of three: each request

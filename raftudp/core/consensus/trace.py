@@ -15,6 +15,8 @@ from raftudp.core.consensus.vocabulary import Index, ServerId, Term
 
 HANDOVER: Final = "planned handover"
 """The `detail` of the events of an election that a leadership transfer has started."""
+DISK_BEHIND: Final = "its disk is behind"
+"""The `detail` of a leadership transfer that the leader has begun because of its own disk."""
 
 
 class Action(StrEnum):

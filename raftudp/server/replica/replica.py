@@ -302,7 +302,7 @@ class Replica:
             is_urgent = self._process_outputs(self._server.step(inputs, self._now_us))
         is_empty = self.latest_status.role is Role.EMPTY
         is_total_loss = is_empty and self.state(self._now_us) == "total-loss"
-        self.service.note_step(self._server, is_total_loss=is_total_loss)
+        self.service.note_step(self._server, self._now_us, is_total_loss=is_total_loss)
 
     def _run_housekeeping(self) -> None:
         """Do the replica's own work, as far as the budget allows."""

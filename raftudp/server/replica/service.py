@@ -7,8 +7,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Sequence
+from typing import Final
 
 from raftudp.core.consensus.inputs import Input
+from raftudp.core.consensus.lag import Lag
 from raftudp.core.consensus.outputs import Proposal, ReadGrant, ServerStatus
 from raftudp.core.consensus.server import Server
 from raftudp.core.consensus.vocabulary import Role
@@ -52,6 +54,9 @@ from raftudp.server.replica.scheduling.turns import WorkQueues
 from raftudp.server.replica.self_report import SelfReport
 from raftudp.server.replica.snapshots.backup_requests import Backups
 
+WATCH_LAG_US_MAXIMUM: Final = 1_000_000
+"""A follower that has lacked a committed entry for this long refuses watches, so that they move."""
+
 
 class ClientService:
     """The components that serve the clients of one instance."""
@@ -78,6 +83,7 @@ class ClientService:
         self._state_machine = state_machine
         self._core_inputs = core_inputs
         self._budget = budget
+        self._lag = Lag()
         self.reading = WorkQueues(budget, PENDING_READS_MAXIMUM)
         """Reads, watches and results that are being read from the store."""
         self.log_work = LogWork(budget.share)
@@ -250,9 +256,16 @@ class ClientService:
             if early.parked:
                 early.alarm.set()
 
-    def note_step(self, server: Server, *, is_total_loss: bool) -> None:
-        """Call this after the core's steps. The log may have room for more long commands."""
+    def note_step(self, server: Server, now_us: int, *, is_total_loss: bool) -> None:
+        """Call this after the core's steps. This replica may have fallen behind, or the log may
+        have room for more long commands.
+        """
         self.availability.is_total_loss = is_total_loss
+        server.update_lag(self._lag, now_us)
+        is_behind = now_us - self._lag.since_us >= WATCH_LAG_US_MAXIMUM
+        if is_behind and not self.availability.is_behind:
+            self._budget.answers -= self.watches.refuse_all(RefusalReason.NOT_READY)
+        self.availability.is_behind = is_behind
         if not self.log_work.work:
             return
         if self.availability.leads:

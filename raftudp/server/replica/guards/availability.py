@@ -51,6 +51,8 @@ class Availability:
         """Whether the marker file says that a cluster was created, and all replicas are empty."""
         self.is_stopped = False
         """Whether a user's state machine has stopped."""
+        self.is_behind = False
+        """Whether this follower has lacked a committed entry for too long to serve watches."""
         self.note_status(status)
 
     def note_status(self, status: ServerStatus) -> None:
@@ -88,9 +90,14 @@ class Availability:
         is_readable = self._was_readable or self._is_readable()
         if not is_readable and (is_watch or getattr(request, "stale", False)):
             return self.loss or RefusalReason.NOT_READY
-        if type(request) is wire.Watch and request.for_etcd and self._must_wait():
+        if type(request) is wire.Watch and self._is_too_early_for(request):
             return self.loss or RefusalReason.NOT_READY
         return self.loss if is_watch else None
+
+    def _is_too_early_for(self, watch: wire.Watch) -> bool:
+        # A client asks without a wait while it looks for a replica. A follower that is behind still
+        # gives it changes then, because no other replica may have them any more.
+        return (self.is_behind and watch.wait_ms > 0) or (watch.for_etcd and self._must_wait())
 
     def _is_readable(self) -> bool:
         """A new cluster may open with a restore. Until then, its empty store is not the truth."""
@@ -108,10 +115,10 @@ class Availability:
     def refusal_of_quiet(self) -> RefusalReason | None:
         """A replica that knows no leader may be cut off from the others, and would never learn of
         changes. Nor would one that is left behind, or whose state machine has stopped. So these
-        refuse quiet watches.
+        refuse quiet watches, and so does a follower that `is_behind`.
         """
         is_cut_off = self.status.leader is None or self.status.is_left_behind or self.is_stopped
-        return self.loss or (RefusalReason.NOT_READY if is_cut_off else None)
+        return self.loss or (RefusalReason.NOT_READY if is_cut_off or self.is_behind else None)
 
 
 def leader_hint(status: ServerStatus) -> LeaderHint:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from raftudp.core.consensus.trace import HANDOVER, Action, TraceEvent
+from raftudp.core.consensus.trace import DISK_BEHIND, HANDOVER, Action, TraceEvent
 from raftudp.formats.wire import replica_states
 
 EVENTS: Final[Mapping[Action, str]] = {
@@ -63,6 +63,10 @@ HANDOVER_EVENTS: Final[Mapping[Action, str]] = {
     Action.GRANT_VOTE: "Planned handover: {server} votes for {other} in term {term}.",
 }
 """They replace those of `EVENTS` if the leader has asked for the election."""
+DISK_HANDOVER: Final = (
+    "The disk of {server} has lacked a committed entry for 10 s, so {server} hands leadership to"
+    " {other}. Check that disk: it hangs, or is too slow for these writes."
+)
 FINAL_EVENTS: Final = frozenset({"wrong_setting", "machine_refused", "storage_failed"})
 """The events that end a process. The field `why` has the error."""
 STATES: Final[Mapping[str, str]] = {
@@ -94,6 +98,8 @@ _EXECUTED: Final = {"done", "absent", "different"}
 def message_of(event: TraceEvent, server: str, leader: str = "") -> str:
     """What happened on `server`. `leader` led the event's term, if that is known."""
     planned = HANDOVER_EVENTS.get(event.action) if event.detail == HANDOVER else None
+    if event.detail == DISK_BEHIND:
+        planned = DISK_HANDOVER
     return (planned or EVENTS[event.action]).format(
         server=server,
         other="A server" if event.other is None else event.other.name,

@@ -16,7 +16,7 @@ from typing import Any, Final
 from raftudp.common.sizes import size_text
 from raftudp.core.consensus.configuration import ELECTION_TIMEOUT_MS_MINIMUM
 from raftudp.core.consensus.outputs import ServerStatus
-from raftudp.core.consensus.trace import Action, TraceEvent
+from raftudp.core.consensus.trace import DISK_BEHIND, Action, TraceEvent
 from raftudp.core.consensus.vocabulary import NO_MEMBERSHIP, Membership, ServerId
 from raftudp.limits import CLIENT_ID_BYTES_SHOWN, DATAGRAM_BYTES_MINIMUM
 from raftudp.server.replica.guards.data_limit import DataLimit
@@ -340,6 +340,8 @@ class Telemetry:
             return logging.INFO
         if event.action is latest is Action.PRE_CAMPAIGN:
             return logging.DEBUG  # it repeats twice a second while there is no quorum
+        if event.detail == DISK_BEHIND:
+            return logging.WARNING
         is_past = event.action is Action.MEMBERSHIP and event.detail
         return logging.DEBUG if is_past else LEVELS[event.action]
 

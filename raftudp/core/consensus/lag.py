@@ -1,0 +1,37 @@
+"""Measures for how long a copy of the log has lacked an entry that is known to be committed.
+
+A copy that is always a few entries behind a busy log has a short lag, although it never catches up.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final
+
+from raftudp.core.congestion.path import NEVER
+from raftudp.core.consensus.vocabulary import Index
+
+SAMPLES_MAXIMUM: Final = 1_024
+"""The most commit indexes that are remembered. With more, the latest ones share one time."""
+
+
+class Lag:
+    """The lag of a leader's disk, or of a follower's log."""
+
+    __slots__ = ("_samples", "since_us")
+
+    def __init__(self) -> None:
+        self._samples: deque[tuple[Index, int]] = deque()
+        """The commit indexes that the copy has not reached, and when each was first seen."""
+        self.since_us = NEVER
+        """When the oldest missing entry was first seen committed. NEVER if none is missing."""
+
+    def update(self, present_index: Index, commit_index: Index, now_us: int) -> None:
+        """Record that the copy has the entries up to `present_index`."""
+        samples = self._samples
+        while samples and not present_index < samples[0][0] <= commit_index:
+            samples.popleft()  # a recovery can also lower the commit index
+        if commit_index > (samples[-1][0] if samples else present_index):
+            seen_us = samples.pop()[1] if len(samples) == SAMPLES_MAXIMUM else now_us
+            samples.append((commit_index, seen_us))
+        self.since_us = samples[0][1] if samples else NEVER
