@@ -277,3 +277,29 @@ def test_a_watch_whose_answers_are_always_late_stops_doubting_its_replica() -> N
         following.cancel()
 
     (network := TimedNetwork()).run(run())
+
+
+def test_lost_answers_do_not_lengthen_the_timeout_of_a_busy_watch() -> None:
+    """Each fourth answer is lost, and no early repetition repairs that."""
+
+    async def run() -> None:
+        writer = network.client()
+        async with network.client().watch("a") as watch:
+            for number in range(40):
+                waiting = asyncio.ensure_future(anext(aiter(watch)))
+                await asyncio.sleep(0.01)
+                if number % 4 == 3:
+                    delay_next(network, "WatchPage", None)
+                await writer.put("a", "1")
+                await asyncio.wait_for(waiting, 0.4)
+
+    with mock.patch.object(RepetitionBudget, "take", return_value=False):
+        (network := TimedNetwork()).run(run())
+
+
+def test_repetitions_that_help_do_not_use_up_the_budget() -> None:
+    budget = RepetitionBudget()
+    for sent_us in range(0, 2_000_000, 10_000):
+        budget.note_answer(None, sent_us, sent_us + 1_000)
+        assert budget.take(sent_us + 8_000)
+        budget.note_answer(None, sent_us + 2_000, sent_us + 9_000)

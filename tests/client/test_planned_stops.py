@@ -56,7 +56,9 @@ def duration_ms(name: str, directory: Path, role: str | None = None, start_ms: i
 @pytest.mark.parametrize(
     ("name", "role"),
     [
-        pytest.param(one, role, marks=() if one in IN_EACH_RUN | {"handover"} else pytest.mark.thorough)
+        pytest.param(
+            one, role, marks=() if one in IN_EACH_RUN | {"handover"} else pytest.mark.thorough
+        )
         for one in OPERATIONS
         for role in STARTS_MS
         if (one, role) not in IMPOSSIBLE

@@ -43,8 +43,8 @@ NONCE_BITS = 62
 RELEASE_ELECTION_TIMEOUTS = 4
 """A server that got permission to stop has stopped after this time."""
 HEALTHY_DISK_LAG_US = 5_000_000
-"""The longest lag of its own disk with which a leader counts itself as healthy. Under steady writes,
-a disk whose syncs take 2 s is up to 4 s behind.
+"""The longest lag of its own disk with which a leader counts itself as healthy. Under steady
+writes, a disk whose syncs take 2 s is up to 4 s behind.
 """
 
 

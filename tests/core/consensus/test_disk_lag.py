@@ -1,0 +1,104 @@
+"""A leader whose followers commit without its disk."""
+
+from __future__ import annotations
+
+from collections import deque
+
+import pytest
+
+from raftudp.core.consensus.inputs import EntriesPersisted, MemberRemovalRequested
+from raftudp.core.consensus.lag import SAMPLES_MAXIMUM, Lag
+from raftudp.core.consensus.messages import TimeoutNow
+from raftudp.core.consensus.state import NEVER
+from raftudp.core.consensus.trace import DISK_BEHIND, Action
+from tests.core.consensus.leading import Leading
+from tests.core.consensus.test_stop_permission import asks
+
+HUNG_MS = 10**9
+
+
+class SlowLeader(Leading):
+    """A client writes at each heartbeat. The leader's disk has each entry `disk_ms` later."""
+
+    def __init__(self, disk_ms: int, names: str = "abc", *, are_all_slow: bool = False) -> None:
+        super().__init__(names)
+        self.disk_ms, self._are_all_slow = disk_ms, are_all_slow
+        self._writes: deque[tuple[int, int]] = deque()
+
+    def answer_heartbeat(self) -> None:
+        self.propose(b"x")
+        log = self.state.log
+        self._writes.append((self.now_us, log.last_index))
+        while self._writes and self._writes[0][0] + 1_000 * self.disk_ms <= self.now_us:
+            self.give(EntriesPersisted(self._writes.popleft()[1], log.last_term))
+        index = self.state.as_leader.persisted_index if self._are_all_slow else log.last_index
+        for follower in sorted(self.answering):
+            self.acknowledge(follower, match_index=index)
+
+
+@pytest.mark.parametrize("names", ["abc", "abcde"])
+def test_a_stop_waits_for_a_hung_disk_if_the_quorum_needs_it(names: str) -> None:
+    one = SlowLeader(HUNG_MS, names)
+    one.beat()
+    asks(one, "b")
+    one.beats(1_000)
+    assert asks(one, "b") == (names == "abcde")
+    one.disk_ms = 0
+    one.beat()
+    assert asks(one, "b")
+
+
+@pytest.mark.parametrize(("disk_ms", "is_permitted"), [(100, True), (4_000, True), (7_000, False)])
+def test_a_disk_that_is_always_a_little_behind_counts(disk_ms: int, is_permitted: bool) -> None:
+    one = SlowLeader(disk_ms)
+    one.beats(8_000)
+    asks(one, "b")
+    one.beats(disk_ms + 100)
+    assert asks(one, "b") == is_permitted
+
+
+def test_a_removal_waits_for_a_hung_disk() -> None:
+    one = SlowLeader(HUNG_MS)
+    one.beats(200)
+    one.give(MemberRemovalRequested("remove", "b"))
+    one.beats(300)
+    assert Action.REMOVE not in one.actions
+    one.disk_ms = 0
+    one.until(Action.REMOVE)
+
+
+@pytest.mark.parametrize("disk_ms", [11_000, HUNG_MS])
+def test_a_leader_hands_over_after_ten_seconds_and_pauses_after_a_failure(disk_ms: int) -> None:
+    one = SlowLeader(disk_ms)
+    one.beats(9_900)
+    assert Action.TRANSFER not in one.actions
+    one.until(Action.TRANSFER, 500, is_answered=False)
+    assert one.sent(TimeoutNow) and one.last.trace[0].detail == DISK_BEHIND
+    one.beats(9_000)
+    assert one.actions == [Action.TRANSFER, Action.TRANSFER_ENDED]
+    one.until(Action.TRANSFER)
+
+
+@pytest.mark.parametrize(("disk_ms", "are_all_slow"), [(4_000, False), (12_000, True)])
+def test_a_merely_slow_leader_stays(disk_ms: int, are_all_slow: bool) -> None:
+    one = SlowLeader(disk_ms, are_all_slow=are_all_slow)
+    one.beats(30_000)
+    assert not one.actions
+
+
+def test_a_leader_stays_if_a_successor_would_need_its_vote() -> None:
+    """It can still serve reads."""
+    one = SlowLeader(HUNG_MS)
+    one.beats(1_000)
+    one.falls_silent("c")
+    one.beats(12_000)
+    assert not one.actions
+
+
+def test_the_lag_is_the_age_of_the_oldest_missing_entry() -> None:
+    lag, last = Lag(), 2 * SAMPLES_MAXIMUM
+    for index in range(1, last + 1):
+        lag.update(0, index, index)
+    for present, since_us in ((0, 1), (5, 6), (last - 1, SAMPLES_MAXIMUM), (last, NEVER)):
+        lag.update(present, last, last)
+        assert lag.since_us == since_us
