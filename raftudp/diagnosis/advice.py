@@ -196,6 +196,11 @@ LOSSY_PATH = Case(
     " or late.",
     "Raft sends the messages again, so requests take longer.",
 )
+LOSSY_FOLLOWERS = Case(
+    "",
+    "Check the network between {leader} and {servers}. `raftudp status {leader}` shows the loss to"
+    " each follower.",
+)
 REMOVED = Case(
     "removed",
     "{servers} was removed from the cluster, and can't join until you allow it.",
@@ -296,6 +301,27 @@ SLOW_DISK = Case(
     " a write.",
     "Move " + _FASTER_DISK + ".",
 )
+DISK_BEHIND = Case(
+    "slow-disk",
+    "The {servers:disk|disks} of {servers} {servers:hangs or is|hang or are} too slow: a write has"
+    " been waiting there for {seconds:.0f} s.",
+    "If that time keeps growing, check the device or volume. Otherwise move " + _FASTER_DISK + ".",
+)
+MEMBER_BEHIND = Case(
+    "slow-member",
+    "{servers} {servers:is|are} behind: {servers:it has|they have} lacked committed entries for"
+    " more than {seconds:.0f} s.",
+    "`raftudp status {leader}` shows how many. If this lasts, check the bandwidth from {leader} to"
+    " {servers}, and {servers:its processor|their processors}.",
+)
+WRITES_WAIT = Case("", "Writes have to wait, because no majority stores them in time.")
+NO_COMMIT = Case(
+    "slow-member",
+    "The leader {leader} has committed nothing for {seconds:.0f} s.",
+    "`raftudp status {leader}` shows which followers lack entries. Check the network to them.",
+)
+ALSO_DOWN = Case("", "Also, {silence}.")
+ALSO_APART = Case("", "Also, the leader gets no answer from {servers}.")
 THROTTLED = Case(
     "overloaded",
     "{servers} {servers:is|are} slow: {servers:its|their} CPU limit throttled {servers:it|them} in"

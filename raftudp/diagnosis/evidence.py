@@ -262,6 +262,13 @@ class Evidence:
         told = ((self.names[at], answer.figures) for at, answer in self.diagnoses.items())
         return {name: one.value for name, figures in told for one in figures if one.name == figure}
 
+    def followers_in(self, figure: str) -> list[str]:
+        """The followers that the leader reports in a `followers_figure`."""
+        if (leader := self.leader) is None:
+            return []
+        bits = self.figure(figure).get(leader.name, 0)
+        return [one.name for place, one in enumerate(leader.followers) if bits >> place & 1]
+
     def is_cut_off(self, address: str) -> bool:
         """Whether this server has heard others, and now hears none of them."""
         heard = self.diagnoses[address].heard if address in self.diagnoses else ()

@@ -42,6 +42,13 @@ from raftudp.diagnosis.path_figures import ELECTION_TIMEOUT, LAG_BYTES, LASTING_
 from raftudp.diagnosis.places import Prompt
 from raftudp.diagnosis.restore_report import RestoreReport, restore_report
 from raftudp.diagnosis.stopped_machine import stopped_machine
+from raftudp.diagnosis.wait_figures import (
+    BEHIND_US,
+    COMMIT_WAIT,
+    DISK_WAIT,
+    FOLLOWERS_BEHIND,
+    FOLLOWERS_LOSSY,
+)
 from raftudp.formats.wire import recent_figures, replica_states
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.system.marker.content import MarkerContent, MarkerState
@@ -90,8 +97,13 @@ def judge(
 
 def side_notes(evidence: Evidence) -> list[Finding]:
     """What an administrator should know, although it is no failure and has no cause."""
-    losses = evidence.figure(LASTING_LOSS).values()
-    notes = [advice.LOSSY_PATH.found(percent=percent) for percent in losses]
+    lossy = evidence.followers_in(FOLLOWERS_LOSSY)  # an older leader does not name them
+    notes = [
+        advice.LOSSY_PATH.found(percent=percent).then(
+            advice.LOSSY_FOLLOWERS.found(servers=lossy, leader=leader) if lossy else None
+        )
+        for leader, percent in evidence.figure(LASTING_LOSS).items()
+    ]
     return [*notes, *filter(None, (versions.open_upgrade(evidence), _differing_clocks(evidence)))]
 
 
@@ -416,6 +428,7 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
         if answer.state == replica_states.CATCHING_UP and is_later(newer, version):
             yield advice.MEMBER_OUTDATED.found(servers=[name], version=version, newer=newer)
     yield _full_store(evidence, leader.name)
+    yield _waiting_writes(evidence, leader.name)
     yield from _absent_members(evidence, leader)
     if expired := [each for each in evidence.certificates if each.has_expired]:
         yield expiring_certificate(expired)
@@ -435,6 +448,7 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
     for name, _index, lag, rtt_us, _heard_us in leader.followers:
         if (rtt_us or 0) > SLOW_US or lag > LAG_ENTRIES or (lacks_much and lag == most > 0):
             yield advice.SLOW_MEMBER.found(servers=[name], ms=(rtt_us or 0) / 1000, lag=lag)
+    yield _followers_behind(evidence, leader.name)
     if evidence.certificates:
         yield expiring_certificate(evidence.certificates)
     for report in evidence.backups:
@@ -445,6 +459,47 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
     yield advice.WORKS.found(leader=leader.name)._replace(step=ages)
 
 
+def _lagging(evidence: Evidence) -> set[str]:
+    """The servers that answer, but can't store a new entry soon."""
+    return {*evidence.figure(DISK_WAIT), *evidence.followers_in(FOLLOWERS_BEHIND)}
+
+
+def _waiting_writes(evidence: Evidence, leader: str) -> Finding | None:
+    """The finding if the leader commits nothing, or if its next commit needs a server that lags."""
+    voters, lagging = Voters(evidence), _lagging(evidence)
+    running = [*voters.answering, *(name for name in voters.silent if name in evidence.unreached)]
+    heard = {name for name in running if name == leader or _is_heard(evidence, name)}
+    wait_us = evidence.figure(COMMIT_WAIT).get(leader, 0)
+    if not wait_us and (not lagging or len(heard - lagging) >= voters.needed):
+        return None
+    reason = (
+        _disks_behind(evidence)
+        or _followers_behind(evidence, leader)
+        or _delay(evidence)
+        or _long_round_trip(evidence)
+        or advice.NO_COMMIT.found(leader=leader, seconds=wait_us / 1e6)
+    )
+    problem = f"{advice.WRITES_WAIT.problem} {reason.problem}"
+    found = reason._replace(problem=problem, is_urgent=True)
+    if apart := [name for name in running if name not in heard | lagging]:
+        found = found.then(advice.ALSO_APART.found(servers=apart))
+    if down := [n for n in evidence.silent if n in evidence.members and n not in running]:
+        found = found.then(_missing(advice.ALSO_DOWN, evidence, down))
+    return found
+
+
+def _disks_behind(evidence: Evidence) -> Finding | None:
+    if not (waits := evidence.figure(DISK_WAIT)):
+        return None
+    return advice.DISK_BEHIND.found(servers=sorted(waits), seconds=max(waits.values()) / 1e6)
+
+
+def _followers_behind(evidence: Evidence, leader: str) -> Finding | None:
+    if not (names := evidence.followers_in(FOLLOWERS_BEHIND)):
+        return None
+    return advice.MEMBER_BEHIND.found(servers=names, leader=leader, seconds=BEHIND_US / 1e6)
+
+
 def _absent_members(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding | None]:
     """The findings about servers that this client or the leader does not hear."""
     answers, members = evidence.answers, Names(evidence.members)
@@ -453,7 +508,7 @@ def _absent_members(evidence: Evidence, leader: StatusAnswer) -> Iterator[Findin
     if missing := [name for name in evidence.silent if name in members and name not in unreached]:
         voters = Voters(evidence)
         heard = {name for name in (*voters.answering, *unreached) if _is_heard(evidence, name)}
-        has_spare = len({leader.name, *heard}) > voters.needed
+        has_spare = len({leader.name, *heard} - _lagging(evidence)) > voters.needed
         yield _missing(advice.SPARE_DOWN if has_spare else advice.MEMBER_DOWN, evidence, missing)
     if unreached:
         yield _at_addresses(advice.MEMBER_UNREACHED, evidence, unreached)
@@ -462,6 +517,8 @@ def _absent_members(evidence: Evidence, leader: StatusAnswer) -> Iterator[Findin
         yield _missing(advice.ONLY_COPY, evidence, outside, members=members, leader=leader.name)
     if apart := [n for n in evidence.heard_us if n in answers and not _is_heard(evidence, n)]:
         yield versions.ignored_members(leader, [answers[name] for name in apart])
+        if evidence.figure(DISK_WAIT).keys() >= {*apart}:
+            yield _disks_behind(evidence)  # a follower stops answering if its disk hangs for long
         unexplained = [name for name in apart if not _has_just_started(evidence, name)]
         case = advice.MEMBER_APART if unexplained else advice.JUST_STARTED
         yield case.found(servers=unexplained or apart, leader=leader.name)
@@ -588,6 +645,8 @@ def _throttling(evidence: Evidence) -> Finding | None:
 def _delay(evidence: Evidence) -> Finding | None:
     if throttled := _throttling(evidence):  # it also lengthens the measured writes and waits
         return throttled
+    if behind := _disks_behind(evidence):
+        return behind
     slow = {name: us for name, us in evidence.figure("disk_write_us").items() if us > SLOW_DISK_US}
     if slow:
         return advice.SLOW_DISK.found(servers=slow, seconds=max(slow.values()) / 1e6)
@@ -853,7 +912,8 @@ def _with_pods(found: Finding, evidence: Evidence) -> Finding:
     waiting = [name for name in evidence.silent if name in pods and pods[name].is_waiting]
     if not waiting and not _pods_explain(found, evidence):
         if found.cause not in (advice.WORKS.cause, advice.MEMBER_DOWN.cause) and not found.is_loss:
-            reports.insert(0, service)
+            if service.problem != found.problem:
+                reports.insert(0, service)
         reports.append(advice.POD_DETAILS.found(command=last.command))
         return reduce(Finding.then, reports, found)
     absent = waiting or found.servers
@@ -905,7 +965,9 @@ def _service(evidence: Evidence) -> Finding:
     working = [n for n in running if leader and (n == leader.name or _is_heard(evidence, n))]
     if not evidence.is_open or len(working) < voters.needed:
         return advice.SERVES_NOT.found()
-    has_spare = len(working) > voters.needed
+    if leader and (waiting := _waiting_writes(evidence, leader.name)):
+        return Finding("", waiting.problem)
+    has_spare = len({*working} - _lagging(evidence)) > voters.needed
     return advice.SERVES.found(
         margin="and tolerates a failure" if has_spare else "but any further failure stops it"
     )

@@ -35,6 +35,7 @@ FIGURES |= {"request_wait_us", "dropped_ago_us", "lag_bytes", "cpu_throttled_per
 FIGURES |= {"round_trip_us", "election_timeout_us", "lasting_loss_percent"}
 FIGURES |= {"machine_stopped_at", "class:Pad", "refused:key_file"}
 FIGURES |= {"elections", "election_ago_us", "stood_still_us", "time_of_day_us"}
+FIGURES |= {"disk_wait_us", "commit_wait_us", "followers_behind", "followers_lossy"}
 FIGURES |= {"level", "level_supported"}
 FIGURES |= {"restore", "restore:monday"}
 FIGURES |= {"data_memory_bytes", "data_bytes_maximum", "data_full"}

@@ -42,7 +42,7 @@ class DiagnosisAnswer(NamedTuple):
     # `unknown_key_ago_us`: since the latest datagram with a key that the server does not have.
     # `pause_us`, `pause_cpu_us`: the longest event-loop iteration of the last 10 to 20 s, and its
     #   CPU time.
-    # `disk_write_us`: the time of the latest write to disk.
+    # `disk_write_us`: the time of the latest write to disk, or of a recent slow one.
     # `keys`, `data_bytes`, `data_memory_bytes`, `data_bytes_maximum`: as in the metrics of the same
     #   names.
     # `data_full`: 1 if a write was refused for lack of room, and the data has not shrunk since.

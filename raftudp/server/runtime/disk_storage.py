@@ -141,6 +141,15 @@ class DiskStorage:
         """How long the latest write took to become durable."""
         return self._writer.latest_write_us
 
+    @property
+    def slowest_write_us(self) -> int:
+        """The duration of the slowest recent write. 0 if slow writes caused little delay."""
+        return self._writer.slowest_write_us
+
+    def measure_wait_us(self, now_us: int) -> int:
+        """How far the disk is behind. Call this several times a second."""
+        return self._writer.measure_wait_us(now_us)
+
     def write_durations(self) -> Histogram:
         """How long all writes took to become durable."""
         return self._writer.write_durations()

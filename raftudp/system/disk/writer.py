@@ -23,6 +23,7 @@ from typing import Final, TypeAlias
 
 from raftudp.common.clock import monotonic_us
 from raftudp.common.histogram import Durations, Histogram
+from raftudp.core.consensus.lag import Lag
 from raftudp.core.consensus.vocabulary import Index, ServerId
 from raftudp.errors import StorageError
 from raftudp.limits import (
@@ -39,6 +40,11 @@ from raftudp.system.disk.snapshot_file import SnapshotWriter
 DiskJob: TypeAlias = Callable[[], None]
 RECENT_WRITE_US: Final = 30_000_000
 """An older write says nothing about the present speed of the disk."""
+SLOW_WRITE_US: Final = 250_000
+SLOW_WRITES_US_MINIMUM: Final = 1_000_000
+"""Recent slow writes are reported if they took this long together. A good disk also has a slow
+write now and then.
+"""
 
 
 class Worker:
@@ -113,6 +119,9 @@ class LogWorker(Worker):
         """When it ended."""
         self.writing_since_us = 0
         """When the write in progress began; 0 if there is none."""
+        self.slow_writes: tuple[tuple[int, int], ...] = ()
+        """The end and the duration of each recent slow write. Another thread reads the tuple."""
+        self._lag = Lag()
         self.durations = Durations()
         """The durations of all writes."""
         self.is_reported = False
@@ -155,6 +164,11 @@ class LogWorker(Worker):
 
         return write
 
+    def measure_wait_us(self, now_us: int) -> int:
+        """The age of the oldest unfinished job, counted from the first call that saw the job."""
+        self._lag.update(self._done, self._given, now_us)
+        return max(0, now_us - self._lag.since_us)
+
     def _may_write_directly(self, batch: list[Writing]) -> bool:
         return (
             self.failure is None
@@ -176,6 +190,9 @@ class LogWorker(Worker):
         self.written_us = monotonic_us()
         self.latest_write_us, self.writing_since_us = self.written_us - began_us, 0
         self.durations.note(self.latest_write_us)
+        if self.latest_write_us > SLOW_WRITE_US:
+            recent = (each for each in self.slow_writes if began_us - each[0] < RECENT_WRITE_US)
+            self.slow_writes = (*recent, (self.written_us, self.latest_write_us))
         self.durable += len(batch)
         self._done += len(batch)
 
@@ -292,6 +309,8 @@ class DiskWriter:
         self._writer = LogWorker(log, wake, writes_all=not may_block_loop)
         self.write: Callable[[Writing], None] = self._writer.put
         """Make this durable after all earlier writes. `take_durable` reports it."""
+        self.measure_wait_us = self._writer.measure_wait_us
+        """How far the disk is behind. Call this several times a second."""
         self.take_direct_write = self._writer.take_direct_write
         """The write to a fast disk that the event loop must make now, if there is one."""
 
@@ -342,6 +361,13 @@ class DiskWriter:
         if since_us := writer.writing_since_us:
             return max(writer.latest_write_us, now_us - since_us)
         return writer.latest_write_us if now_us - writer.written_us < RECENT_WRITE_US else 0
+
+    @property
+    def slowest_write_us(self) -> int:
+        """The duration of the slowest recent write. 0 if slow writes caused little delay."""
+        since_us = monotonic_us() - RECENT_WRITE_US
+        slow_us = [took_us for end_us, took_us in self._writer.slow_writes if end_us > since_us]
+        return max(slow_us) if sum(slow_us) >= SLOW_WRITES_US_MINIMUM else 0
 
     def write_durations(self) -> Histogram:
         """How long all writes to the log took."""

@@ -385,3 +385,19 @@ def test_an_unknown_index_is_left_out(index: int, end: str) -> None:
     """The live page gets events without their indexes."""
     message = message_of(TraceEvent(Action.CAUGHT_UP, 3, index, OTHER), "ss-0")
     assert message == f"ss-1 has all the data{end}"
+
+
+def test_a_slow_disk_is_logged_once_a_minute(telemetry: Telemetry) -> None:
+    with capture_logs() as lines:
+        for second in range(100):
+            telemetry.handle_slow_disk(1_500_000, second * 100_000, second * 1_000_000)
+    assert [line["message"] for line in lines] == [
+        "The disk of ss-0 is slow: a write took 1500 ms.",
+        "The disk of ss-0 is slow: a write has been waiting for 6000 ms.",
+    ]
+
+
+def test_a_slow_request_names_the_address_of_its_client(telemetry: Telemetry) -> None:
+    with capture_logs() as lines:
+        telemetry.handle_request(WRITE, 0)
+    assert lines[0]["address"] == "10.0.0.9"

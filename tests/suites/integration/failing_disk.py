@@ -15,6 +15,7 @@ SOURCE = r"""
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/types.h>
 #include <unistd.h>
@@ -40,6 +41,10 @@ static int fails(const char *call, int number) {
 
 int fdatasync(int descriptor) {
     static int (*real)(int);
+    char hung[32];
+    snprintf(hung, sizeof hung, "hung-%d", (int)getpid());
+    while (fails(hung, 0))
+        usleep(10000);
     if (fails("fdatasync", EIO))
         return -1;
     if (fails("slow", 0))
@@ -87,6 +92,10 @@ class FailingCalls:
     def fail(self, call: str) -> None:
         """Let this call fail from now on."""
         (self._folder / call).touch()
+
+    def hang(self, process_id: int) -> None:
+        """Let each `fdatasync` of this process wait until `mend` is called."""
+        self.fail(f"hung-{process_id}")
 
     def mend(self) -> None:
         """Let all calls work again."""

@@ -7,7 +7,9 @@ from pathlib import Path
 import pytest
 
 from raftudp import LocalCluster
+from raftudp.operations.local import replica_processes
 from tests.suites.integration.failing_disk import FailingCalls, why_no_library
+from tests.suites.integration.replicas import until_timeout
 
 pytestmark = [
     pytest.mark.timeout(240),
@@ -41,3 +43,36 @@ def test_the_leader_stays_and_a_dead_one_is_replaced(
         cluster.kill(leader)
         client.put("a", "3")
         assert events(cluster, "become_leader") == elections + 1
+
+
+@pytest.mark.release
+def test_a_leader_with_a_hung_disk_hands_over_and_a_stop_waits(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(replica_processes, "STOP_TIMEOUT_S", 120)
+    disk = FailingCalls(tmp_path)
+    for name, value in disk.environment.items():
+        monkeypatch.setenv(name, value)
+    with LocalCluster(has_disks=True) as cluster, cluster.client(timeout=60) as client:
+        client.put("a", "0")
+        leader, processes = cluster.leader(), cluster.processes._processes
+        follower = next(processes[name] for name in cluster.names if name != leader)
+        log = cluster.directory / f"{leader}.log"
+        disk.hang(processes[leader].pid)
+        try:
+            client.put("a", "1")
+            follower.terminate()
+            for _ in until_timeout():
+                client.put("a", "2")
+                if cluster.leader() != leader:
+                    break
+            assert cluster.leader() != leader
+            client.put("a", "3")
+            assert follower.poll() is None
+            assert f"The disk of {leader} has lacked a committed entry" in log.read_text()
+            assert '"event": "disk_slow"' in log.read_text()
+            assert f"The disk of {leader} hangs" in client.explain().text
+        finally:
+            disk.mend()
+        assert follower.wait(60) == 0
+        client.put("a", "4")

@@ -420,3 +420,26 @@ def test_a_log_that_was_removed_is_noticed(tmp_path: Path) -> None:
             path.unlink()
         with pytest.raises(FileNotFoundError, match="deleted while it was in use"):
             log.write([entry(2)])
+
+
+def test_slow_writes_are_remembered_for_a_while(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A quick write does not hide slow ones, and a single mild delay is not reported."""
+    now_us = 10**15
+    monkeypatch.setattr(writer, "monotonic_us", lambda: now_us)
+    reported = []
+    for index, took_us in enumerate([400_000, 10, 700_000, 10], start=2):
+        bench.may_sync.clear()
+        bench.is_syncing.clear()
+        bench.writer.write(entry(index))
+        assert bench.is_syncing.wait(TIMEOUT_S)
+        assert bench.writer.measure_wait_us(now_us) == 0
+        now_us += took_us
+        assert bench.writer.measure_wait_us(now_us) == took_us
+        bench.may_sync.set()
+        bench.wait_until_idle()
+        reported.append(bench.writer.slowest_write_us)
+    assert reported == [0, 0, 700_000, 700_000]
+    now_us += writer.RECENT_WRITE_US
+    assert bench.writer.slowest_write_us == bench.writer.measure_wait_us(now_us) == 0

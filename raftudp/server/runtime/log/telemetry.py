@@ -46,6 +46,8 @@ LOG_LINES_WAITING_MAXIMUM: Final = 4_096
 """Lines that a replica keeps while its log is blocked. Further ones are lost."""
 LAST_COPY_INTERVAL_US: Final = 60_000_000
 """Between two warnings that a replica with the only copy of the data is going to stop."""
+SLOW_DISK_INTERVAL_US: Final = 60_000_000
+"""The shortest time between two warnings about a slow disk."""
 LEVELS: Final[Mapping[Action, int]] = {
     Action.BIND: logging.INFO,
     Action.RESUME: logging.INFO,
@@ -277,6 +279,7 @@ class Telemetry:
         """What sentences call this replica. It has no name only if its settings are wrong."""
         self._limit = RateLimit()
         self._last_copy_logged_us = -LAST_COPY_INTERVAL_US
+        self._slow_disk_logged_us = -SLOW_DISK_INTERVAL_US
         self.is_leaving = False
         """This replica leaves the cluster for good, so the end of its instance is no warning."""
         self._was_removed_while_running = False
@@ -359,6 +362,24 @@ class Telemetry:
             duration_ms=pause_ms,
             what_to_do="if this repeats, give the replica more processor time or memory, or restart"
             " all replicas with --election-timeout-ms MIN-MAX, where MIN is twice the pause",
+        )
+
+    def handle_slow_disk(self, slowest_us: int, wait_us: int, now_us: int) -> None:
+        """Called while the disk is slow, with the duration of its slowest recent write, and the age
+        of its oldest unfinished one.
+        """
+        if now_us - self._slow_disk_logged_us < SLOW_DISK_INTERVAL_US:
+            return
+        self._slow_disk_logged_us = now_us
+        duration_ms = max(slowest_us, wait_us) // 1_000
+        how = "has been waiting for" if wait_us > slowest_us else "took"
+        self.log_event(
+            logging.WARNING,
+            "disk_slow",
+            message=f"The disk of {self.subject} is slow: a write {how} {duration_ms} ms.",
+            duration_ms=duration_ms,
+            what_to_do="if this repeats, move other programs off that disk, or give the replica a"
+            " faster one",
         )
 
     def handle_state(self, state: str, what_to_do: str, *, is_removed: bool) -> None:
@@ -480,6 +501,7 @@ class Telemetry:
             "kind": report.kind,
             "request_id": request_id(report),
             "client": client.hex(),
+            "address": report.origin.address[0].removeprefix("::ffff:"),
             "outcome": report.outcome,
             "duration_ms": duration_ms,
         }

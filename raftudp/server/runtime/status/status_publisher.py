@@ -16,6 +16,12 @@ from raftudp.diagnosis.level_figure import level_figure
 from raftudp.diagnosis.machine_figure import machine_figure
 from raftudp.diagnosis.path_figures import lasting_loss_figure, path_figures
 from raftudp.diagnosis.stopped_machine import StoppedMachine
+from raftudp.diagnosis.wait_figures import (
+    DISK_WAIT,
+    FOLLOWERS_LOSSY,
+    WAIT_US_MINIMUM,
+    followers_figure,
+)
 from raftudp.formats.wire import replica_states
 from raftudp.formats.wire.recent_figures import TIME_OF_DAY
 from raftudp.server.replica.replica import Replica
@@ -26,6 +32,7 @@ from raftudp.server.runtime.log.telemetry import NO_QUORUM, Telemetry
 from raftudp.server.runtime.status.cpu_throttling import CpuThrottling
 from raftudp.server.runtime.status.health import HealthState, StatusSnapshot, message_label
 from raftudp.server.runtime.status.history_age import HistoryAge
+from raftudp.server.runtime.status.leader_waits import LeaderWaits
 from raftudp.server.runtime.status.pod_events import (
     MAY_HOLD_ONLY_COPY,
     REASONS_OF_STATES,
@@ -86,6 +93,7 @@ class StatusPublisher:
         self._disk = disk
         self._unrecorded_backup_s: int | None = None
         self._history_age = HistoryAge()
+        self._leader_waits = LeaderWaits()
         self._throttling = CpuThrottling(telemetry)
         self._dropped, self._dropped_us = 0, now_us - DROPS_TOLD_US
         """The requests that were dropped so far, and when that number last rose."""
@@ -116,7 +124,7 @@ class StatusPublisher:
         self._telemetry.handle_followers(status, now_us, restarted)
         found = self._report_state(state, status, now_us)
         self._transport.figures = (
-            self._figures(now_us) | level_figure(status.level) | path_figures(status)
+            self._figures(status, now_us) | level_figure(status.level) | path_figures(status)
         )
         self._telemetry.handle_data(replica.data_memory_bytes, service.writes.data_limit)
         what_to_do = self._explain_wait(shutdown, status, found.line, now_us) or found.line
@@ -187,7 +195,7 @@ class StatusPublisher:
             self._report_event(REASONS_OF_STATES[state], found.line, now_us)
         return found
 
-    def _figures(self, now_us: int) -> dict[str, int]:
+    def _figures(self, status: ServerStatus, now_us: int) -> dict[str, int]:
         """What clients are told that ask for a diagnosis."""
         replica, service = self._replica, self._replica.service
         self._longest_delay.note(self.delay_us, now_us)
@@ -202,7 +210,10 @@ class StatusPublisher:
         rare = {"dropped_ago_us": dropped_ago_us} if dropped_ago_us < DROPS_TOLD_US else {}
         self._throttling.update(now_us)
         rare |= self._throttling.figures
-        rare |= lasting_loss_figure(self._telemetry.lossy_paths.percents.values())
+        losses = self._telemetry.lossy_paths.percents
+        rare |= lasting_loss_figure(losses.values())
+        rare |= followers_figure(FOLLOWERS_LOSSY, (one.name for one in status.followers), losses)
+        rare |= self._leader_waits.update(status, now_us)
         files = self._telemetry.refused_files
         rare |= {f"refused:{file}": 1 for file, is_refused in files.items() if is_refused}
         store = replica.state_machine
@@ -215,7 +226,7 @@ class StatusPublisher:
         return {
             "pause_us": max(self._longest_iteration.value, self._longest_delay.value),
             "pause_cpu_us": self._longest_cpu.value,
-            "disk_write_us": 0 if self._disk is None else self._disk.latest_write_us,
+            **self._check_disk(now_us),
             "reads_served": service.reads.served,
             "writes_served": service.writes.served,
             "keys": store.keys_count,
@@ -227,6 +238,18 @@ class StatusPublisher:
             **rare,
             **({} if stopped is None else stopped.figures()),
         }
+
+    def _check_disk(self, now_us: int) -> dict[str, int]:
+        """Log a slow disk, and return the disk's figures."""
+        if (disk := self._disk) is None:
+            return {"disk_write_us": 0}
+        slowest_us, wait_us = disk.slowest_write_us, disk.measure_wait_us(now_us)
+        figures = {"disk_write_us": max(slowest_us, disk.latest_write_us)}
+        if wait_us >= WAIT_US_MINIMUM:
+            figures[DISK_WAIT] = wait_us
+        if slowest_us or DISK_WAIT in figures:
+            self._telemetry.handle_slow_disk(slowest_us, wait_us, now_us)
+        return figures
 
     def _timed_figures(self, now_us: int) -> dict[str, int]:
         return {TIME_OF_DAY: time_of_day_us()} | self._telemetry.recent_trouble.figures(now_us)

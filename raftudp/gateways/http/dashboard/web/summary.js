@@ -54,7 +54,7 @@ class Summary {
     if (button && !this.button) step += ` Ask the administrator: ${label}.`;
     setText($("problem-heading"), severity === "good" ? "State" : "What is wrong");
     setText($("problem"), problem);
-    setText($("step"), severity === "good" ? "Nothing." : step);
+    setText($("step"), severity === "good" && !step ? "Nothing." : step);
     setText($("remedy"), label);
     setText($("command"), command ?? "");
     setText($("note"), note);

@@ -1,0 +1,28 @@
+"""The figures of a diagnosis that say what a replica is waiting for."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from typing import Final
+
+DISK_WAIT: Final = "disk_wait_us"
+"""The age of the oldest write that the replica's disk has not finished."""
+COMMIT_WAIT: Final = "commit_wait_us"
+"""For how long a leader has had uncommitted entries, and has committed none."""
+WAIT_US_MINIMUM: Final = 1_000_000
+"""Shorter waits are not reported."""
+FOLLOWERS_BEHIND: Final = "followers_behind"
+"""The followers that answer, and have lacked a committed entry for `BEHIND_US`."""
+BEHIND_US: Final = 2_000_000
+FOLLOWERS_LOSSY: Final = "followers_lossy"
+"""The followers whose paths the leader's log calls lossy."""
+
+
+def followers_figure(
+    figure: str, followers: Iterable[str], chosen: Collection[str]
+) -> dict[str, int]:
+    """A set of followers as a figure, with one bit for each follower in the leader's status. An
+    empty set gives no figure.
+    """
+    bits = sum(1 << place for place, name in enumerate(followers) if name in chosen)
+    return {figure: bits} if bits else {}
