@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Sequence
 from typing import Any
 from unittest import mock
@@ -113,7 +112,7 @@ def test_the_age_of_a_mirror_includes_the_sleep_of_the_machine() -> None:
         async with network.client().mirror("a") as mirror:
             awake_ns = clock.time.clock_gettime_ns
             clock.time.clock_gettime_ns = lambda which: (
-                awake_ns(which) + (which == time.CLOCK_BOOTTIME) * 60 * 10**9
+                awake_ns(which) + (which == clock._BOOT_CLOCK) * 60 * 10**9
             )
             assert mirror.age >= 60
             await asyncio.sleep(1)
