@@ -29,14 +29,17 @@ class ThinLink(TimedNetwork):
     def __init__(self) -> None:
         super().__init__()
         self.slow, self.is_clogged = self.cluster.follower(), False
+        self._free_us = 0
 
     def iterate(self, node: Node, messages: Sequence[Any] = (), requests: Any = ()) -> None:
         if self.is_clogged and node is self.slow:
             messages = [
                 one._replace(message=one.message._replace(entries=()))
                 for one in messages
-                if type(one.message) is AppendEntries
+                if type(one.message) is AppendEntries and self.cluster.now_us >= self._free_us
             ]
+            if messages:  # otherwise the leader would repeat the entries at each round trip
+                self._free_us = self.cluster.now_us + 20_000
         super().iterate(node, messages, requests)
 
     @property
@@ -119,3 +122,32 @@ def test_the_age_of_a_mirror_includes_the_sleep_of_the_machine() -> None:
             assert mirror.age < 1
 
     (network := TimedNetwork()).run(run())
+
+
+def test_a_follower_that_has_caught_up_serves_watches_again() -> None:
+    async def run() -> None:
+        network.is_clogged = True
+        await network.client().put("other", "1")
+        await asyncio.sleep(1.2)
+        network.is_clogged = False
+        await asyncio.sleep(3)
+
+    (network := ThinLink()).run(run())
+    place = Place(network.slow.state.get(b"other").revision - 1)
+    InMemoryClient(network.cluster).ask(network.slow, watch_of(1, b"other", place, 100), WatchPage)
+
+
+def test_no_watch_ends_if_only_the_slow_follower_can_be_reached() -> None:
+    async def run() -> None:
+        client, writer = network.client(), network.client()
+        following = asyncio.create_task(follow(client, "a"))
+        await asyncio.sleep(0.1)
+        address, deliver = network.slow.address, client._link._deliver_request
+        client._link._deliver_request = lambda to, *rest: to == address and deliver(to, *rest)
+        network.is_clogged = True
+        await writer.put("other", "1")
+        await asyncio.sleep(13)
+        network.is_clogged = False
+        await asyncio.gather(following, writer.put("a", "last"))
+
+    (network := ThinLink()).run(run())

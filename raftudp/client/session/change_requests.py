@@ -110,8 +110,8 @@ class WatchedServers:
         """The latest leader that did not help, for example because it has no room for watches."""
         self.answered_us = 0
         """When a request for changes was last answered."""
-        self.full_us = self.behind_us = -1
-        """When a watch was last refused for lack of room, and by a follower that is behind."""
+        self.behind_us = -1
+        """When a watch was last refused by a follower that is behind."""
         self._probed_us: dict[str, int] = {}
         """By address: when the server was last asked for its status."""
         self._silent_us: dict[str, int] = {}
@@ -527,10 +527,10 @@ class PendingChanges(PendingRequest):
             self.note_refusal(server, answer.reason)
             self._avoid(server)
             if answer.reason is RefusalReason.OVERLOADED:  # another one may have room for watches
-                self._watched.full_us = now_us
                 self.repeat_later(now_us)
             else:
-                if answer.reason is RefusalReason.NOT_READY and answer.leader.name:
+                is_follower = answer.leader.name not in ("", source.identity.name)
+                if answer.reason is RefusalReason.NOT_READY and is_follower:
                     self._watched.behind_us = now_us
                 self.repeat()
 
@@ -543,9 +543,9 @@ class PendingChanges(PendingRequest):
         """End with an error. Without `why`, the caller's time is over."""
         if not self._is_time_over:  # only this request may be cancelled
             self._release_equals()
-        # The other replicas may have no room for the watches of a follower that is behind.
-        waits_for_room = min(self._watched.full_us, self._watched.behind_us) >= self.submitted_us
-        if why is None and (waits_for_room or self._is_server_busy()):
+        # A follower that is behind catches up. The other replicas may be full or out of reach.
+        waits_for_follower = self._watched.behind_us >= self.submitted_us
+        if why is None and (waits_for_follower or self._is_server_busy()):
             self._end_without_changes()
         elif why is None and self.without_changes:
             self._lose()

@@ -89,8 +89,8 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
     @property
     def age(self) -> float:
         """For how many seconds no replica has confirmed the contents; infinite before the first
-        answer. The time includes any sleep of this machine. The replica itself may be up to about a
-        second behind the leader.
+        answer. The time includes any sleep of this machine. The replica may be behind the leader
+        itself, normally by less than a second.
         """
         self._start_if_possible()
         return (boot_us() - self._current_us) / 1_000_000

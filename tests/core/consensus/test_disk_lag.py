@@ -102,3 +102,10 @@ def test_the_lag_is_the_age_of_the_oldest_missing_entry() -> None:
     for present, since_us in ((0, 1), (5, 6), (last - 1, SAMPLES_MAXIMUM), (last, NEVER)):
         lag.update(present, last, last)
         assert lag.since_us == since_us
+
+
+def test_the_lag_ends_if_a_recovery_lowers_the_commit_index() -> None:
+    lag = Lag()
+    lag.update(5, 100, 1)
+    lag.update(5, 5, 2)
+    assert lag.since_us == NEVER
