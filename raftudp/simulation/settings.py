@@ -13,6 +13,7 @@ from raftudp.simulation.environment.links import Uplink
 
 FAULTS: Final = (
     "amnesia",
+    "bad-leader-disk",
     "bursts",
     "clocks",
     "clogs",
@@ -50,6 +51,7 @@ FAULTS: Final = (
 
 - amnesia: a process crashes between any two lines of a step's outputs, and restarts empty. Every
   active membership keeps a running quorum.
+- bad-leader-disk: for 12 to 18 s, the leader's disk hangs, or each of its syncs takes 3 or 6 s.
 - bursts: datagrams that leave together often arrive together. So pieces are joined into runs,
   which begin and end anywhere.
 - clocks: each clock has its own rate and jumps ahead.
@@ -100,11 +102,11 @@ FAULTS: Final = (
 HARMLESS: Final = ("crowds", "long-round-trips", "slow-syncs")
 """Faults that must not cause an election. A run that drew one begins with only these."""
 OF_PIECES: Final = ("bursts", "datagram-sizes", "interrupted-entries", "large-commands")
-_SLOW_TO_RUN: Final = (*OF_PIECES, "restores", "jobs")
+_SLOW_TO_RUN: Final = (*OF_PIECES, "restores", "jobs", "bad-leader-disk")
 BASIC_FAULTS: Final = tuple(fault for fault in FAULTS if fault not in _SLOW_TO_RUN)
 RARE: Final = {"disaster": 0.3, "disks": 0.3, "distance": 0.2, "full-stores": 0.2}
 RARE["slow-processors"] = 0.3
-RARE["late-upgrade"] = RARE["restores"] = RARE["jobs"] = 0.25
+RARE["late-upgrade"] = RARE["restores"] = RARE["jobs"] = RARE["bad-leader-disk"] = 0.25
 RARE.update(dict.fromkeys(("datagram-sizes", "interrupted-entries", "large-commands"), 0.3))
 RARE.update(dict.fromkeys(HARMLESS, 0.15))
 """The probability that a seed draws a fault, if all faults are allowed. The default is one half."""

@@ -18,7 +18,7 @@ from random import Random
 from typing import Final, NamedTuple
 from zlib import crc32
 
-from raftudp.core.consensus.trace import TraceEvent
+from raftudp.core.consensus.trace import DISK_BEHIND, TraceEvent
 from raftudp.core.consensus.vocabulary import Cluster, EntryKind
 from raftudp.core.store.keys.leases import lease_id
 from raftudp.core.store.keys.records import key_value_of
@@ -45,6 +45,7 @@ from raftudp.simulation.clients.watchers import Watcher
 from raftudp.simulation.environment.event_queue import EventQueue
 from raftudp.simulation.environment.links import Uplink, Uplinks
 from raftudp.simulation.environment.simulated_clock import MILLION, SimulatedClock
+from raftudp.simulation.faults.bad_leader_disk import slow_down_leader_disk
 from raftudp.simulation.faults.late_upgrade import LateUpgrade
 from raftudp.simulation.faults.nemesis import NAMES, Nemesis
 from raftudp.simulation.models.witness import Model, check_history, check_watch, revisions_told
@@ -177,6 +178,8 @@ class Counts(NamedTuple):
     restores_resumed: int = 0
     """The finished restores whose command found another restore pending."""
     restores_cancelled: int = 0
+    disk_handovers: int = 0
+    """Transfers that leaders began because their disks were behind."""
 
 
 class RunResult(NamedTuple):
@@ -199,6 +202,7 @@ class World:
         self.steady_leader = SteadyLeader()
         self.extra_sync_us: dict[str, int] = {}
         """How much longer each sync of a server takes at present, by name."""
+        self._disk_handovers = 0
         self.network = Network(
             self.schedule, Random(random.getrandbits(64)), self.drawn_faults, self._deliver
         )
@@ -354,6 +358,10 @@ class World:
 
     def _run_safety_phase(self, random: Random) -> None:
         """Cause all faults that the seed drew."""
+        if "bad-leader-disk" in self.drawn_faults.faults:
+            of_disk = Random(f"leader's disk {self.seed}")
+            wait_us = slow_down_leader_disk(self.schedule, of_disk, self.pods, self.extra_sync_us)
+            self.schedule.run_until(self.schedule.now_us + wait_us)
         nemesis = self._start_nemesis(random, FAULTS)
         safety_us = self.settings.seconds * MILLION
         of_upgrade, may_advance = Random(f"upgrade {self.seed}"), self._observations.may_advance
@@ -712,6 +720,7 @@ class World:
             ),
             command_parts=sum(entry.kind is EntryKind.COMMAND_PART for entry in committed),
             too_large=0 if sizes is None else sizes.too_large,
+            disk_handovers=self._disk_handovers,
             **self.checks.incomplete_entries.counts,
             **self.restores.counts,
         )
@@ -820,6 +829,7 @@ class World:
         )
         self.recent_events.append((now_us, who, event))
         self.steady_leader.check(who, event)
+        self._disk_handovers += event.detail == DISK_BEHIND
         if self._recorder is not None:
             self._recorder.observe(who)
 

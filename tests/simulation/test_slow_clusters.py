@@ -10,7 +10,9 @@ from raftudp.simulation.schedules.slow_schedules import (
     SlowWorld,
     running_cluster,
 )
+from raftudp.simulation.settings import Settings
 from raftudp.simulation.users.operators import creation
+from raftudp.simulation.world import World
 
 SLOW = pytest.mark.parametrize(("sync_us", "round_trip_us"), [(SYNC_US, 0), (0, ROUND_TRIP_US)])
 
@@ -51,3 +53,19 @@ def test_a_leader_is_elected_with_syncs_of_five_seconds() -> None:
             world.slow_down_disks(5_000_000, *world.names)
             world.run_s(11)
         world.fail_over(31_000_000, terms_maximum=2)
+
+
+def test_a_bad_disk_makes_leaders_hand_over_in_random_runs() -> None:
+    settings = Settings(seconds=3, rate=5, faults=("bad-leader-disk",), is_exhaustive=False)
+    assert any(World(settings, seed).run().counts.disk_handovers for seed in range(10))
+
+
+def test_a_stopping_process_announces_its_end() -> None:
+    with running_cluster(3, 1) as world:
+        follower = next(one for one in world.pods.running() if one is not world.leader)
+        follower.stop(leaves=False)
+        world.run_until(lambda: follower.is_ending, step_us=1_000)
+        heard_us = follower.state.election.heard_from_leader_us
+        assert follower.is_alive
+        world.run_until(lambda: not follower.is_alive, step_us=1_000)
+        assert follower.state.election.heard_from_leader_us == heard_us

@@ -170,7 +170,9 @@ class Pods:
 
     def is_lost(self, cluster: Cluster) -> bool:
         """Whether some active membership has no running quorum with data."""
-        alive = self.stopped_with_data() | {process.identity for process in self.all_running()}
+        alive = self.stopped_with_data() | {
+            one.identity for one in self.all_running() if one.disk is not None or not one.is_ending
+        }
         return not all(_has_quorum(membership, alive) for membership in self._in_force(cluster))
 
     def _instances_with_data(self) -> set[ServerId]:
@@ -183,7 +185,8 @@ class Pods:
         released = set()
         for process in self.all_running():
             alive.add(process.identity)
-            if process.state.shutdown.may_stop and not process.was_stop_cancelled:
+            may_stop = process.state.shutdown.may_stop and not process.was_stop_cancelled
+            if may_stop or process.is_ending:
                 released.add(process.identity)
             if process.state.role is Role.LEADER:
                 released.update(filter(process.state.is_released, process.state.as_leader.released))

@@ -37,7 +37,7 @@ from raftudp.server.replica.replica import Instance, Replica
 from raftudp.server.replica.self_report import Identity
 from raftudp.server.replica.storage import Storage
 from raftudp.server.runtime.loop import SHUTDOWN_CHECK_US, USUAL_DELAY_US
-from raftudp.server.runtime.stopping.graceful_shutdown import GracefulShutdown
+from raftudp.server.runtime.stopping.graceful_shutdown import ANNOUNCEMENT_US, GracefulShutdown
 from raftudp.simulation.checks import iteration_work
 from raftudp.simulation.checks.announced_work import check_announced
 from raftudp.simulation.checks.between_servers import Checks
@@ -200,6 +200,8 @@ class Process:
         self.shutdown: GracefulShutdown | None = None
         """Set when the process was told to stop."""
         self.stopping_since_us = 0
+        self.is_ending = False
+        """Whether the process has announced its end. Nothing can cancel its stop then."""
         self.was_stop_cancelled = False
         """It had permission to stop, but had to stay after other data was lost.
 
@@ -245,7 +247,9 @@ class Process:
 
     def _new_replica(self) -> Replica:
         environment = self.environment
-        may_be_slow = environment.is_storage_slow or "slow-syncs" in self._drawn.faults
+        may_be_slow = environment.is_storage_slow or any(
+            fault in self._drawn.faults for fault in ("slow-syncs", "bad-leader-disk")
+        )
         storage: Storage = _SlowStorage(self) if may_be_slow else _Storage(self)
         if self.disk is not None:
             opened = open_disk(self, self.disk, self._empty_store)
@@ -433,6 +437,8 @@ class Process:
             self._continue_shutdown(shutdown)
 
     def _continue_shutdown(self, shutdown: GracefulShutdown) -> None:
+        if self.is_ending:
+            return
         if not self._has_asked:
             self._has_asked, leaves = True, shutdown.leaves
             self.act(lambda now_us: self.replica.ask_to_stop(now_us, leaves=leaves))
@@ -441,7 +447,7 @@ class Process:
         status = self.replica.status(now_us)
         if shutdown.may_end(status, now_us):
             if self.may_end:
-                self.crash()
+                self._end(announces=shutdown.should_announce_end(status))
             elif now_us < shutdown.deadline_us:
                 self.environment.stopped_too_early(self)
             else:
@@ -449,6 +455,16 @@ class Process:
             return
         if shutdown.should_transfer_leadership(status, now_us):
             self.act(self.replica.transfer_leadership)
+
+    def _end(self, *, announces: bool) -> None:
+        """End the process, at once or after it has sent its clients to other replicas."""
+        # The fault model counts the end after a cancelled stop as a crash.
+        if not announces or self.was_stop_cancelled or self.runs_previous_release:
+            self.crash()
+            return
+        self.is_ending = True
+        self._schedule.after(ANNOUNCEMENT_US, self.crash)
+        self.act(self.replica.announce_end)
 
     def now_us(self) -> int:
         """The time of its own clock."""

@@ -1,0 +1,31 @@
+"""The fault `bad-leader-disk`: the leader's disk hangs or is very slow, until after a handover."""
+
+from __future__ import annotations
+
+from random import Random
+from typing import Final
+
+from raftudp.core.consensus.vocabulary import Role
+from raftudp.simulation.environment.event_queue import EventQueue
+from raftudp.simulation.servers.pods import Pods
+
+PERIOD_US: Final = (12_000_000, 18_000_000)
+SLOW_SYNCS_US: Final = (3_000_000, 6_000_000)
+"""A disk is up to two syncs behind, so only the second of these causes a handover."""
+HEAD_STARTS_US: Final = (2_000_000, 9_000_000, 10_000_000, 10_000_000)
+"""Few leaders survive 10 s of crashes and partitions, so these mostly begin near the handover."""
+
+
+def slow_down_leader_disk(
+    schedule: EventQueue, random: Random, pods: Pods, extra_sync_us: dict[str, int]
+) -> int:
+    """Begin the fault. Returns the number of microseconds until the nemesis should start."""
+    leaders = [one for one in pods.running() if one.state.role is Role.LEADER]
+    if not leaders:
+        return 0
+    name = max(leaders, key=lambda one: one.state.current_term).name
+    period_us = random.randint(*PERIOD_US)
+    hangs = random.random() < 0.6
+    extra_sync_us[name] = period_us if hangs else random.choice(SLOW_SYNCS_US)
+    schedule.after(period_us, extra_sync_us.clear)
+    return random.choice(HEAD_STARTS_US)
