@@ -11,6 +11,7 @@ import threading
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from structlog.testing import capture_logs
@@ -560,3 +561,19 @@ def test_a_missing_leader_is_logged_only_if_that_lasts(monkeypatch: pytest.Monke
         running.create_cluster()
         assert not is_logged_after(600_000)
         assert is_logged_after(1_000_000)
+
+
+@pytest.mark.parametrize(("slowest_us", "wait_us"), [(0, 0), (1_500_000, 0), (0, 2_000_000)])
+def test_a_slow_disk_is_reported_although_its_latest_write_was_fast(
+    slowest_us: int, wait_us: int
+) -> None:
+    disk = Mock(latest_write_us=900, slowest_write_us=slowest_us, measure_wait_us=lambda _: wait_us)
+    with capture_logs() as lines, closing(Running()) as running:
+        running.loop.request_stop()
+        assert running.ended()
+        publisher = running.loop._publisher
+        publisher._disk = disk
+        figures = publisher._check_disk(running.began_us)
+    assert figures["disk_write_us"] == (slowest_us or 900)
+    assert figures.get("disk_wait_us", 0) == wait_us
+    assert any(line["event"] == "disk_slow" for line in lines) == bool(slowest_us or wait_us)
