@@ -286,6 +286,12 @@ SLOW_MEMBER = Case(
     "{servers} is slow: it answers the leader after {ms:.0f} ms, and lacks {lag:,} entries.",
     "Check its disk, its processor and the network.",
 )
+ALL_FOLLOWERS_SLOW = Case(
+    "slow-member",
+    "All followers answer the leader {leader} late, after {ms:.0f} ms or more.",
+    "If the replicas are not far apart, check the network and the processor of {leader}."
+    " `raftudp status {leader}` shows each round trip.",
+)
 LONG_ROUND_TRIP = Case(
     "long-round-trip",
     "The round trip from {servers} to the other members takes {ms:.0f} ms. Each write takes at"

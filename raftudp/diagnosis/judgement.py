@@ -443,6 +443,7 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
     yield _frequent_elections(evidence, leader.name)
     yield _delay(evidence)
     yield _long_round_trip(evidence)
+    yield _all_followers_slow(leader)
     lacks_much = leader.name in evidence.figure(LAG_BYTES)  # a few entries can have megabytes
     most = max((follower.lag_entries for follower in leader.followers), default=0)
     for name, _index, lag, rtt_us, _heard_us in leader.followers:
@@ -457,6 +458,16 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
             yield case.found(it=report)
     ages = " ".join(report.text for report in evidence.backups)
     yield advice.WORKS.found(leader=leader.name)._replace(step=ages)
+
+
+def _all_followers_slow(leader: StatusAnswer) -> Finding | None:
+    """The finding if every follower answers late, so that no single one is the likely cause."""
+    round_trips = {name: rtt_us or 0 for name, _index, _lag, rtt_us, _heard_us in leader.followers}
+    if len(round_trips) <= 1 or (shortest_us := min(round_trips.values())) <= SLOW_US:
+        return None
+    return advice.ALL_FOLLOWERS_SLOW.found(
+        servers=sorted(round_trips), leader=leader.name, ms=shortest_us / 1000
+    )
 
 
 def _lagging(evidence: Evidence) -> set[str]:
