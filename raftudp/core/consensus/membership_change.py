@@ -221,7 +221,7 @@ def next_change(state: State, now_us: int) -> NextMembership | None:
             resulting = membership.removed(
                 state.membership, name, is_dismissed=removal.is_dismissed
             )
-            if _keeps_quorum(state, resulting, now_us):
+            if _keeps_quorum(state, resulting, now_us, removal.requested_us + 1):
                 about = ServerId(name, member.instance_id) if member.instance_id else None
                 return NextMembership(Action.REMOVE, resulting, about)
     return None
@@ -350,12 +350,12 @@ def _is_healthy(state: State, member: Member, since_us: int, asked_us: int = -NE
     return state.is_healthy(ServerId(member.name, member.instance_id), since_us, asked_us)
 
 
-def _keeps_quorum(state: State, resulting: Membership, now_us: int) -> bool:
+def _keeps_quorum(state: State, resulting: Membership, now_us: int, asked_us: int = -NEVER) -> bool:
     """Whether a quorum of the new membership is filled, caught up, and was heard from within an
-    election timeout.
+    election timeout. See `State.is_healthy` for `asked_us`.
     """
     since_us = now_us - state.configuration.election_timeout_us_minimum
-    healthy = sum(_is_healthy(state, member, since_us) for member in resulting.members)
+    healthy = sum(_is_healthy(state, member, since_us, asked_us) for member in resulting.members)
     return healthy >= quorum_size(resulting)
 
 
@@ -369,7 +369,7 @@ def _is_everyone_healthy(state: State, asked_us: int, now_us: int, besides: str 
     return all(
         _is_healthy(state, member, since_us, asked_us)
         for member in state.membership.members
-        if member.name != besides
+        if member.name not in (besides, state.identity.name)
     )
 
 

@@ -57,6 +57,13 @@ def test_a_disk_that_is_always_a_little_behind_counts(disk_ms: int, is_permitted
     assert asks(one, "b") == is_permitted
 
 
+def test_a_removal_that_leaves_a_quorum_of_followers_does_not_wait() -> None:
+    one = SlowLeader(HUNG_MS, "abcde")
+    one.beats(200)
+    one.give(MemberRemovalRequested("remove", "b"))
+    one.until(Action.REMOVE, 300)
+
+
 def test_a_removal_waits_for_a_hung_disk() -> None:
     one = SlowLeader(HUNG_MS)
     one.beats(200)
