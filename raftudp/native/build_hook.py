@@ -29,6 +29,11 @@ OPTIONS = ("-std=c11", "-O2", "-fPIC", "-shared", "-s", "-fvisibility=hidden", "
 NOT_ON_WINDOWS = (
     "raftudp does not run on Windows: install it in WSL, or use a gateway that runs on Linux."
 )
+PYTHON_MINIMUM = (3, 11)
+PYTHON_TOO_OLD = (
+    "raftudp needs Python 3.11 or later, but this is Python {}.{}. Install a newer Python, and"
+    " create the virtual environment with it, for example:\npython3.11 -m venv --clear .venv"
+)
 GLIBC = "2.17"
 ADVICE = (
     "raftudp is installed without its native module: {}. It works, but needs more processor time."
@@ -44,6 +49,9 @@ class NativeModule(BuildHookInterface[Any]):
         """Compile the module and add it to the wheel. If that fails, add the reason instead."""
         if sys.platform == "win32":
             sys.exit(NOT_ON_WINDOWS)
+        # An old pip would try version after version of the dependencies before it says this.
+        if sys.version_info < PYTHON_MINIMUM:
+            sys.exit(PYTHON_TOO_OLD.format(*sys.version_info))
         folder = Path(self.root, FOLDER)
         machine = os.environ.get(MACHINE_VARIABLE, "")
         self._directory = tempfile.TemporaryDirectory()

@@ -75,3 +75,11 @@ def test_a_free_threaded_python_gets_no_module_and_no_advice(tmp_path: Path) -> 
     (tmp_path / "sitecustomize.py").write_text(pretend)
     wheel, output = build(tmp_path, {"PYTHONPATH": str(tmp_path), "CC": "false"})
     assert wheel.name.endswith("-py3-none-any.whl") and "compiler" not in output
+
+
+def test_an_old_python_is_refused_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    from raftudp.native.build_hook import NativeModule
+
+    monkeypatch.setattr(sys, "version_info", (3, 10, 12))
+    with pytest.raises(SystemExit, match=r"3\.11 or later, but this is Python 3\.10\."):
+        NativeModule.initialize(None, "standard", {})
