@@ -39,6 +39,8 @@ def folders_for(files: Iterable[str]) -> list[str]:
     # Only these tests show that a queue or a command works with real replicas.
     if not paths or any(path.parts[0] in SOURCES and path.suffix != ".md" for path in paths):
         names.add("suites/features")
+    # A change of a docstring, an option or a metric can outdate a generated page.
+    names.add("suites/repository/test_generated.py")
     return sorted(f"tests/{name}" for name in names if str(Path(name).parent) not in names)
 
 

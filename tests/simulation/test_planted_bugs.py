@@ -57,6 +57,15 @@ def test_random_runs_catch_bugs(name: str) -> None:
     assert run_planted_bug(plant, outcome.seed, 1) == outcome._replace(seeds=1)
 
 
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    "plant", [one for one in all_planted_bugs() if one.script], ids=lambda plant: plant.name
+)
+def test_a_schedule_catches_its_bug(plant: PlantedBug) -> None:
+    """The other bugs need a search over seeds, which `tox -e release-units` runs."""
+    assert isinstance(run_planted_bug(plant), Caught)
+
+
 def test_every_bug_takes_the_arguments_of_the_original() -> None:
     """Else each run with the bug crashes, and no check can find it."""
     for plant in all_planted_bugs():

@@ -57,8 +57,6 @@ from tests.server.replica.metered_cluster import (
     million_keys,
 )
 
-pytestmark = pytest.mark.thorough
-
 CROWD = DATAGRAMS_PER_WAKEUP
 FEW = 3
 MANY = 100_000
@@ -83,7 +81,7 @@ def row(*types: type) -> Callable[[F], F]:
 
     def register(test: F) -> F:
         ROWS[test.__name__] = types
-        return test
+        return pytest.mark.release(test)  # only the check that no row is missing runs on each push
 
     return register
 
@@ -117,9 +115,7 @@ def start(request: pytest.FixtureRequest) -> Iterator[Start]:
     assert cluster.seen >= set(ROWS[request.function.__name__])
 
 
-@pytest.fixture(
-    params=["one caller", pytest.param("crowd", marks=pytest.mark.release), "crowd in trouble"]
-)
+@pytest.fixture(params=["one caller", "crowd", "crowd in trouble"])
 def cluster(request: pytest.FixtureRequest, start: Start) -> MeteredCluster:
     """The last crowd has the application key, on a store near its limit, during a backup."""
     if request.param != "crowd in trouble":

@@ -19,6 +19,7 @@ NOT_NEEDED = {
 }
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("name", SEARCHES)
 def test_all_properties_hold(name: str) -> None:
     bounds, wanted = SEARCHES[name]

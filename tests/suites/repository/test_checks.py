@@ -56,3 +56,4 @@ def test_the_lowest_versions_are_those_of_the_package() -> None:
 def test_a_quick_run_has_the_folders_of_direct_importers() -> None:
     folders = folders_for(["raftudp/client/inspection/status_fields.py"])
     assert "tests/shell" in folders and "tests/core/consensus" not in folders
+    assert "tests/suites/repository/test_generated.py" in folders
