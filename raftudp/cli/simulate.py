@@ -330,6 +330,7 @@ def _print_report(report: Report, settings: Settings, real_s: float, as_json: bo
     rows = (
         ("seeds", f"{report.seeds:,} of {settings.servers} servers"),
         ("leaders elected", f"{total.leaders:,}"),
+        ("handovers for disks", f"{total.disk_handovers:,}"),
         ("writes committed", f"{total.commits:,}"),
         ("operations", f"{total.operations:,}, of them {total.unknown:,} of unknown outcome"),
         ("crashes", f"{total.crashes:,}, and {total.stops:,} stops"),
