@@ -123,6 +123,7 @@ def logs(
         datetime.now(UTC),
         folds=not with_routine,
         has_colours=_has_colours(),
+        columns=_terminal_columns,
         new_wait_s=pod_logs.NEW_WAIT_S if kubernetes else NEW_WAIT_S,
     )
     try:
@@ -159,6 +160,13 @@ def _no_lines_message() -> str:
 def _has_colours() -> bool:
     is_wanted = not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
     return is_wanted and sys.stdout.isatty()
+
+
+def _terminal_columns() -> int:
+    try:
+        return os.get_terminal_size(sys.stdout.fileno()).columns
+    except OSError:  # standard output is no terminal
+        return 0
 
 
 def _open(name: str) -> io.FileIO:

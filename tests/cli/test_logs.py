@@ -13,6 +13,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from subprocess import DEVNULL, PIPE, Popen, run
 
+import pexpect
 import pytest
 
 from raftudp.cli import log_places
@@ -226,3 +227,16 @@ def test_a_terminal_follows_the_logs_of_up_through_rotation_and_truncation(
             assert "At 3." in screen.readline()
         finally:
             process.terminate()
+
+
+def test_a_terminal_gets_whole_words_and_whole_commands(tmp_path: Path) -> None:
+    sentence, advised = "Planned handover to ss-1. " * 4, "kubectl delete pod " + "ss-0 " * 12
+    log, advice = tmp_path / "ss-0.log", f"{sentence}\n{advised}"
+    log.write_text(line(1, level="error", message=sentence, what_to_do=advice))
+    command = [sys.executable, "-m", "raftudp", "logs", str(log)]
+    screen = pexpect.spawn("env", ["NO_COLOR=1", *command], dimensions=(24, 60), encoding="utf-8")
+    with screen:
+        *rows, last = screen.read().splitlines()
+    assert max(map(len, rows)) <= 60 and last.strip() == advised.strip()
+    piped = run(command, stdout=PIPE, check=True, text=True).stdout
+    assert sentence in piped and piped.split() == " ".join([*rows, last]).split()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from datetime import datetime
 from itertools import count
 from typing import Final
@@ -30,6 +30,7 @@ class LogMerger:
         *,
         folds: bool = True,
         has_colours: bool = False,
+        columns: Callable[[], int] = lambda: 0,
         new_wait_s: float = NEW_WAIT_S,
     ) -> None:
         """Lines from before `started` are the past."""
@@ -44,7 +45,7 @@ class LogMerger:
         self._ready: dict[str, datetime] = {}
         """When each server last became ready. That makes the advice on earlier states obsolete."""
         self._repetitions = Repetitions()
-        self._rows = Rows(has_colours=has_colours)
+        self._rows = Rows(has_colours=has_colours, columns=columns)
 
     def add(self, line: MergedLine, now_s: float) -> None:
         if line.has_own_time and line.at < self._started:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import re
+import textwrap
+from collections.abc import Callable, Iterator
 from typing import Final
 
+from raftudp.server.runtime.log.text_lines import INDENT
 from raftudp.timeline.merged_logs.lines import NO_TIME, MergedLine
 
 _BOLD: Final = "1"
@@ -12,14 +15,19 @@ _DIM: Final = "2"
 _SERVER_COLOURS: Final = ("36", "35", "32", "34", "96", "95", "92", "94")
 _LEVEL_COLOURS: Final = {"debug": _DIM, "warning": "33", "error": "31", "critical": "31"}
 _UNSORTED: Final = "not sorted: these lines have no time in the log format json or text"
+_TEXT_COLUMNS_MINIMUM: Final = 20
+_PARAGRAPH: Final = re.compile(f"{INDENT}[A-Z][a-z]*[ :,]")
+"""The beginning of an indented sentence. Other indented lines are commands or tracebacks."""
 
 
 class Rows:
-    """Remembers what was shown, for the notes between the lines."""
+    """Formats log lines as rows, and adds a note if the date changes or the time goes back."""
 
-    def __init__(self, *, has_colours: bool) -> None:
+    def __init__(self, *, has_colours: bool, columns: Callable[[], int]) -> None:
+        """`columns` returns the terminal's present width, or 0 if the output is no terminal."""
+        self._columns = columns
         self.width = 0
-        """Of the column for the server."""
+        """The width of the column for the server, in characters."""
         self._has_colours = has_colours
         self._colours: dict[str, str] = {}
         self._shown = NO_TIME
@@ -40,9 +48,25 @@ class Rows:
         start = self._painted(f"{clock:12}", _DIM) + "  "
         start += self._painted(f"{line.server:{self.width}}", self._colour_of(line.server))
         colour = _LEVEL_COLOURS.get(line.level, _BOLD if line.is_note else "")
-        for text in line.texts:
+        for text in self._wrapped(line):
             yield f"{start}  {self._painted(text, colour)}"
             start = " " * (14 + self.width)
+
+    def _wrapped(self, line: MergedLine) -> Iterator[str]:
+        """The line's texts, broken between words. A command stays whole, ready to copy."""
+        room = self._columns() - 16 - self.width
+        for text in line.texts:
+            indent = INDENT if text.startswith(INDENT) else ""
+            if _TEXT_COLUMNS_MINIMUM <= room < len(text) and (not indent or _PARAGRAPH.match(text)):
+                yield from textwrap.wrap(
+                    text,
+                    room,
+                    subsequent_indent=indent,
+                    break_long_words=False,
+                    break_on_hyphens=False,
+                )
+            else:
+                yield text
 
     def _colour_of(self, server: str) -> str:
         if not server:
