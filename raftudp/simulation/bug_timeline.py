@@ -36,7 +36,7 @@ def catch(bug: PlantedBug, first_seed: int) -> Caught | Missed:
 
 
 def bug_timeline(bug: PlantedBug, caught: Caught) -> tuple[Timeline, str]:
-    """The page, and the sentences that say which property is broken."""
+    """The timeline of a caught bug, and the sentences that say which property is broken."""
     with planted(bug):
         if bug.name in BUG_SCENES:
             return _of_scene(BUG_SCENES[bug.name])

@@ -28,7 +28,9 @@ from raftudp.simulation.trace_lines import line
 from raftudp.simulation.world import LAST_EVENTS, Counts, RunResult, World
 
 SEEDS_AHEAD = 2
-"""Runs submitted ahead for each process, so that none is idle while another one is slow."""
+"""The number of runs that are submitted ahead for each process, so that none is idle while another
+one is slow.
+"""
 
 
 class RunFailure(IntEnum):

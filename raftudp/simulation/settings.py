@@ -124,11 +124,11 @@ class Processor(NamedTuple):
     key_us: int = 2
     """The time for one key of work."""
     share_work: int = ITERATION_SHARE_WORK
-    """See `WorkBudget`."""
+    """The work, in keys, in one share of an iteration's budget. See `WorkBudget`."""
 
 
 SCALED_PROCESSOR: Final = Processor(40, 192)
-"""Its iterations take about as long as real ones."""
+"""A slow processor with a small budget, whose iterations take about as long as real ones."""
 SLOW_PROCESSORS: Final = (Processor(40, 16), Processor(40, 48), SCALED_PROCESSOR, SCALED_PROCESSOR)
 
 
@@ -188,7 +188,9 @@ class DrawnFaults(NamedTuple):
     burst: float = 0.0
     """The probability that a datagram takes as long as the one that left just before it."""
     switch_us: int = 0
-    """The switch of a restore takes up to so much longer, for each process another time."""
+    """The longest time that is added to the switch of a restore. Each process draws its own
+    time.
+    """
     heartbeat_ms: int | None = None
     """A slower heartbeat than the default. Election timeouts are then three to six of them."""
 

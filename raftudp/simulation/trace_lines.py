@@ -15,7 +15,9 @@ class Incident(NamedTuple):
     """Something about a process that its core does not report."""
 
     name: str
-    """started, crashed, stopped, commit, lost (a message) or broken (a safety rule)."""
+    """The kind of incident: started, crashed, stopped, commit, lost (a message) or broken (a safety
+    rule).
+    """
     text: str
     log_index: int = -1
 

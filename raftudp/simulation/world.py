@@ -150,7 +150,7 @@ class Counts(NamedTuple):
     searched: int = 0
     """Histories that the full linearizability search checked."""
     undecided: int = 0
-    """Those for which it reached its limit."""
+    """Histories for which the linearizability search reached its limit."""
     large_entries: int = 0
     """Committed commands that do not fit into the smallest datagram."""
     command_parts: int = 0
@@ -172,7 +172,9 @@ class Counts(NamedTuple):
     restores_of_same_cluster: int = 0
     restores_of_other_cluster: int = 0
     restores_of_etcd: int = 0
-    """These three count the finished restores by their files."""
+    """Finished restores of snapshots of etcd. The two fields above count the other kinds of
+    files.
+    """
     restores_into_empty: int = 0
     """The finished restores during which reads were refused."""
     restores_resumed: int = 0
@@ -281,7 +283,9 @@ class World:
         )
 
     def _are_claims_exclusive(self) -> bool:
-        """Fast clocks, recoveries and restores can end a claim before its worker knows that."""
+        """Whether at most one worker at a time may rely on a job's claim. Fast clocks, recoveries
+        and restores can end a claim before its worker knows that.
+        """
         epochs = sum(one.is_open for one in self.checks.epoch_records)
         return (
             "clocks" not in self.drawn_faults.faults and epochs == 1 and not self.restores.commands
@@ -393,8 +397,8 @@ class World:
         self.network.links, self.network.is_faulty = links, True
 
     def _run_crowded(self) -> None:
-        """All crowds ask for the same, and nothing else happens. A bystander must be served in
-        time, unless a log below the floor, slow storage or tiny shares are in its way.
+        """All crowds send the same kind of requests, and nothing else happens. A bystander must be
+        served in time, unless a log below the floor, slow storage or tiny shares are in its way.
         """
         now_us, drawn = self.schedule.now_us, self.drawn_faults
         is_hindered = "late-upgrade" in drawn.faults or "slow-storage" in drawn.faults
@@ -834,7 +838,7 @@ class World:
             self._recorder.observe(who)
 
     def timeline(self, title: str, remark: str) -> Timeline:
-        """The page of the run so far."""
+        """The timeline of the run so far."""
         assert self._recorder is not None, "all events are kept"
         events = [*timeline_events(self.recent_events), *self._recorder.events()]
         events.sort(key=lambda event: event.at_us)

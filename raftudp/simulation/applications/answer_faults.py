@@ -22,7 +22,7 @@ class AnswerFaults:
     def __init__(self, random: Random, pods: Pods) -> None:
         self._random, self._pods = random, pods
         self._kept: dict[bytes, list[AnswerPacket]] = {}
-        """By the client's process."""
+        """The kept answers, by the ID of the client's process."""
         self.share = 0.0
         """The fraction of the answers that have a fault."""
 
@@ -45,7 +45,9 @@ class AnswerFaults:
         return self._kept.pop(process, [])
 
     def _forget_receipt(self, answer: Called) -> None:
-        """Replicas do this after many other commands, or when they load a snapshot."""
+        """Drop the receipt of this answer at all replicas. Replicas do this after many other
+        commands, or when they load a snapshot.
+        """
         for process in self._pods.running():
             machine = process.state_machine
             if session := machine.copy_sessions(is_shallow=True).by_client.get(answer.client_id):

@@ -35,7 +35,9 @@ def _jobs(keys: ModelKeys, *prefixes: bytes) -> set[str]:
 
 
 def _check_acknowledged(records: Records, models: Collection[Model]) -> None:
-    """The other checks of a run decide whether a recovery or a restore may undo these writes."""
+    """Check that each acknowledged `put` and `finish` is in some committed log. The other checks of
+    a run decide whether a recovery or a restore may undo these writes.
+    """
     written = [
         (key, item.value) for one in models for _, key, item, _ in one.keyspace.events if item
     ]
@@ -69,7 +71,8 @@ def _check_no_job_vanishes(records: Records, model: Model) -> None:
 
 
 def _check_counter(records: Records, models: Mapping[Cluster, Model]) -> None:
-    """Each change is that of one call, and each returned number is that of the call's change.
+    """Check that each change of the counter belongs to one call, and that each call returned the
+    result of its own change.
 
     So between two restores of one log, the counter rises by at least the acknowledged amounts and
     at most the attempted ones, and no two calls return the same number.

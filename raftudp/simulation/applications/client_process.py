@@ -87,7 +87,7 @@ class _SimulatedLink(SimulatedCaller):
         self._is_closed = True
 
     def _set_timer(self, _when_us: int | None) -> None:
-        """The client sets it, by `wait_s`."""
+        """Do nothing: `AsyncClient` sets its own timer from `wait_s`."""
 
     def _complete(self, handle: int, value: Value | ClientError, _: Cluster | None) -> None:
         self._completed.append((handle, value))
@@ -121,7 +121,7 @@ class ClientProcess:
         faults: AnswerFaults,
         program: Callable[[ClientProcess], Coroutine[Any, Any, None]],
     ) -> None:
-        """It adds its link to `callers`."""
+        """Start the program. The process adds its link to `callers` when the client opens it."""
         self.name, self.random = name, environment.random
         self._environment, self._callers, self._faults = environment, callers, faults
         self._log = _LatestMessage()
@@ -171,7 +171,9 @@ class ClientProcess:
         return link
 
     def _simulated_system(self) -> list[tuple[object, str, object]]:
-        """The client has no parameters for these, so they are replaced while its code runs."""
+        """The patches (owner, name, replacement) for clocks, randomness, signals and logging. The
+        client has no parameters for them, so they are applied while its code runs.
+        """
         loop = self._loop
         time = SimpleNamespace(
             clock_gettime=lambda _clock: loop.time(),

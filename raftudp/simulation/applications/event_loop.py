@@ -16,14 +16,18 @@ from raftudp.simulation.environment.event_queue import EventQueue
 from raftudp.simulation.environment.simulated_clock import MILLION
 
 ITERATION_US: Final = 10
-"""So a program that never waits can't stop the simulated time."""
+"""The simulated duration of one iteration. It keeps a program that never waits from stopping the
+simulated time.
+"""
 LAST_ITERATIONS_MAXIMUM: Final = 10_000
 
 Ts = TypeVarTuple("Ts")
 
 
 class SimulatedLoop(asyncio.AbstractEventLoop):
-    """It has tasks and timers, but no sockets, threads or signals."""
+    """An event loop in simulated time, with tasks and timers, but no sockets, threads or
+    signals.
+    """
 
     def __init__(
         self, schedule: EventQueue, isolated: Callable[[], AbstractContextManager[object]]
@@ -131,13 +135,15 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         return timer
 
     def _timer_handle_cancelled(self, _timer: asyncio.TimerHandle) -> None:
-        """It is skipped when it is due."""
+        """Do nothing: a cancelled timer is skipped when it is due."""
 
     def create_future(self) -> asyncio.Future[Any]:
         return asyncio.Future(loop=self)
 
     def create_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
-        """No narrower type fits all Pythons: 3.11 also takes generators, and later ones don't."""
+        """Create a task, and remember it for `close`. No narrower type of `coro` fits all Pythons:
+        3.11 also takes generators, and later ones don't.
+        """
         task = asyncio.Task(coro, loop=self, **options)
         self._tasks[task] = None
         task.add_done_callback(self._tasks.pop)
@@ -151,7 +157,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
             raise context["exception"]
 
     def add_reader(self, *_: object) -> None:
-        """A simulated link wakes its client by itself."""
+        """Do nothing: a simulated link wakes its client by itself."""
 
     def remove_reader(self, *_: object) -> bool:
         return False

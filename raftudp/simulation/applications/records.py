@@ -21,7 +21,7 @@ class JobKind(StrEnum):
 
     FINISHES = auto()
     RETURNS = auto()
-    """It does not call `finish`."""
+    """The function returns without calling `finish`."""
     FAILS_ONCE = auto()
     FAILS = auto()
 
@@ -33,7 +33,7 @@ class Addition:
     method: str
     result: int | None = None
     is_refused: bool = False
-    """Whether it has raised `NotDone`."""
+    """Whether the call has raised `NotDone`."""
 
 
 @dataclass
@@ -47,4 +47,6 @@ class Records:
     returned: set[str] = field(default_factory=set)
     """The jobs of the kind `RETURNS` whose function has run to its end."""
     additions: dict[int, Addition] = field(default_factory=dict)
-    """By their amounts. These differ, so each change of the counter shows its call."""
+    """The calls that add to the counter, by amount. All amounts differ, so each change of the
+    counter identifies its call.
+    """

@@ -34,7 +34,7 @@ from raftudp.simulation.environment.simulated_clock import MILLION
 from raftudp.simulation.servers.pods import Pods
 
 CONCURRENCIES: Final = (1, 1, 3)
-"""One for each worker process."""
+"""The number of jobs that each worker process runs at once."""
 PRODUCERS: Final = 2
 ATTEMPTS: Final = 3
 TTLS_S: Final = (1, 3, 10)
@@ -57,7 +57,7 @@ class Ending(Enum):
     KILL = auto()
     CANCEL = auto()
     STOP = auto()
-    """Its running jobs may finish."""
+    """The worker stops gracefully: its running jobs may finish."""
 
 
 def _report(violation: Violation) -> None:
@@ -78,7 +78,7 @@ class Service:
         new_environment: Callable[[], CallerEnvironment],
         are_claims_exclusive: Callable[[], bool],
     ) -> None:
-        """It adds its processes to `callers`."""
+        """The service adds its processes to `callers`."""
         self._schedule, self._random, self._checks, self._pods = schedule, random, checks, pods
         self._callers, self._new_environment = callers, new_environment
         self._are_claims_exclusive = are_claims_exclusive
@@ -91,11 +91,11 @@ class Service:
         self._answer_faults = AnswerFaults(random, pods)
         self.records = Records()
         self.workers: dict[ClientProcess, int] = {}
-        """With their concurrency."""
+        """The current worker processes, each with the number of jobs that it runs at once."""
         self.holds_jobs = False
         """While this is set, no function of a job ends by itself."""
         self.held_job = ""
-        """The same for the job with this ID."""
+        """The ID of one job whose function does not end by itself, or an empty string."""
         self.running: dict[AsyncJob[str], ClientProcess] = {}
         """The jobs whose function runs now, in the order of their starts, with their workers."""
 
@@ -131,7 +131,7 @@ class Service:
         self._producers = [self._start("producer", self._produce) for _ in range(PRODUCERS)]
 
     def stop_producers(self) -> None:
-        """They end after their present calls."""
+        """Tell the producers to end after their present calls."""
         self._is_producing = False
 
     def _start(self, role: str, program: _Program) -> ClientProcess:
@@ -147,7 +147,7 @@ class Service:
             worker.pause(duration_us)
 
     def disturb_answers(self) -> None:
-        """Answers are late, repeated and forgotten until `heal`. One more producer starts."""
+        """Make answers late, repeated and forgotten until `heal`. One more producer starts."""
         self._answer_faults.share = FAULTY_ANSWERS_SHARE
         self._producers.append(self._start("producer", partial(self._repeat, self._add_in_a_row)))
 
@@ -243,7 +243,9 @@ class Service:
             self.records.finished.append(name)
 
     def _check_alone(self, job: AsyncJob[str]) -> None:
-        """An earlier attempt may still run, but its `check` must raise."""
+        """Check that no two attempts of a job have a valid claim at once. An earlier attempt may
+        still run, but its `check` must raise.
+        """
         for other in self.running:
             if other.id == job.id and self._are_claims_exclusive():
                 with suppress(JobLost):
@@ -264,7 +266,9 @@ class Service:
             await asyncio.sleep(process.random.uniform(0, INTERVAL_S_MAXIMUM))
 
     async def _put_jobs(self, process: ClientProcess) -> None:
-        """Some come in bursts, so that workers read several and claim one after the other."""
+        """Add one job or a burst of jobs. After a burst, workers read several jobs and claim one
+        after the other.
+        """
         count = process.random.choice((1, 1, 1, 1, BURST))
         await asyncio.gather(*(self._put_job(process) for _ in range(count)))
 
@@ -276,11 +280,13 @@ class Service:
             self.records.acknowledged.append(name)
 
     async def _add_twice(self, process: ClientProcess) -> None:
-        """The two calls begin at once, so they often conflict."""
+        """Add to the counter with two concurrent calls, which often conflict."""
         await asyncio.gather(self._add(process), self._add(process))
 
     async def _add_in_a_row(self, process: ClientProcess) -> None:
-        """Only a client with one request at a time uses the fast path."""
+        """Increment the counter many times in sequence. Only a client with one request at a time
+        uses the fast path.
+        """
         for _ in range(ADDITIONS_IN_A_ROW):
             if self._is_producing:
                 await self._add(process, "increment")

@@ -46,7 +46,7 @@ class Checks:
     """Sees every step of every instance, and keeps the last states of dead ones."""
 
     def __init__(self, now_us: Callable[[], int] = lambda: 0, *, rules: bool = True) -> None:
-        """`now_us` returns the simulated time.
+        """Create the checks of one run. `now_us` returns the simulated time.
 
         `rules`: whether the rules for membership changes are checked.
         """
@@ -65,9 +65,11 @@ class Checks:
         self.incomplete_entries = IncompleteEntries()
         self.leaders = 0
         self.installed = 0
-        """Installed snapshots, each of which replaced a log."""
+        """The number of installed snapshots, each of which replaced a log."""
         self.commits_lost = 0
-        """Committed entries that the surviving replica of a recovery did not have."""
+        """The number of committed commands and command parts that the surviving replica of a
+        recovery did not have.
+        """
 
     # ---- what other modules may read
 
@@ -107,8 +109,8 @@ class Checks:
     def check_recovered(
         self, identity: ServerId, kept: RecoveredState, pending: Sequence[Outputs]
     ) -> None:
-        """A disk must return everything that was durable, and of the `pending` writes only a first
-        part.
+        """Check the state that a restarted instance has read from its disk. A disk must return
+        everything that was durable, and of the `pending` writes only a first part.
         """
         seen = self._instances.get(identity)
         if seen is None:
@@ -451,9 +453,9 @@ class Checks:
                 _check_later_leaders(epoch_record, index, entry.term)
 
     def _check_level(self, state: State, outputs: Outputs) -> None:
-        """A leader raises the feature level only if every member has supported it. A member that
-        does not support it gets no data. A restore does not wait for members that are not heard,
-        if the others are a quorum.
+        """Check the feature level of a leader's log. A leader raises the feature level only if
+        every member has supported it. A member that does not support it gets no data. A restore
+        does not wait for members that are not heard, if the others are a quorum.
 
         No leader's log is below its floor, unless the cluster was never opened.
         """
@@ -572,7 +574,8 @@ class Checks:
 
 
 def _check_later_leaders(epoch_record: EpochRecord, index: Index, term: Term) -> None:
-    """A leader may commit after its successors were elected. They must have the entry too.
+    """Check that the leaders of later terms have a newly committed entry. A leader may commit after
+    its successors were elected.
 
     A log that ends in a later term continues the log of that term's leader, which is checked too.
     """
@@ -586,7 +589,9 @@ def _check_later_leaders(epoch_record: EpochRecord, index: Index, term: Term) ->
 
 
 def _check_campaign(state: State) -> None:
-    """Only members of the latest membership in its own log may ask for votes."""
+    """Check that a server asks for votes only if the latest membership in its own log includes
+    it.
+    """
     identity = state.identity
     if state.role in CAMPAIGNING and identity not in state.membership.identities():
         raise Violation("campaign", f"{identity} campaigns, but is no member")

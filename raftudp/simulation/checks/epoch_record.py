@@ -80,12 +80,14 @@ class EpochRecord:
     """The committed feature levels."""
     vacated: set[ServerId] = field(default_factory=set)
     vacated_at: dict[str, Index] = field(default_factory=dict)
-    """By name: the index at which the member last became one without a running replica."""
+    """The index at which each member last became a member without a running replica, by name."""
     joined_at: dict[ServerId, Index] = field(default_factory=dict)
     """For each instance, the index of the first committed membership that includes it."""
     digests: dict[Index, bytes] = field(default_factory=dict)
     machine_states: dict[Index, tuple[ServerId, bytes]] = field(default_factory=dict)
-    """What the first replica at an index saved of a user's own state machine."""
+    """The saved state of a user's own state machine, by log index, with the replica that saved it
+    first.
+    """
     is_open: bool = False
 
     def find(self, index: Index, term: Term) -> tuple[Entry, Term] | None:

@@ -41,12 +41,12 @@ PROTECTED_BY: Final = {
 
 
 class ServerView(NamedTuple):
-    """All that the properties say about a server."""
+    """The state of one server, as far as the five properties concern it."""
 
     term: Term
     leads: bool
     log: Sequence[Entry]
-    """From index 1 on."""
+    """The whole log, from index 1 on."""
     commit_index: Index
 
 
@@ -65,7 +65,9 @@ class Figure3:
         self._leaders: dict[Term, tuple[str, Sequence[Entry]]] = {}
         """The leader of each term, with its latest log."""
         self._committed: dict[Index, tuple[Entry, str, Term]] = {}
-        """Each entry, with the server that committed it first, and that server's term."""
+        """Each committed entry by index, with the server that committed it first, and that server's
+        term.
+        """
 
     def breach(self, servers: Mapping[str, ServerView]) -> Breach | None:
         """The property that does not hold, if there is one. Call this after each step. None if all

@@ -22,11 +22,11 @@ class KnownEffect(StrEnum):
     """What the client knows about the effect of its operation."""
 
     DONE = "done"
-    """It took effect once, between its invocation and its return."""
+    """The operation took effect once, between its invocation and its return."""
     NOT_DONE = "not done"
-    """It never takes effect."""
+    """The operation never takes effect."""
     UNKNOWN = "unknown"
-    """It takes effect once at any time after its invocation, or never."""
+    """The operation takes effect once at any time after its invocation, or never."""
 
 
 class CompareArgument(NamedTuple):
@@ -57,7 +57,7 @@ class Recorded(NamedTuple):
     """
     invoked: int
     returned: int | None
-    """None if and only if the outcome is UNKNOWN."""
+    """The timestamp at which the operation ended. None if and only if the outcome is UNKNOWN."""
     outcome: KnownEffect
     revision: int | None = None
     """The revision in the answer, if it had one.
@@ -98,11 +98,11 @@ class History:
     def complete(
         self, number: int, result: CallResult, now: int, revision: int | None = None
     ) -> None:
-        """The operation was executed, with this result (see `Recorded.result`)."""
+        """Record that the operation was executed, with this result (see `Recorded.result`)."""
         self._end(number, result, now, KnownEffect.DONE, revision)
 
     def refuse(self, number: int, now: int) -> None:
-        """The operation was not executed and never will be."""
+        """Record that the operation was not executed and never will be."""
         self._end(number, None, now, KnownEffect.NOT_DONE, None)
 
     def operations(self) -> list[Recorded]:
@@ -140,9 +140,9 @@ class Effect(NamedTuple):
     """What an operation requires of the value and what it changes, if it took effect."""
 
     requires: Content
-    """The value must have been this one."""
+    """The value that the key must have had before the operation."""
     refuses: Content
-    """The value cannot have been this one."""
+    """A value that the key cannot have had before the operation."""
     becomes: Content
     """The new value."""
 
@@ -176,8 +176,8 @@ def effect(recorded: Recorded) -> Effect:
 
 
 def may_matter(recorded: Recorded) -> bool:
-    """False if the operation never took effect, or if it changed nothing and its result is
-    unknown.
+    """Whether the linearizability search must consider this operation. False if the operation never
+    took effect, or if it changed nothing and its result is unknown.
     """
     if recorded.outcome is KnownEffect.UNKNOWN:
         return effect(recorded).becomes is not NOTHING
@@ -261,7 +261,7 @@ def _is_read(recorded: Recorded) -> bool:
 
 
 def _is_change(recorded: Recorded) -> bool:
-    """Whether it is known to have changed the key."""
+    """Whether the operation is known to have changed the key."""
     is_untold = recorded.operation is OperationKind.DELETE and recorded.result is None
     return effect(recorded).becomes is not NOTHING and not is_untold
 

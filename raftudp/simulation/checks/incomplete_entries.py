@@ -16,11 +16,13 @@ from raftudp.simulation.checks.violations import Violation
 
 
 class IncompleteEntries:
-    """Sees the pieces that servers get, and the steps after which a server has some."""
+    """Checks the memory that servers use for incomplete entries, and counts what interrupts these
+    entries.
+    """
 
     def __init__(self) -> None:
         self.counts: Counter[str] = Counter()
-        """By the names of the fields of `Counts`."""
+        """The counts of events that concern pieces, by the field names of `Counts`."""
 
     def before_message(self, state: State, received: object) -> None:
         """Called when a server is about to get this message or run."""

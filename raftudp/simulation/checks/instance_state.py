@@ -36,7 +36,7 @@ class Moment(NamedTuple):
     cluster: Cluster | None
     """The newest epoch that was open to clients."""
     committed: Index
-    """The number of committed entries in it."""
+    """The number of committed entries in that epoch."""
 
 
 @dataclass(slots=True)
@@ -45,33 +45,33 @@ class InstanceState:
 
     state: State
     level: int = 0
-    """The highest feature level that any of its processes supported."""
+    """The highest feature level that any of the instance's processes supported."""
     role: Role = Role.EMPTY
     term: Term = 0
     cluster: Cluster | None = None
     commit_index: Index = 0
     delivered_index: Index = 0
-    """Its store has got the committed entries up to here."""
+    """The index of the last committed entry that was delivered to the instance's store."""
     base: SnapshotHead = NOTHING
     match_indexes: dict[ServerId, tuple[Progress, Index]] = field(default_factory=dict)
     """The match indexes that this server knew as the leader of `term`."""
     reads: dict[Hashable, Moment] = field(default_factory=dict)
-    """By token: the moment at which the read was requested."""
+    """The moment at which each pending read was requested, by its token."""
     hard_state: HardState | None = None
     """The durable term and vote. The fields below are durable too."""
     durable_base: Index = 0
     durable: list[Entry] = field(default_factory=list)
 
     def holds(self, index: Index, term: Term) -> bool:
-        """Whether its durable log has an entry of this term at `index`, or a snapshot that includes
-        it.
+        """Whether the instance's durable log has an entry of this term at `index`, or a snapshot
+        that includes it.
         """
         place = index - self.durable_base
         return place <= 0 or (place <= len(self.durable) and self.durable[place - 1].term == term)
 
     @property
     def durable_index(self) -> Index:
-        """The last durable index of its log."""
+        """The last durable index of the instance's log."""
         return self.durable_base + len(self.durable)
 
     def write(self, outputs: Outputs) -> None:
@@ -96,8 +96,8 @@ class InstanceState:
     def check_recovered(
         self, identity: ServerId, kept: RecoveredState, pending: Sequence[Outputs]
     ) -> None:
-        """A disk must return everything that was durable, and of the `pending` writes only a first
-        part.
+        """Check the state that the restarted instance has read from its disk. A disk must return
+        everything that was durable, and of the `pending` writes only a first part.
         """
         if self._equals_durable_state(kept):
             return
@@ -126,7 +126,7 @@ class InstanceState:
         )
 
     def restart(self, state: State) -> None:
-        """Called when its process was restarted. Only the durable state is left."""
+        """Called when the instance's process was restarted. Only the durable state is left."""
         self.state, self.role, self.term = state, Role.EMPTY, state.current_term
         self.cluster, self.commit_index, self.base = state.cluster, 0, NOTHING
         self.delivered_index = state.delivered_index

@@ -9,16 +9,22 @@ from raftudp.server.replica.scheduling.budget import WorkBudget
 from raftudp.simulation.checks.violations import Violation
 
 SHARES: Final = 6
-"""Five kinds of work have one each, and small requests a second one."""
+"""The number of shares in the budget of an iteration. Five kinds of work have one share each, and
+small requests have a second one.
+"""
 COMMAND_STEP_WORK: Final = STEP_WORK // 2
 OTHER_STEP_WORK: Final = 2 * STEP_WORK
-"""The last step may exceed a share. No step is larger here, because the stores are small."""
+"""The work, in keys, by which the last step may exceed a share other than that of commands. No step
+is larger here, because the stores are small.
+"""
 DATAGRAM_WORK: Final = 64
-"""A small request is taken in at once, also if its share is used up."""
+"""The additional work, in keys, that is allowed for each received datagram. A small request is
+taken in at once, also if its share is used up.
+"""
 
 
 def check_iteration(server: str, budget: WorkBudget, datagrams: int) -> None:
-    """Check the work of an iteration that has read so many datagrams."""
+    """Check the work of one iteration. `datagrams` is the number of datagrams that it has read."""
     excesses = {
         "requests": -budget.requests - budget.share - DATAGRAM_WORK * datagrams,
         "commands": -budget.commands,

@@ -70,9 +70,9 @@ class Verdict(NamedTuple):
     keys: int
     operations: int
     states: int
-    """Visited configurations, for all keys."""
+    """The number of configurations that the search visited, for all keys together."""
     explanations: tuple[str, ...]
-    """One for each key that is not linearizable or undecided, with several lines each."""
+    """An explanation of several lines for each key that is not linearizable or undecided."""
 
 
 def check(operations: Iterable[Recorded], *, states_maximum: int = STATES_MAXIMUM) -> Verdict:
@@ -185,7 +185,7 @@ class _Search:
         self._writers = problem.counted(problem.becomes)
         self._refusers_left = completed - self._refusers[_NONE]
         self._wanted = problem.counted(problem.requires[completed:])
-        """How many unknown compares can use the value."""
+        """The number of compares with an unknown outcome that expect each value."""
         self._visited: dict[tuple[int, int, int], list[int]] = {}
         self._best: tuple[int, list[int], int, list[int]] = (-1, [], _ABSENT, [])
         """The longest order so far: its number of completed operations, its operations, the value
@@ -422,7 +422,8 @@ def shrink(
         states_left -= search.states + 1
         return answer is SearchResult.VIOLATED
 
-    # Without these, unknown writes whose value nobody saw are removed too, and the rest is fast.
+    # Try without the operations that only rule out a value. Then unknown writes whose value nobody
+    # saw are removed too, and the rest is fast.
     plain = [i for i in certain if effect(ordered[i]).refuses is NOTHING]
     if fails(plain):
         certain = plain

@@ -31,7 +31,9 @@ class MemberCall:
     removes: bool
     began: Moment
     ended: Moment | None = None
-    """None while the call is running, and if its outcome is unknown."""
+    """The moment at which the call ended as done. None while the call is running, and if its
+    outcome is unknown.
+    """
     is_refused: bool = False
     """The administrator was told that the change was not done."""
 
@@ -48,7 +50,7 @@ class MemberCall:
 
 
 class MemberCalls:
-    """All such calls of a run."""
+    """Records and checks all calls of a run that remove or re-admit a member."""
 
     def __init__(self, checks: Checks) -> None:
         self._checks = checks
@@ -71,7 +73,9 @@ class MemberCalls:
         self._check_done(call, committed)
 
     def _check_done(self, call: MemberCall, committed: dict[Cluster, Index]) -> None:
-        """`committed` has the commit index of each epoch at the start of the call."""
+        """Check that the membership was as requested at some moment during a successful call.
+        `committed` has the commit index of each epoch at the start of the call.
+        """
         assert call.ended is not None
         if call.ended.cluster is None or call.began.cluster != call.ended.cluster:
             return

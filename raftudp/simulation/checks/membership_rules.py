@@ -18,8 +18,8 @@ from raftudp.simulation.checks.epoch_record import EpochRecord, MemberChange, ch
 from raftudp.simulation.checks.violations import Violation
 
 HEARD_US_MAXIMUM = 400_000
-"""A leader may still count on a server that died at most this long ago: the shortest election
-timeout, plus the error of a slow clock. The time that its answers took is added.
+"""The longest time for which a leader may still count on a server that has died: the shortest
+election timeout, plus the error of a slow clock. The time that its answers took is added.
 """
 
 
@@ -34,7 +34,7 @@ class MembershipChecks:
     def __init__(
         self, durable_index: Callable[[ServerId], Index], now_us: Callable[[], int], *, rules: bool
     ) -> None:
-        """`durable_index` returns how far a server's log is durable.
+        """Create the checks. `durable_index` returns how far a server's log is durable.
 
         `rules`: whether the rules for leaders are checked.
         """
@@ -106,7 +106,7 @@ class MembershipChecks:
             raise Violation("caught up", f"{newcomer} becomes a member without entry {needed}")
 
     def _check_guard(self, leader: State, membership: Membership) -> None:
-        # It may have stepped down in the step in which it appended the membership.
+        # The leader may have stepped down in the step in which it appended the membership.
         followers = {} if leader.leadership is None else leader.leadership.progress
         heard = 0
         for identity in membership.identities():

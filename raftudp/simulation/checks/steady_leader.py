@@ -10,7 +10,7 @@ from raftudp.simulation.checks.violations import Violation
 
 
 class SteadyLeader:
-    """Sees the events of all servers."""
+    """Checks that no server steps down or starts an election while the leader must stay."""
 
     def __init__(self) -> None:
         self._is_required = False

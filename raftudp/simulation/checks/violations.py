@@ -12,9 +12,11 @@ class Violation(Exception):
         super().__init__(f"{check}: {message}")
         self.check = check
         self.server = ""
-        """The server in whose step it was found, if any."""
+        """The server in whose step the violation was found, if any."""
         self.trace: Sequence[object] = ()
-        """What that server did in this step. Its outputs are never processed."""
+        """The trace events of the step that broke the rule. The outputs of that step are never
+        processed.
+        """
 
 
 class Stuck(Exception):

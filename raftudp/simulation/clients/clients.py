@@ -71,11 +71,13 @@ from raftudp.simulation.settings import BODY_BYTES
 TIMEOUT_US: Final = 4_000_000
 LAST_PAUSE_US: Final = 200_000
 KEYS: Final = 8
-"""Few keys, so that operations affect each other."""
+"""The number of ordinary keys that clients use. It is small, so that operations affect each
+other.
+"""
 LEASED_PREFIX: Final = b"t"
-"""Keys that may expire begin with this."""
+"""The prefix of the keys that may expire."""
 KNOWN_MAXIMUM: Final = 4
-"""Keys whose values a client remembers for its transactions."""
+"""The largest number of keys whose values a client remembers for its transactions."""
 LARGE_VALUE_BYTES: Final = 2_500
 """Most large values have this size, so that the pieces of one fit into another."""
 LARGE_VALUE_BYTES_RANGE: Final = (700, 12_000)
@@ -102,12 +104,15 @@ class Done(NamedTuple):
     client: str
     operation: SimulatedOperation
     outcome: str
-    """"done", "not done", "unknown", or "failed" (a read without an answer)."""
+    """How the operation ended: "done", "not done", "unknown", or "failed" (a read without an
+    answer).
+    """
     value: Value | None
     invoked_us: int
     returned_us: int
     committed_before: int
-    """How much was committed when the operation was invoked, in the epoch that answered.
+    """The number of entries that were committed when the operation was invoked, in the epoch that
+    answered.
 
     0 if that epoch was not open yet. `committed_after` is the same for the return.
     """
@@ -126,7 +131,7 @@ class CallerEnvironment:
     random: Random
     send: Send
     keys: KeyRing | None
-    """They encrypt messages. With None, messages are sent as objects."""
+    """The keys that encrypt messages. With None, messages are sent as objects."""
     path_sizes: PathSizes | None = None
     runs_previous_release: bool = False
 
@@ -294,8 +299,8 @@ class SimulatedClient(SimulatedCaller):
         large_share: float,
         machine: TestedMachine | None = None,
     ) -> None:
-        """`checks` tell the current state of the run. `large_share` is the fraction of large
-        values. `machine` gets half of the operations.
+        """Start the client. `checks` tell the current state of the run. `large_share` is the
+        fraction of large values. `machine` gets half of the operations.
         """
         super().__init__(name, environment)
         self._name = name.encode()
@@ -310,7 +315,7 @@ class SimulatedClient(SimulatedCaller):
         self._last = 0
         self._is_last_done = False
         self._is_store_full = False
-        """Whether the last write was refused for this reason."""
+        """Whether the last write was refused because the store was full."""
         self._last_values: list[bytes] = []
         self._known: dict[bytes, tuple[bytes, int]] = {}
         """What this client knows of some keys: value and revision."""
@@ -495,7 +500,7 @@ class SimulatedClient(SimulatedCaller):
         if isinstance(operation, Put | CompareAndSet) and isinstance(value, Written | Swapped):
             self._last_values = [*self._last_values[-7:], operation.value]
         if isinstance(operation, Put | PutWithTtl) and isinstance(value, Written):
-            # Now and then it keeps the log index instead, which a lost write may have had.
+            # Now and then the client keeps the log index instead, which a lost write may have had.
             is_index = value.revision % 4 == 0
             revision = len(self._checks.committed) if is_index else value.revision
             self._known[operation.key] = (operation.value, revision)

@@ -33,7 +33,7 @@ class CoroutineCaller(SimulatedCaller):
 
     @abstractmethod
     async def _run(self) -> None:
-        """The program."""
+        """Run the client's program. Subclasses implement it."""
 
     def end(self) -> None:
         """End the program where it is."""

@@ -16,9 +16,11 @@ from raftudp.simulation.clients.clients import TIMEOUT_US, CallerEnvironment, Si
 
 PREFIXES: Final = (b"", b"k", b"k1")
 LEADER_PREFIX: Final = b"k1"
-"""Only its watchers prefer the leader. The others also test followers, which can be behind."""
+"""The only prefix whose watchers prefer the leader. The other watchers also test followers, which
+can be behind.
+"""
 PAUSE_US: Final = 100_000
-"""From a failed request to the next one."""
+"""The pause from a failed request to the next one."""
 RESUMED_SHARE: Final = 0.05
 """After this share of the answers, another process continues the watch at its position."""
 
@@ -31,15 +33,15 @@ class Watched:
     prefix: bytes
     cluster: Cluster
     committed_before: int
-    """How much was committed when the watch was started."""
+    """The number of committed entries when the watch was started."""
     begun_at: int
-    """The revision of the contents with which it began."""
+    """The revision of the contents with which the watch began."""
     contents: tuple[Change, ...]
     changes: list[Change] = field(default_factory=list)
     up_to: int = 0
-    """It claims to have all changes up to this revision."""
+    """The revision up to which the watch claims to have all changes."""
     positions: list[tuple[int, int]] = field(default_factory=list)
-    """Each such claim, and how much was committed at that time."""
+    """Each value that `up_to` has had, with the number of committed entries at that time."""
 
 
 class Watcher(SimulatedCaller):
@@ -59,11 +61,11 @@ class Watcher(SimulatedCaller):
 
     @property
     def position(self) -> Position | None:
-        """How far it is."""
+        """The position up to which the watch has yielded all changes, if it has one yet."""
         return self._progress.position
 
     def has_all(self, cluster: Cluster, revision: int) -> bool:
-        """Whether it has all changes up to this revision."""
+        """Whether the watcher has all changes up to this revision."""
         position = self._progress.position
         if not self._is_recording or position is None:
             return False

@@ -75,7 +75,7 @@ class SimulatedFile:
         return self._disk.has(self)
 
     def close(self) -> None:
-        """There is nothing to do."""
+        """Do nothing: a simulated file holds no resources."""
 
     # ---- faults
 
@@ -165,7 +165,7 @@ class SimulatedFiles:
         self.aside[folder] = {**self.aside[folder], name: self.files.pop(name)}
 
     def remove_folder(self, folder: str) -> None:
-        # Its files go with it. A loss of power before `sync_names` can undo this.
+        # The folder's files are removed too. A loss of power before `sync_names` can undo this.
         self._change()
         del self.aside[folder]
 

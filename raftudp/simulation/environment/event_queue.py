@@ -12,7 +12,7 @@ from typing import Any, Final
 from raftudp.simulation.checks.violations import Stuck
 
 EVENTS_MAXIMUM: Final = 3_000_000
-"""Limit for one call of `run_until`. No ordinary run comes near it."""
+"""The largest number of events in one call of `run_until`. No ordinary run comes near it."""
 
 
 class EventQueue:

@@ -24,14 +24,16 @@ class Uplinks:
     """The uplinks of all hosts."""
 
     def __init__(self, link: Uplink, random: Random, size_of: Callable[[object], int]) -> None:
-        """`size_of` returns the bytes that a packet takes on a link."""
+        """Give each host an uplink like `link`. `size_of` returns the bytes that a packet takes on
+        a link.
+        """
         self._link = link
         self._random = random
         self._size_of = size_of
         self._free_ns: dict[str, int] = {}
         """When the queue of each host is empty."""
         self.sent_bytes: Counter[str] = Counter()
-        """By host, including the packets that were lost."""
+        """The bytes that each host has sent, including the packets that were lost."""
 
     def carry(self, source: str, packet: object, now_us: int) -> int | None:
         """Put a packet on the uplink of `source`. Returns when it arrives; None if it is lost."""

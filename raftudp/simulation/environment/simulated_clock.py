@@ -19,7 +19,9 @@ class SimulatedClock:
     __slots__ = ("_base_us", "_rate_ppm", "_since_us")
 
     def __init__(self, world_us: int, base_us: int, rate_ppm: int = MILLION) -> None:
-        """`rate_ppm`: microseconds of this clock in one million simulated microseconds."""
+        """Create a clock that shows `base_us` at the simulated time `world_us`. `rate_ppm`:
+        microseconds of this clock in one million simulated microseconds.
+        """
         assert rate_ppm > 0
         self._since_us, self._base_us, self._rate_ppm = world_us, base_us, rate_ppm
 

@@ -11,9 +11,13 @@ from raftudp.simulation.servers.pods import Pods
 
 PERIOD_US: Final = (12_000_000, 18_000_000)
 SLOW_SYNCS_US: Final = (3_000_000, 6_000_000)
-"""A disk is up to two syncs behind, so only the second of these causes a handover."""
+"""The possible additional durations of a slow sync. A disk is up to two syncs behind, so only the
+longer duration causes a handover.
+"""
 HEAD_STARTS_US: Final = (2_000_000, 9_000_000, 10_000_000, 10_000_000)
-"""Few leaders survive 10 s of crashes and partitions, so these mostly begin near the handover."""
+"""The possible delays from the start of this fault to the start of the other faults. Few leaders
+survive 10 s of crashes and partitions, so the other faults mostly begin near the handover.
+"""
 
 
 def slow_down_leader_disk(

@@ -15,8 +15,8 @@ from raftudp.simulation.environment.event_queue import EventQueue
 from raftudp.simulation.network.network import HELD_MAXIMUM, HeldPacket, Network, message_in
 
 FAULT_US_MAXIMUM: Final = 300_000
-"""The fault comes at most so long after the follower's report. The leader appends more meanwhile,
-so that a later leader has commands at the same indexes.
+"""The longest time from the follower's report to the fault. The leader appends more meanwhile, so
+that a later leader has commands at the same indexes.
 """
 LASTS_US: Final = 4_000_000
 

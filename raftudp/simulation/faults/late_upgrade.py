@@ -31,8 +31,9 @@ from raftudp.simulation.servers.pods import Pods
 from raftudp.simulation.servers.previous_release import PART_BYTES
 
 KEYS: Final = (b"c1", b"e1", b"e2", b"o")
-"""Watchers, crowds and etcd's clients read them later. The linearizability search has no answers
-that would explain them, so its keys are others.
+"""The keys that are written before the upgrade. Watchers, crowds and etcd's clients read them
+later. The linearizability search uses other keys, because it has no answers that would explain
+these writes.
 """
 PAUSE_US: Final = 200_000
 UNCOMMITTED_MAXIMUM: Final = 40
@@ -44,7 +45,9 @@ class LateUpgrade:
     def __init__(
         self, schedule: EventQueue, random: Random, pods: Pods, *, may_advance: bool
     ) -> None:
-        """`may_advance`: whether revisions may get an offset from the log's indexes."""
+        """Prepare the fault. `may_advance`: whether revisions may get an offset from the log's
+        indexes.
+        """
         self._schedule = schedule
         self._random = random
         self._pods = pods
@@ -78,7 +81,9 @@ class LateUpgrade:
         self._schedule.after(self._random.randrange(PAUSE_US), self._write)
 
     def _append_session(self, state: State) -> None:
-        """Some of its commands need a higher level than the log has, and must have no effect."""
+        """Append a new session with a few commands to a leader's log. Some of its commands need a
+        higher level than the log has, and must have no effect.
+        """
         random = self._random
         if state.log.level < self._last_level and random.random() < 0.5:
             level = random.randint(state.log.level + 1, self._last_level)

@@ -47,7 +47,7 @@ class Nemesis:
         crowds: Sequence[Crowd],
         allowed: Collection[str],
     ) -> None:
-        """`allowed`: the faults to cause, if the seed drew them."""
+        """Schedule the first fault. `allowed`: the faults to cause, if the seed drew them."""
         self._extra_sync_us = extra_sync_us
         self._crowds = crowds
         self._schedule = schedule
@@ -157,7 +157,7 @@ class Nemesis:
             self._administrators.change_member(random.choice(processes).name, removes=True)
 
     def _disaster(self, processes: list[Process]) -> None:
-        """So many members lose their data at once that no quorum is left.
+        """Let enough members lose their data at once that no quorum is left.
 
         Sometimes all of them do.
         """

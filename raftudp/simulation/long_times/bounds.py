@@ -18,9 +18,13 @@ LATE: Final = "late end"
 LIFETIME: Final = "lifetime"
 FIRST_CHANGE_US: Final = 60 * MILLION
 FURTHER_CHANGE_US: Final = 15 * MILLION
-"""Less than the promised minute. Otherwise a few elections would excuse any delay."""
+"""The delay of an expiry that is allowed for each change of leader after the first. It is less than
+the promised minute. Otherwise a few elections would excuse any delay.
+"""
 TOLERANCE_US: Final = 3 * MILLION
-"""For the commit of an expiry, and the time until it is seen. An early end has no tolerance."""
+"""The time by which an end may be late. It covers the commit of an expiry, and the time until it is
+seen. An early end has no tolerance.
+"""
 
 
 class LedTime(NamedTuple):
@@ -31,7 +35,7 @@ class LedTime(NamedTuple):
 
 
 class Forecast(NamedTuple):
-    """The end that a leader has told."""
+    """The earliest and the latest end of a timer, according to a leader's answer."""
 
     changes: int
     earliest_us: int
@@ -47,9 +51,9 @@ class LongTimer:
     key: bytes
     ttl_ms: int
     promised_us: int = 0
-    """It must exist until then."""
+    """The simulated time until which the key, counter or lease must exist."""
     began: LedTime = field(default_factory=LedTime)
-    """Its time began then at the latest."""
+    """The latest moment at which the time to live can have begun."""
     exists: bool = False
     has_ended: bool = False
     is_leased: bool = False
@@ -69,7 +73,9 @@ class ExpiryBounds:
         self.timers: list[LongTimer] = []
         self.now = LedTime()
         self.wrong_answers: list[Violation] = []
-        """They are raised last, so that a run also shows whether an end was wrong."""
+        """The violations for wrong answers about the remaining time. They are raised last, so that
+        a run also shows whether an end was wrong.
+        """
 
     def _shortest_us(self, measured_us: int) -> int:
         """The true time that the fastest clock of a server needs for a duration."""
@@ -79,11 +85,11 @@ class ExpiryBounds:
         return measured_us * 10 // 9 if self._has_drift else measured_us
 
     def pass_time(self, led_us: int, *, is_change: bool) -> None:
-        """A leader has worked for this time."""
+        """Record that a leader has worked for `led_us`, and whether the leadership has changed."""
         self.now = LedTime(self.now.led_us + led_us, self.now.changes + is_change)
 
     def promise(self, timer: LongTimer, sent_us: int) -> None:
-        """The whole time to live must pass after this moment."""
+        """Require the timer to last for its whole time to live from `sent_us` on."""
         ttl_us = timer.ttl_ms * 1_000
         if timer.kind != "key":
             ttl_us = self._shortest_us(ttl_us)
@@ -92,7 +98,7 @@ class ExpiryBounds:
         timer.promised_us = max(timer.promised_us, sent_us + ttl_us)
 
     def allow_restart(self, *timers: LongTimer) -> None:
-        """These times may begin again now."""
+        """Allow the times to live of these timers to begin again now."""
         for timer in timers:
             timer.began, timer.forecasts = self.now, []
 
@@ -132,8 +138,8 @@ class ExpiryBounds:
                 raise Violation(EARLY, f"{timer} has ended {early_us} µs early")
 
     def note_answer(self, timer: LongTimer, left_us: int, sent_us: int, sent: LedTime) -> None:
-        """A leader has told what is left. That must be within the bounds, and must come true if the
-        leader stays.
+        """Check the remaining time that a leader has reported. It must be within the bounds, and
+        must come true if the leader stays.
         """
         if self._is_replacing or not timer.exists:
             return

@@ -31,7 +31,9 @@ EVENTS: Final = ("transfer", "crash", "pause", "partition", "restart", "restore"
 HEARTBEAT_MS: Final = 1_000
 SAMPLE_US: Final = 250_000
 BACKUP_S, RENEWALS_S, EVENTS_S = 70, 240, 380
-"""Events occur after the backup. Renewals and events cease at these times."""
+"""The times of the backup, of the end of renewals and of the end of events, in seconds. Events
+occur only after the backup.
+"""
 OUTAGE_S_MAXIMUM: Final = 40
 WAIT_S_MAXIMUM: Final = 120
 
@@ -47,7 +49,9 @@ def random_long_run(seed: int) -> Counts:
 
 
 def long_run(conditions: Sequence[str], events: Sequence[str], seed: int) -> Counts:
-    """The events occur in this order, at random times. Raises Violation or Stuck."""
+    """Run one seed in which the events occur in this order, at random times. Raises Violation or
+    Stuck.
+    """
     with LongWorld(conditions, seed) as world:
         return world.run_events(events)
 
@@ -166,7 +170,7 @@ class LongWorld(ScriptedWorld):
         self.leader.crash()
 
     def _do_pause(self) -> None:
-        """The leader stands still, its followers do, or all."""
+        """Pause the leader, its followers or all replicas for a random time."""
         everyone, leader = self.pods.running(), self.leader
         followers = [one for one in everyone if one is not leader]
         for process in self._random.choice(([leader], followers, everyone)):
@@ -186,7 +190,9 @@ class LongWorld(ScriptedWorld):
         self._isolated = ""
 
     def _do_restart(self) -> None:
-        """Replicas with disks crash at once. Others stop one after the other."""
+        """Restart all replicas. Replicas with disks crash at once. Others stop one after the
+        other.
+        """
         for process in self.pods.running():
             if process.disk is None:
                 process.stop(leaves=False)
@@ -227,7 +233,7 @@ class LongWorld(ScriptedWorld):
             bounds.allow_restart(*bounds.timers)
 
     def _do_recovery(self) -> None:
-        """Only a follower survives, and it has missed the latest renewals."""
+        """Recover the cluster from a follower that has missed the latest renewals."""
         survivor = next(one for one in self.pods.running() if one is not self.leader)
         self._isolate_for_a_while(survivor.name)
         with self._bounds.replacing(self._bounds.timers):

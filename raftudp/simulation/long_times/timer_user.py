@@ -16,7 +16,7 @@ from raftudp.simulation.environment.simulated_clock import MILLION
 from raftudp.simulation.long_times.bounds import ExpiryBounds, LongTimer
 
 KEPT_PREFIX: Final = b"kept/"
-"""Restores leave these keys alone."""
+"""The prefix of the keys that restores leave unchanged."""
 TIMERS: Final = 18
 TTLS_MS: Final = (300_001, 320_000)
 PAUSE_US: Final = 10 * MILLION
@@ -24,7 +24,7 @@ _KINDS: Final = ("key", "counter", "lease")
 
 
 class TimerUser(CoroutineCaller):
-    """Makes one call at a time, and tells the bounds about it."""
+    """A client that makes one call at a time, and reports the results to `ExpiryBounds`."""
 
     def __init__(
         self, environment: CallerEnvironment, bounds: ExpiryBounds, renews_until_us: int

@@ -20,7 +20,7 @@ class Contents:
     timed: set[bytes] = field(default_factory=set)
     """The keys that have a time to live of their own."""
     windows: set[bytes] = field(default_factory=set)
-    """Those of them that are counters. A backup marks them with the log index 1."""
+    """The keys in `timed` that are counters. A backup marks them with the log index 1."""
     leases: list[int] = field(default_factory=list)
     machine: bytes | None = None
     """The state of the user's own state machine."""

@@ -54,30 +54,32 @@ class KeyspaceModel:
         self.events: list[tuple[int, bytes, KeyValue | None, KeyValue | None]] = []
         """Revision, key, and the key after and before each change."""
         self.executions: dict[int, Execution | None] = {}
-        """By log index. None if the transaction failed."""
+        """The result of each transaction, by log index. None if the transaction failed."""
         self.sums: dict[int, int] = {}
-        """By log index: the result of each increment that has not failed."""
+        """The result of each successful increment, by log index."""
         self.indexes: dict[str, int] = {}
         """The log index of each command, by the ID of its request."""
         self.expiries: dict[int, list[int]] = {}
-        """For each lease that has expired, the log indexes. A restore may bring it back."""
+        """The log indexes at which each lease has expired. There can be several, because a restore
+        may bring a lease back.
+        """
         self.switches: list[Switched] = []
         self.replaced_leases: set[int] = set()
         """The leases that a restore has ended."""
         self.offsets = [(0, 0)]
-        """Each offset, with the log index from which it is added."""
+        """Each offset of revisions from log indexes, with the log index from which it is added."""
         self._is_enabled = False
         self.offset = 0
         self.epoch = 1
         self.leases: dict[int, int] = {}
-        """The index of the latest renewal of each."""
+        """The log index of the grant or latest renewal of each lease, by lease ID."""
         self._lease = 0
         """The lease of the key that is being written."""
         self._keeps_version = False
         self._written_at: dict[bytes, int] = {}
 
     def enable(self, index: int) -> None:
-        """The log has the feature level from here on."""
+        """Start counting versions: the log has the feature level for them from this index on."""
         if not self._is_enabled:
             self._is_enabled = True
             self.note_moment(index)
@@ -97,7 +99,7 @@ class KeyspaceModel:
         self.note_moment(index)
 
     def note_moment(self, index: int) -> None:
-        """This entry has the current revision from now on."""
+        """Record the present keys at this log index, whose revision becomes the current one."""
         if self.moments[-1].since == index:
             self.moments.pop()
         self.moments.append(KeysAt(index, index + self.offset, dict(self.keys)))
@@ -253,7 +255,9 @@ class KeyspaceModel:
             self._change(key, index, None)
 
     def transact(self, branches: commands.Txn, keys: ModelKeys, index: int) -> Execution | None:
-        """Execute a transaction on the present keys, or one that only reads on any."""
+        """Execute a transaction on `keys`. They must be the present keys, unless the transaction
+        only reads.
+        """
         succeeded: list[bool] = []
         steps = list(_steps(branches, keys, succeeded))
         for step in steps:

@@ -29,7 +29,9 @@ RESERVED: Final = b"raftudp/"
 LOGINS: Final = b"raftudp/system/access/logins/"
 TOKENS: Final = b"raftudp/system/tokens/"
 NO_DATA: Final = (b"raftudp/lock/", b"raftudp/system/access/", b"raftudp/system/etcd-servers/")
-"""Locks, ended access, and the records of processes that simulated clients write."""
+"""The prefixes of keys that do not count as data: locks, ended access, and the records of processes
+that simulated clients write.
+"""
 
 
 @dataclass
@@ -43,7 +45,7 @@ class Switched:
     earlier: dict[bytes, KeyValue]
     """The keys just before the switch."""
     earlier_timed: frozenset[bytes]
-    """Those of them that had a time to live of their own."""
+    """The keys in `earlier` that had a time to live of their own."""
     was_closed: bool
     revoked: frozenset[bytes]
     """The tokens that were deleted during the restore."""
@@ -65,7 +67,7 @@ class Switched:
         return is_held or is_own or self._is_left_alone(key)
 
     def ends_watch(self, prefix: bytes) -> bool:
-        """Whether it may change a key with this prefix."""
+        """Whether the restore may change a key with this prefix."""
         return not self._is_left_alone(prefix) or RESERVED.startswith(prefix)
 
     def _is_left_alone(self, key: bytes) -> bool:
@@ -181,7 +183,9 @@ class RestoreModel:
                 return not getattr(operation, "key", b"").startswith(NO_DATA)
 
     def _only_releases(self, step: object, keeping: Keeping) -> bool:
-        """Whether it changes nothing except to end leases and single keys that would stay."""
+        """Whether a command or step changes nothing except to end leases and single keys that would
+        stay.
+        """
         keeps_leases = keeping.leases is not LeaseRule.BACKUP
         match step:
             case keyspace.RevokeLease():
@@ -199,7 +203,9 @@ class RestoreModel:
     def raised(
         self, advance: keyspace.AdvanceEpoch, next_revision: int, epoch: int
     ) -> keyspace.AdvanceEpoch:
-        """The revision at which a recovery continues."""
+        """The `AdvanceEpoch` of a recovery, with its minimum revision raised if a pending restore
+        requires that.
+        """
         # A recovery from this epoch passes the revisions of a switch that it may have lost.
         begin, clock = self._pending, advance.minimum - 2**20 * advance.epoch
         if begin is None or (least := _revision_minimum(begin, next_revision, 0)) is None:

@@ -76,11 +76,11 @@ class Model:
 
     def __init__(self, log: Sequence[Entry]) -> None:
         self.changes: dict[bytes, list[tuple[int, bytes | None]]] = {}
-        """By key: index and value of every change, in order."""
+        """The log index and the value of every change, in order, by key."""
         self.applied: dict[int, tuple[Operation, Outcome]] = {}
-        """By index: the operation that was executed there for the first time, and its result."""
+        """Each operation and its result, by the log index at which it was first executed."""
         self.indexes: dict[str, int] = {}
-        """The index of each of these operations, by the ID of its request."""
+        """The log index of each operation in `applied`, by the ID of its request."""
         self.unified_at = len(log) + 1
         """The index of the entry from which all answers have revisions. Maybe beyond the log."""
         self.last_index = len(log)
@@ -89,7 +89,7 @@ class Model:
         self._seen: set[tuple[bytes, int]] = set()
         self._first_incomplete: dict[bytes, int] = {}
         self._level = 0
-        """The log's feature level. What needs a higher one does not count."""
+        """The log's feature level. Commands that need a higher level have no effect."""
         self._renewals: dict[bytes, int] = {}
         """For each key with a time to live, the index of its latest renewal."""
         self._windows: set[bytes] = set()
@@ -100,9 +100,13 @@ class Model:
             self.keyspace.keys, self._renewals, self.keyspace.leases, self._switch
         )
         self.restored_revisions: dict[tuple[bytes, int], int] = {}
-        """By key and index of the switch. The keys of etcd keep their revisions."""
+        """The revision of each restored key, by key and log index of the switch. The keys of etcd
+        keep their revisions.
+        """
         self.first_expiries: dict[int, int] = {}
-        """By the index at which times to live began: the index at which the first one ended."""
+        """The log index of the first expiry among times to live that began together, by the index
+        at which they began.
+        """
         self._skips = [
             (data.skipped, at) for at, (_, _, data) in enumerate(log, 1) if isinstance(data, Skip)
         ]
@@ -323,7 +327,9 @@ class Model:
         return sorted(made, key=itemgetter(2, 0))  # a key may change twice in one revision
 
     def calls(self) -> dict[int, bytes | Switched | None]:
-        """By index: the commands and restores for a user's own state machine. None: skipped."""
+        """The commands and restores for a user's own state machine, by log index. A skipped command
+        is None.
+        """
         skipped = dict(self._skips)
         return {one.index: one for one in self.restores.switches if one.begin.machine} | {
             index: None if index in skipped else operation.command

@@ -64,7 +64,9 @@ class Network:
         self._holding = drawn_faults.holding
         self._burst = drawn_faults.burst
         self._latest: dict[bool, tuple[tuple[str, str, int], float]] = {}
-        """For originals and for copies: the way and time of the latest packet, and its luck."""
+        """The source, destination and send time of the latest packet, with the random number for
+        its delay. The key is True for copies and False for originals.
+        """
         self._spread_us = drawn_faults.delay_us
         self._deliver = deliver
         self._cut: set[tuple[str, str]] = set()
@@ -76,16 +78,24 @@ class Network:
         destination handles them.
         """
         self.handle_loss: Callable[[str, str, object], None] | None = None
-        """Called with the source, the destination and the packet."""
+        """Called for each lost packet, with the source, the destination and the packet."""
         self.is_faulty = True
         self.links: Uplinks | None = None
-        """Without them, packets arrive within milliseconds, however many there are."""
+        """The uplinks of the hosts. With None, packets arrive within milliseconds, however many
+        there are.
+        """
         self.path_sizes: PathSizes | None = None
-        """Without them, packets of any size arrive. They stay when the faults end."""
+        """The size limits of the paths, which stay when the faults end. With None, packets of any
+        size arrive.
+        """
         self.intercept: Callable[[str, str, object], bool] | None = None
-        """Called with the source, the destination and the packet. Returns whether it takes it."""
+        """A hook that may take packets out of the network. It is called with the source, the
+        destination and the packet, and returns True if it takes the packet.
+        """
         self.extra_delay_us: dict[str, int] = {}
-        """By name: how much longer packets to and from it take. The larger of both ends counts."""
+        """The additional delay of packets to and from each host, by name. The larger delay of both
+        ends counts.
+        """
         self.sent = 0
         self.lost = 0
 
@@ -132,7 +142,7 @@ class Network:
         *,
         is_copy: bool = False,
     ) -> None:
-        """Schedule its arrival. Most packets arrive soon after `due_us`."""
+        """Schedule the arrival of a packet. Most packets arrive soon after `due_us`."""
         luck = self._draw()
         if self._burst:
             way, latest = (source, destination, self._schedule.now_us), self._latest.get(is_copy)

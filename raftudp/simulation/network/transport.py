@@ -25,11 +25,11 @@ from raftudp.system.network.udp import Datagrams, UdpSocket
 
 PORT: Final = 6000
 IP_HEADER_BYTES: Final = 28
-"""IPv4 and UDP."""
+"""The size of the IPv4 and UDP headers together."""
 ENVELOPE_BYTES: Final = 129
-"""With two names such as `ss-0`."""
+"""The size of a datagram's envelope with two names such as `ss-0`."""
 Send = Callable[[str, str, object], None]
-"""Called with source, destination and packet."""
+"""A function that sends a packet. It takes the source, the destination and the packet."""
 
 
 def address_of(name: str, moves: int = 0) -> str:
@@ -78,7 +78,7 @@ def packet_bytes(packet: object) -> int:
 
 
 def body_bytes(packet: object) -> int:
-    """The size of its body. For an encrypted packet it may be a few bytes off."""
+    """The size of a packet's body. For an encrypted packet it may be a few bytes off."""
     return packet_bytes(packet) - IP_HEADER_BYTES - ENVELOPE_BYTES
 
 
@@ -179,11 +179,11 @@ class EncryptedTransport:
         return ()
 
     def unresolved(self) -> str:
-        """All names are resolved."""
+        """Return an empty text, because all names are resolved here."""
         return ""
 
     def add_if_unknown(self, name: str, host_port: str, now_us: int) -> None:
-        """Ignored."""
+        """Do nothing: the address of a server is its name here."""
 
     def send_messages(self, addressed: AddressedMessage) -> None:
         self._content = addressed

@@ -93,7 +93,9 @@ def message_label(message: Message) -> tuple[MessageKind, str]:
 
 
 def piece_text(message: EntryPiece | EntryPiecesReceived) -> str:
-    """Such as `piece 1/3 of entry 5`, or `I have pieces 1, 3-4 of entry 5`. People count from 1."""
+    """The label of a piece or of a report of pieces, such as `piece 1/3 of entry 5`, or `I have
+    pieces 1, 3-4 of entry 5`. People count from 1.
+    """
     entry = f"of entry {message.previous_log_index + 1}"
     if isinstance(message, EntryPiece):
         count = -(-message.entry_bytes // message.piece_bytes)

@@ -19,7 +19,9 @@ from raftudp.timeline.details import Details
 from raftudp.timeline.events import OBSERVED, Event
 
 LOST_AFTER_US: Final = 300
-"""The network decides at once to lose a message. Its arrow is as long as a usual one."""
+"""The time from sending a message to its loss in the timeline. The network decides at once to lose
+a message, but its arrow should be as long as a usual one.
+"""
 _ROLES: Final = {
     Role.FOLLOWER: lanes.FOLLOWER,
     Role.PRE_CANDIDATE: lanes.PRE_CANDIDATE,
@@ -51,7 +53,7 @@ class RunRecorder:
         return [*self._faults, *self._samples.events]
 
     def details(self) -> Details:
-        """All that was recorded."""
+        """The recorded messages, timers and logs."""
         return Details(self._traffic.arrows(), self._samples.ramps, self._samples.logs)
 
     def send(self, source: str, destination: str, packet: object) -> None:
@@ -99,6 +101,6 @@ class RunRecorder:
                 self._paused[name] = observed
                 self._faults.append(Event(now_us, name, "paused", "The process stands still."))
             elif not process.is_paused and name in self._paused:
-                # Just before the events of the step with which it continues.
+                # Place these events just before those of the step with which the process continues.
                 self._faults.append(Event(now_us - 1, name, "resumed", "The process continues."))
                 self._faults.append(self._paused.pop(name)._replace(at_us=now_us - 1))

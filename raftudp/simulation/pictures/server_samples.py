@@ -12,7 +12,7 @@ from raftudp.timeline.events import OBSERVED, Event
 from raftudp.timeline.lanes import FOLLOWER, JOINING
 
 LOG_ENTRIES: Final = 5
-"""The page shows fewer."""
+"""The number of entries that are recorded from the end of each log. The page shows fewer."""
 
 
 class _Timer(NamedTuple):
@@ -36,7 +36,9 @@ class ServerSamples:
         self.ramps: list[Ramp] = []
         self.logs: list[LogEnd] = []
         self.events: list[Event] = []
-        """When a server got or lost its vote. The core has no event for that."""
+        """The events in which a server became a voter or a learner. The core has no event for
+        that.
+        """
         self._learners: set[str] = set()
         self._timers: dict[str, _Timer] = {}
         self._log_positions: dict[str, tuple[int, int, int]] = {}

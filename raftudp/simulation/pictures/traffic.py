@@ -23,12 +23,14 @@ _NAMES: dict[type, str] = {
     EntryPiece: "AppendEntries",
     EntryPiecesReceived: "AppendEntriesResponse",
 }
-"""A piece is a request like the whole message, and has either kind of answer."""
+"""The message names under which pieces are matched with their answers. A piece is a request like
+the whole message, and has either kind of answer.
+"""
 
 
 @dataclass(slots=True)
 class _Journey:
-    """One message, from its sender on."""
+    """The record of one message, from its sending to its arrival or loss."""
 
     addressed: AddressedMessage
     sent_us: int
@@ -37,7 +39,9 @@ class _Journey:
     marks: list[Mark]
     fate: str = "It arrived."
     ends_us: list[int] = field(default_factory=list)
-    """The network may deliver it several times."""
+    """The times at which the message arrived or was lost. The network may deliver it several
+    times.
+    """
 
 
 class Traffic:
@@ -45,7 +49,9 @@ class Traffic:
 
     def __init__(self) -> None:
         self._journeys: dict[int, _Journey] = {}
-        """By `id`, because a message that is sent again can be equal to the first one."""
+        """The record of each message. The key is its `id`, because a message that is sent again can
+        be equal to the first one.
+        """
         self._unanswered: dict[tuple[str, str, str], list[_Journey]] = defaultdict(list)
         """Requests that arrived, by sender, receiver and class."""
         self._sent_before: set[Hashable] = set()
@@ -68,7 +74,7 @@ class Traffic:
         return None if journey is None else journey.sent_us
 
     def is_travelling(self, addressed: AddressedMessage) -> bool:
-        """Whether it was sent, and has neither arrived nor been lost."""
+        """Whether the message was sent, and has neither arrived nor been lost."""
         journey = self._journeys.get(id(addressed))
         return journey is not None and not journey.ends_us
 

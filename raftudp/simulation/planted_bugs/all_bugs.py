@@ -76,7 +76,9 @@ EARLIER_NAMES: Final = {
     "response-not-translated": "level-raised-early",
     "translated-watch-skips-a-revision": "level-raised-early",
 }
-"""Released names, which stay accepted. If another rule has replaced theirs, they name its bug."""
+"""The current bug for each released name, which stays accepted. If the rule of a released bug was
+replaced, its name leads to the bug of the new rule.
+"""
 
 
 def all_planted_bugs() -> tuple[PlantedBug, ...]:

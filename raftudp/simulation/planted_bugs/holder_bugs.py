@@ -107,7 +107,7 @@ def _never(*_: object, **__: bool) -> bool:
 @bug("queue-place-comes-back", WRONG_DATA, script=EACH_KIND)
 @replaces(kept_keys, "_is_queue_place")
 def _like_data(*_: object) -> bool:
-    """An earlier holder overtakes the present one."""
+    """A place in a lock's queue is restored, so an earlier holder overtakes the present one."""
     return False
 
 
@@ -141,7 +141,7 @@ def _keep_no_keys(*_: object) -> Iterator[int]:
 @bug("backup-adds-to-kept-prefix", WRONG_DATA, script=schedules.only_a_prefix_stays)
 @replaces(switch, "has_kept_prefix")
 def _leave_nothing_out(*_: object) -> bool:
-    """A key that was deleted there comes back."""
+    """A key that was deleted under a kept prefix comes back."""
     return False
 
 
@@ -202,7 +202,9 @@ def _only_if_applied(self: UnappliedCommands, index: int) -> bool:
 @bug("early-revision-falls", ["revision"], script=schedules.new_leader_behind_the_old_one)
 @replaces(SwitchLookahead, "knows_revision")
 def _always_known(_: SwitchLookahead) -> bool:
-    """The earlier leader has finished the switch, and told later revisions."""
+    """A new leader answers with its own revision during a switch, although the earlier leader has
+    finished the switch and told later revisions.
+    """
     return True
 
 

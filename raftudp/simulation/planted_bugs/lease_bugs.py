@@ -165,7 +165,9 @@ def _load_unknown(self: TtlExpiry, now_us: int) -> int:
 @also(Patch(TtlExpiry, "_load", _load_unknown))
 @replaces(TtlExpiry, "stop")
 def _keep_ends(self: TtlExpiry) -> None:
-    """A leader that is elected again keeps its old ends, although others have renewed since."""
+    """A leader that is elected again keeps its old expiry times, although other leaders have
+    renewed the leases since.
+    """
     if isinstance(self, LeaseExpiry):
         kept = self._ends, self._queue, self._lock_queue, self._queued
         _stop(self)

@@ -98,7 +98,7 @@ def _restart_all(self: KeyValueStore, index: int) -> KeyValueStore:
 @bug("recovery-keeps-passed-time", [EARLY], script=_run("recovery"))
 @replaces(LogClock, "passed_us")
 def _despite_recovery(self: LogClock, began_us: int) -> int:
-    """Times go on after a recovery, although it has lost renewals."""
+    """Times to live keep running after a recovery, although it has lost renewals."""
     return _passed_us(LogClock(self.reading_us), began_us)
 
 

@@ -28,11 +28,12 @@ ASSERTION: Final = "assertion"
 """The name of the check for the core's own invariants."""
 STUCK: Final = "stuck"
 CRASH: Final = "crash"
-"""Any other exception. No bug may be caught by it."""
+"""The name of the check for any other exception. No bug may be caught by it."""
 
 SHORT: Final = Settings(seconds=5, faults=BASIC_FAULTS, is_exhaustive=False)
-"""The default. Many short runs find more than a few long ones. Restores, jobs and the faults of
-pieces would only make them slower: the bugs that need these have scripts or settings of their own.
+"""The default settings of the runs with a planted bug. Many short runs find more than a few long
+ones. Restores, jobs and the faults of pieces would only make them slower: the bugs that need these
+have scripts or settings of their own.
 """
 
 
@@ -53,7 +54,7 @@ class PlantedBug(NamedTuple):
 
     name: str
     caught_by: tuple[str, ...]
-    """The checks that are meant to find it. Any of them may be the first."""
+    """The checks that are meant to find the bug. Any of them may be the first."""
     changes: Patches
     settings: Settings = SHORT
     """The servers and faults of the random runs that show the bug."""
@@ -71,7 +72,7 @@ class Caught(NamedTuple):
     check: str
     seed: int
     seeds: int
-    """The number of runs until then."""
+    """The number of runs until the bug was caught."""
     message: str
 
 
@@ -154,16 +155,16 @@ def replaces(owner: object, name: str) -> Callable[[Callable[..., object]], Patc
 
 
 def also(*others: Patch) -> Callable[[Patches], Patches]:
-    """The bug needs these patches too."""
+    """A decorator that adds further patches to a bug."""
     return lambda changes: (*others, *changes)
 
 
 def do_nothing(*_: object) -> None:
-    """In place of a function that only has effects."""
+    """A replacement for a function that only has effects."""
 
 
 def always(*_: object, **__: object) -> bool:
-    """In place of a condition."""
+    """A replacement for a condition. It always returns True."""
     return True
 
 

@@ -105,7 +105,9 @@ def _without_revoked(self: ReplicatedState) -> Sequence[object]:
 @bug("recovery-ignores-lost-switch", ["revision"], script=schedules.lost_switch)
 @replaces(state_machine, "beyond_lost_switch")
 def _only_by_clock(advance: object, *_: object) -> object:
-    """Revisions fall, because the lost switch was ahead of the time of day."""
+    """A recovery ignores the revisions of a switch that it has lost. Revisions fall, because the
+    lost switch was ahead of the time of day.
+    """
     return advance
 
 
@@ -193,7 +195,7 @@ def _drop_nothing(_: object) -> None:
 @bug("switch-with-missing-block", ["restore outcome"], script=schedules.missing_block)
 @replaces(PendingRestore, "is_complete")
 def _close_gaps(self: PendingRestore, count: int) -> Stepwise[bool]:
-    """The switch takes the blocks that are there."""
+    """The switch uses the blocks that have arrived, although some are missing."""
     self.blocks = dict(enumerate(block for _, block in sorted(self.blocks.items())))
     yield 1
     return True
@@ -253,7 +255,9 @@ def _token_of_backup(
 @bug("revisions-below-the-backup", WRONG_DATA, script=EACH_KIND)
 @replaces(switch, "revisions_after")
 def _without_advance(present: Revisions, _restore: object, _clock: int, index: int) -> Revisions:
-    """The clients of the backup's cluster see revisions fall."""
+    """The switch does not advance the revisions, so the clients of the backup's cluster see
+    revisions fall.
+    """
     return present.after_restore(index, 0)
 
 
@@ -267,7 +271,7 @@ def _as_in_backup(records: Sequence[bytes], index: int, revision: int | None) ->
 @bug("unchanged-key-gets-new-revision", WRONG_DATA, script=EACH_KIND)
 @replaces(Switch, "_with_unchanged")
 def _always_written(self: Switch, keys: Sequence[bytes], written: list[bytes]) -> list[bytes]:
-    """Conditions on keys fail that the restore has not changed."""
+    """Keys that the restore has not changed get new revisions, so conditions on them fail."""
     return written
 
 

@@ -84,7 +84,9 @@ def restore_with_an_unheard_member(seed: int) -> None:
 @bug("restore-waits-for-all-members", [STUCK], script=restore_with_an_unheard_member)
 @replaces(levels, "obstacle_for_quorum")
 def _as_for_all(state: State, level: int, now_us: int) -> object:
-    """A cluster with a quorum can't be restored."""
+    """A restore waits until all members support its level, so a cluster with only a quorum can't be
+    restored.
+    """
     return levels.obstacle(state, level, now_us)
 
 

@@ -49,28 +49,30 @@ THINKING_US: Final = 300_000
 
 @dataclass
 class SentCommand:
-    """One of the four commands of the log, as its sender knows it."""
+    """One of the four log commands of a restore, as its sender knows it."""
 
     operation: RestoreOperation
     invoked_us: int
     returned_us: int | None = None
-    """None if the outcome is unknown."""
+    """The time at which the request ended. None if the outcome is unknown."""
     outcome: Outcome | None = None
-    """None also if it was not executed."""
+    """The result of the command. None if it is unknown, or if the command was not executed."""
     cluster: Cluster | None = None
     """The epoch that answered."""
 
 
 class SimulatedCommand(CoroutineCaller):
-    """One process. It can be killed or paused at each step."""
+    """The process of one administrator's command. It can be killed or paused at each step."""
 
     def __init__(self, name: str, environment: CallerEnvironment, checks: Checks) -> None:
         super().__init__(name, environment)
         self._checks = checks
         self.steps = 0
-        """There is one before each request, and one while the request is on its way."""
+        """The number of steps that the process has passed. There is one before each request, and
+        one while the request is on its way.
+        """
         self.at_step: dict[int, Callable[[], None]] = {}
-        """What happens at these steps."""
+        """The function that is called at a step, such as a kill or a pause, by step number."""
         self.sent: list[SentCommand] = []
         self.fetched: list[SimulatedBackup] = []
         self._open: dict[int, SentCommand] = {}
@@ -179,11 +181,15 @@ class CommandOptions(NamedTuple):
     leases: LeaseRule | None = None
     kept_prefixes: tuple[bytes, ...] = ()
     age_ms: int = 0
-    """These are as in `RestoreSteps` and its planner."""
+    """The age of the backup. This field and those above are as in `RestoreSteps` and its
+    planner.
+    """
     window: int = 1
     """The number of blocks that are on their way at once."""
     omits_block: bool = False
-    """A faulty command, whose switch the replicas must refuse."""
+    """Whether the command is faulty and leaves out one block. The replicas must then refuse its
+    switch.
+    """
 
 
 class RestoreCommand(SimulatedCommand):
@@ -307,7 +313,7 @@ class RestoreCommand(SimulatedCommand):
         return None
 
     async def _send_blocks(self, blocks: Sequence[RestoreBlock]) -> Outcome:
-        # In any order, because replicas must not rely on one.
+        # The blocks are sent in random order, because replicas must not rely on one.
         blocks = self._random.sample(blocks, len(blocks))[self.options.omits_block :]
         for at in range(0, len(blocks), self.options.window):
             outcome = await self._execute(*blocks[at : at + self.options.window])

@@ -30,11 +30,11 @@ from raftudp.simulation.servers.pods import Pods
 from raftudp.simulation.servers.process import TIME_OF_DAY_US
 
 INTERVAL_US: Final = 1_500_000
-"""The longest time between two decisions."""
+"""The longest time between two decisions whether to start a command."""
 PAUSE_US: Final = 3_000_000
 """The longest pause of a command. Its lock ends earlier."""
 STEPS: Final = 18
-"""About as many as a restore has."""
+"""The number of steps at which a command may be killed or paused. A restore has about as many."""
 KEPT_PREFIXES: Final = (b"e", b"e1", b"g", b"k1", b"q/", b"r", b"t", b"x-")
 _COUNTED_AS: Final = {
     Source.SAME_CLUSTER: "restores_of_same_cluster",
@@ -60,8 +60,8 @@ class Restores:
         new_environment: Callable[[], CallerEnvironment],
         has_room: bool,
     ) -> None:
-        """It adds its processes to `callers`. Without `has_room`, it adds no keys of its own,
-        because they would leave no room for the last writes of the clients.
+        """This object adds its processes to `callers`. Without `has_room`, it adds no keys of its
+        own, because they would leave no room for the last writes of the clients.
         """
         self._schedule, self._random, self._checks, self._pods = schedule, random, checks, pods
         self._callers, self._new_environment = callers, new_environment
@@ -71,7 +71,7 @@ class Restores:
         self._latest: RestoreCommand | None = None
         self.commands: list[SimulatedCommand] = []
         self.counts: Counter[str] = Counter()
-        """By the fields of `Counts`, after `check`."""
+        """The counts of restores, by the field names of `Counts`. `check` fills them in."""
 
     # ---- processes
 

@@ -19,19 +19,25 @@ from raftudp.simulation.models.restore_model import LOGINS, TOKENS, logins_value
 from raftudp.simulation.users.lockers import LOCK
 
 SLICE_KEYS: Final = 4
-"""Slices are short, so that even a small store needs several blocks."""
+"""The largest number of keys in a slice. Slices are short, so that even a small store needs several
+blocks.
+"""
 LEASED_KEY: Final = b"x-leased"
 TIMED_KEY: Final = b"x-timed"
-"""No client writes or renews these two, so they must expire."""
+"""A key with a time to live of its own. No client writes or renews it or `LEASED_KEY`, so both must
+expire.
+"""
 LEASE: Final = 2**41
-"""Above the leases of clients."""
+"""The ID of the lease in invented files. It is above the lease IDs of clients."""
 LOGINS_KEY: Final = LOGINS + b"user"
 TOKEN_KEY: Final = TOKENS + b"token"
 ETCD_NAME: Final = "snapshot"
-"""The values in etcd's snapshots begin with it."""
+"""The prefix of the values in invented snapshots of etcd."""
 _CLIENT_KEYS: Final = (*(b"k%d" % number for number in range(KEYS)), b"c1", b"c4", b"e1", b"e2")
 _REVISIONS: Final = (400_000, 900_000)
-"""Above the log indexes of a run, and below its revisions after an advance."""
+"""The range of the revisions of invented files. It is above the log indexes of a run, and below its
+revisions after an advance.
+"""
 _TIME_TO_LIVE: Final = (1).to_bytes(8) + TTL_MS_MINIMUM.to_bytes(8)
 
 

@@ -32,9 +32,9 @@ class RenewingUser(KeyspaceUser):
     """Takes a lock, and renews it."""
 
     is_steady = False
-    """Otherwise it now and then gives the lock up."""
+    """Whether the client keeps its lock. Otherwise it now and then gives the lock up."""
     renewed_us = 0
-    """When it sent the latest renewal that was confirmed."""
+    """The time at which the client sent the latest renewal that was confirmed."""
     paused_until_us = 0
     losses = 0
     """How often a renewal has failed."""

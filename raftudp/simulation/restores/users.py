@@ -39,7 +39,7 @@ class RestoreUser(CoroutineCaller):
 
     @abstractmethod
     async def _act(self) -> None:
-        """One call."""
+        """Make one call to the cluster."""
 
     async def _run(self) -> None:
         while True:

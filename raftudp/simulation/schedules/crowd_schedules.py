@@ -14,7 +14,7 @@ from raftudp.simulation.world import SLICE_US
 
 
 def crowds_read_from_the_leader(seed: int) -> None:
-    """They ask for more than a second of work. The leader stays."""
+    """Crowds ask the leader for more than a second of work. The leader stays."""
     with CrowdedWorld(3, seed) as world:
         world.create_cluster()
         world.start_clients()
@@ -64,7 +64,7 @@ class CrowdedWorld(ScriptedWorld):
         )
 
     def rush_at_once(self, kind: Rush, server: str | None = None) -> None:
-        """All crowds ask for the same. Wait for their answers."""
+        """Let all crowds send the same kind of requests, and wait for their answers."""
         for crowd in self.crowds:
             crowd.rush(kind, server)
         self._await_crowds()

@@ -23,7 +23,7 @@ from raftudp.simulation.servers.process import Process
 
 HOUR_MS: Final = 3_600_000
 OLD, ENDED, NEW, WITHOUT_KEYS = 26, 27, 28, 29
-"""Leases. The backup has the first two. All but the second live at the switch."""
+"""The IDs of four leases. The backup has the first two. All but the second live at the switch."""
 OTHER_LOCK: Final = LOCK_PREFIX + b"other"
 ENDLESS: Final = 2**60
 

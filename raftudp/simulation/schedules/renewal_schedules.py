@@ -54,7 +54,7 @@ class ScriptedCaller(SimulatedCaller):
         self.results: dict[int, Value | ClientError] = {}
 
     def send(self, *operations: ClientOperation) -> list[int]:
-        """Send all at once. Returns their keys in `results`."""
+        """Send all operations at once. Returns their keys in `results`."""
         now_us = self._schedule.now_us
         handles = [self._session.submit(one, now_us, now_us + TIMEOUT_US) for one in operations]
         self._settle()

@@ -35,7 +35,9 @@ class RestoreWorld(ScriptedWorld):
     """Three replicas with disks and short logs, and a client that keeps reading."""
 
     def __init__(self, seed: int, *, is_in_use: bool = True, rate: int = 50) -> None:
-        """`is_in_use`: whether there are clients that write, at this `rate`."""
+        """Create the cluster, and start its clients. `is_in_use`: whether there are clients that
+        write, at this `rate`.
+        """
         super().__init__(3, seed)
         self.settings = self.settings._replace(rate=rate)
         self.create_cluster()

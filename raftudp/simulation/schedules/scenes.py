@@ -13,7 +13,9 @@ from raftudp.simulation.schedules.stage import SceneStage
 
 _LARGEST_ENTRY: Final = Entry(0, EntryKind.COMMAND, bytes(LARGE_COMMAND_BYTES))
 BODY_BYTES: Final = APPEND_ENTRIES_OVERHEAD_BYTES + entry_bytes(_LARGEST_ENTRY)
-"""So small that an entry of `propose-large` travels alone."""
+"""The size of a datagram's body in scenes. It is so small that an entry of `propose-large` travels
+alone.
+"""
 
 
 class Scene(NamedTuple):
@@ -52,4 +54,6 @@ BUG_SCENES: Final = {
         "Without the rule: count only entries of the own term", "bug_figure_8"
     ),
 }
-"""By planted bug. With the bug, each breaks a property of figure 3. Without it, none does."""
+"""The scenes that show planted bugs, by the bug's name. With the bug, each breaks a property of
+figure 3. Without it, none does.
+"""

@@ -35,7 +35,9 @@ SCRIPTS: Final = Path(__file__).with_name("scripts")
 SEPARATOR: Final = "\n----\n"
 REPETITIONS_MAXIMUM: Final = 200
 LARGE_COMMAND_BYTES: Final = 768
-"""The default of `propose-large`. One such entry fits into the smallest datagram, but not two."""
+"""The default size of a command of `propose-large`. One such entry fits into the smallest datagram,
+but not two.
+"""
 
 _CLUSTER_COMMANDS: Final[dict[str, Callable[..., object]]] = {
     "advance": lambda cluster, duration_ms: cluster.advance(int(duration_ms)),
@@ -146,7 +148,7 @@ class Script:
         return "\n\n".join(blocks) + "\n"
 
     def explain(self, text: str) -> None:
-        """A block starts with an explanation. Only scenes use it."""
+        """Called with the explanation at the start of a block. Only scenes use it."""
 
     def _line(self, line: str) -> Iterator[str]:
         head, _, body = line.partition(": ")

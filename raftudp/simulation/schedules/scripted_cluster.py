@@ -67,7 +67,9 @@ from raftudp.simulation.servers.watched_server import WatchedServer
 CLUSTER = Cluster(b"the-one-cluster!", 1, b"the-first-epoch!")
 BODY_BYTES = 944
 SNAPSHOT_PIECE_BYTES = 64
-"""So small that even the snapshot of an empty store has several pieces."""
+"""The default size of a snapshot's pieces. It is so small that even the snapshot of an empty store
+has several pieces.
+"""
 HEARTBEAT_US = 50_000
 Entries = AppendEntries | EntryPiece
 PreVotes = RequestPreVote | RequestPreVoteResponse
@@ -79,7 +81,7 @@ class Machine:
     """One instance, with what a replica would keep for it."""
 
     def __init__(self, server: WatchedServer, piece_bytes: int = SNAPSHOT_PIECE_BYTES) -> None:
-        """`piece_bytes`: the largest piece of its snapshots."""
+        """Give the server an empty store. `piece_bytes`: the largest piece of its snapshots."""
         self.server = server
         self.state = server.state
         self.identity = server.state.identity
@@ -95,7 +97,9 @@ class Machine:
         self.trace: list[TraceEvent] = []
         self.damaged_snapshots = 0
         self.is_leaving = False
-        """Its process ends together with the instance."""
+        """Whether the server was told to leave. Its process then ends together with the
+        instance.
+        """
         self._outgoing = OutgoingSnapshots(self.store, 0, piece_bytes)
         self._incoming = IncomingSnapshots(lambda: ReplicatedState(decode_command))
         self._pieces: list[tuple[ServerId, int, int]] = []
@@ -140,7 +144,9 @@ class Machine:
                 yield AddressedMessage(self.identity, piece.receiver, self.state.cluster, message)
 
     def note_damage(self) -> None:
-        """Called when the pieces that it has received are no snapshot. It will get them again."""
+        """Called when the pieces that the server has received are no snapshot. It will get them
+        again.
+        """
         self.damaged_snapshots += 1
         self._pieces.clear()
 
@@ -181,7 +187,9 @@ class ScriptedCluster:
         self.cut_links: set[tuple[str, str]] = set()
         """Pairs of sender and receiver between which every message is lost."""
         self._path_bytes: dict[tuple[str, str], int] = {}
-        """By sender and receiver, after `resize`. Larger messages are lost."""
+        """The size limits that `resize` has set, by sender and receiver. Larger messages are
+        lost.
+        """
         self.history: list[tuple[str, Outputs]] = []
         """The outputs of each step, with the name of the server."""
         self._seed = seed
@@ -322,7 +330,7 @@ class ScriptedCluster:
             self.in_flight.append(sent)
 
     def compact(self, *names: str) -> None:
-        """Remove the applied entries from their logs."""
+        """Remove the applied entries from the logs of these servers."""
         for name in names:
             self.step(name, LogCompacted(self.machines[name].store.last_applied))
 

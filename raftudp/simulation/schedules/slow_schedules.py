@@ -73,7 +73,8 @@ def election_with_slow_syncs(seed: int) -> None:
     with running_cluster(3, seed) as world:
         world.slow_down_disks(SYNC_US, *world.names)
         world.run_s(1)
-        # An entry in progress, the candidate's vote, the other one, and the first entry.
+        # The limit allows for the syncs of an entry in progress, the candidate's vote, the other
+        # one, and the first entry.
         world.fail_over(6 * SYNC_US + MILLION, terms_maximum=2)
 
 
@@ -123,15 +124,17 @@ class SlowWorld(ScriptedWorld):
         return disk
 
     def slow_down_disks(self, sync_us: int, *names: str) -> None:
-        """Each sync of these servers takes so much longer from now on."""
+        """Each sync of these servers takes `sync_us` longer from now on."""
         self.extra_sync_us.update(dict.fromkeys(names, sync_us))
 
     def slow_down_links(self, round_trip_us: int, *names: str) -> None:
-        """Each round trip to these servers takes so much longer from now on."""
+        """Each round trip to these servers takes `round_trip_us` longer from now on."""
         self.network.extra_delay_us.update(dict.fromkeys(names, round_trip_us // 2))
 
     def await_commit(self, limit_us: int, after_term: int = 0) -> int:
-        """Wait until a new entry is committed, of a later term than this. Returns its term."""
+        """Wait until a new entry is committed, of a later term than `after_term`. Returns its
+        term.
+        """
         committed, end_us = self.checks.committed, self.schedule.now_us + limit_us
         known = len(committed) if after_term else self.leader.state.log.last_index
         while len(committed) <= known or committed[-1].term <= after_term:

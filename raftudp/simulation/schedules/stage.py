@@ -30,7 +30,7 @@ from raftudp.timeline.events import Event
 from raftudp.timeline.page import Note, Timeline
 
 FLIGHT_US: Final = 2_000
-"""A message is on its way for at least so long."""
+"""The shortest time for which a message is on its way."""
 ARRIVAL_US: Final = 250
 """The time between two arrivals."""
 ACTION_US: Final = 1_000
@@ -40,7 +40,7 @@ WAIT_US: Final = 2_500
 
 
 class _NoChecks(Checks):
-    """Lets a planted bug have its consequences."""
+    """Checks that accept everything, so that a planted bug can have its consequences."""
 
     def after_step(self, state: State, outputs: Outputs) -> None:
         """Accept every step."""
@@ -239,7 +239,7 @@ class SceneStage(Script):
         for addressed in cluster.travelling:
             if id(addressed) not in remaining and recording.traffic.is_travelling(addressed):
                 sent_us = recording.traffic.sent_us(addressed) or 0
-                # Its cross must not cover the head of an arrow on the same way.
+                # The cross that marks the loss must not cover the head of an arrow on the same way.
                 free_us = cluster.arrivals_us.get(addressed.receiver.name, 0) + ACTION_US
                 lost_us = max(sent_us + FLIGHT_US, step_us + ARRIVAL_US, free_us)
                 recording.traffic.lost(lost_us, addressed)

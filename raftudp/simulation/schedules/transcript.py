@@ -28,13 +28,15 @@ from raftudp.simulation.schedules.scripted_cluster import ScriptedCluster
 
 
 def render_identity(identity: ServerId) -> str:
-    """The first instance is shown by its name, later ones with their number."""
+    """An instance as text. The first instance is shown by its name, later ones with their
+    number.
+    """
     life = identity.instance_id.rstrip(b".").decode().removeprefix(identity.name)
     return identity.name + (f"'{life}" if life not in ("1", "\0" * 16) else "")
 
 
 def render_entry(entry: Entry) -> str:
-    """Term and content."""
+    """A log entry as text: its term and its content."""
     if isinstance(entry.data, Membership) and entry.term > FIRST_TERM:
         return f"{entry.term}:MEMBERSHIP({render_membership(entry.data)})"
     match entry.kind:
@@ -46,7 +48,7 @@ def render_entry(entry: Entry) -> str:
 
 
 def render_membership(membership: Membership) -> str:
-    """The members, then the removed names."""
+    """A membership as text: the members, then the removed names."""
     members = (
         f"-{member.name}"
         if member.instance_id is None
@@ -109,7 +111,7 @@ def render_other(message: Message) -> str:
 
 
 def render_addressed(addressed: AddressedMessage) -> str:
-    """Sender, receiver and message."""
+    """One line with the sender, the receiver and the message."""
     sender, receiver = render_identity(addressed.sender), render_identity(addressed.receiver)
     return f"{sender} -> {receiver}: {render_message(addressed.message)}"
 
@@ -135,7 +137,7 @@ def render_step(name: str, outputs: Outputs) -> Iterator[str]:
 
 
 def render_logs(cluster: ScriptedCluster) -> Iterator[str]:
-    """Each log. The bar is after the committed entries."""
+    """One line for each server's log. The bar is after the committed entries."""
     for name, machine in sorted(cluster.machines.items()):
         committed = len(machine.committed)
         entries = [render_entry(entry) for entry in machine.log]

@@ -18,11 +18,11 @@ class LongSwitchState(ReplicatedState):
     """The real state machine, with additional work in each switch."""
 
     switch_work = 0
-    """How much is added. A schedule may change it during a switch."""
+    """The work, in keys, that is added to each switch. A schedule may change it during a switch."""
 
     @property
     def is_switching(self) -> bool:
-        """Whether it is building the store of a restore."""
+        """Whether the state machine is building the store of a restore."""
         return self.restore is not None and self.restore.new_store is not None
 
     def _switch(

@@ -13,12 +13,16 @@ from raftudp.simulation.environment.event_queue import EventQueue
 from raftudp.simulation.settings import BODY_BYTES
 
 SIZES_BYTES: Final = (BODY_BYTES, BODY_BYTES, 1_100, 1_340, 2_700, 8_840)
-"""Bodies of datagrams. The usual large value needs from one to four of them."""
+"""The possible limits of a path for the body of a datagram. The usual large value needs from one to
+four datagrams.
+"""
 NOTICE_US_MAXIMUM: Final = 4_000_000
 
 
 class PathSizes:
-    """Each direction between two names is a path. It gets a size with its first packet."""
+    """The datagram size of each path. Each direction between two names is a path. It gets a size
+    with its first packet.
+    """
 
     def __init__(
         self,
@@ -37,7 +41,7 @@ class PathSizes:
         self._carried: dict[tuple[str, str], int] = {}
         self._known: dict[tuple[str, str], int] = {}
         self.too_large = 0
-        """Datagrams that were dropped."""
+        """The number of datagrams that were dropped because they were too large."""
 
     def known_bytes(self, source: str, destination: str) -> int:
         """The size with which the source sends."""

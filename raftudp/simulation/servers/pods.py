@@ -237,7 +237,7 @@ class Pods:
         return found
 
     def stop_timed_out(self, process: Process) -> None:
-        """The time to stop is over, but the data of this process is needed.
+        """Called when the time to stop is over, but the data of this process is needed.
 
         It keeps running as long as that is so, and is restarted afterwards.
         """
@@ -245,7 +245,7 @@ class Pods:
             self.wanted.append(process.name)
 
     def stopped_too_early(self, process: Process) -> None:
-        """A leader permitted this process to stop, but its data is needed.
+        """Called when a leader has permitted this process to stop, but its data is needed.
 
         That is allowed only if other data was lost in the meantime.
         """

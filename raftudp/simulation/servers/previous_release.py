@@ -41,12 +41,14 @@ __all__ = [
 
 
 def request_as_read(request: Any) -> Any:
-    """What one of its replicas decodes."""
+    """The request as a replica of the previous release decodes it."""
     return as_read(request) or UnknownRequest(request.request)
 
 
 def can_start_on(files: Files) -> bool:
-    """Whether it starts on this disk. It refuses one whose log has a higher level."""
+    """Whether the previous release starts on this disk. It refuses one whose log has a higher
+    level.
+    """
     try:
         manifest = read_manifest(files)
     except DamageError:

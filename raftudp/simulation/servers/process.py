@@ -64,13 +64,15 @@ from raftudp.simulation.settings import BODY_BYTES, DrawnFaults
 from raftudp.system.disk.recovery import StoredInstance
 
 RECEIVE_BUFFER_PACKETS: Final = 512
-"""The socket of a busy or paused process keeps so many packets. Further ones are lost."""
+"""The number of packets that the socket of a busy or paused process keeps. Further ones are
+lost.
+"""
 DATAGRAM_US: Final = 10
 """The time to receive a datagram, and to handle it if it is one of Raft's messages."""
 SLOW_STORAGE_US_MAXIMUM: Final = 30_000
 STOP_TIMEOUT_US: Final = 8_000_000
 PAGE_KEYS: Final = 3
-"""Lists have short pages, so that keys change between them."""
+"""The number of keys in a page of a list. Pages are short, so that keys change between them."""
 TIME_OF_DAY_US: Final = 10**15
 """The time of day at the beginning of a run."""
 VERSION: Final = "999.0.0"
@@ -145,13 +147,15 @@ class WatchedStateMachine(LongSwitchState):
     ) -> None:
         super().__init__(decode, history_limits, machine)
         self.identity = identity
-        """Its owner. A process sets it later, when it has read its disk."""
+        """The instance that owns this state machine. A process sets it later, when it has read its
+        disk.
+        """
         self._checks = checks
 
     def command_steps(
         self, index: int, term: int, data: bytes
     ) -> Stepwise[tuple[Command | None, Result]]:
-        """Apply the command, then compare."""
+        """Apply the command, then compare the state with that of the other replicas."""
         applied = yield from super().command_steps(index, term, data)
         self._checks.after_apply(self.identity, self)
         return applied
@@ -203,21 +207,23 @@ class Process:
         self.is_ending = False
         """Whether the process has announced its end. Nothing can cancel its stop then."""
         self.was_stop_cancelled = False
-        """It had permission to stop, but had to stay after other data was lost.
+        """Whether the process had permission to stop, but had to stay after other data was lost.
 
         Its leader may count on it again.
         """
         self._has_asked = False
         self._inbox: list[object] = []
         self._durable = 0
-        """Writes that became durable while it was busy."""
+        """The number of writes that became durable while the process was busy."""
         self._busy_until_us = 0
         self._is_iteration_planned = False
         self._late_us = 0
-        """How long it has stood still since the latest iteration, as the event loop counts it."""
+        """How long the process has stood still since the latest iteration, as the event loop counts
+        it.
+        """
         self._timer_us = -1
         self._timer_due_us = NEVER
-        """The time of its own clock at which the timer fires."""
+        """The time of the process's own clock at which the timer fires."""
         self.runs_previous_release = environment.runs_previous_release(name)
         self.transport: ProcessTransport = environment.make_transport(self)
         self.identity: ServerId
@@ -341,7 +347,7 @@ class Process:
         self._wake_up()
 
     def report_durable(self, count: int) -> None:
-        """Called when so many more writes are durable. The replica is told when it is not busy."""
+        """Called when `count` more writes are durable. The replica is told when it is not busy."""
         if self._schedule.now_us < self._busy_until_us or self._durable:
             self._durable += count
             self._wake_up()
@@ -361,7 +367,7 @@ class Process:
             self._wake_up()
 
     def jump_clock(self, ahead_us: int) -> None:
-        """Move its clock ahead."""
+        """Move the process's clock ahead."""
         if ahead_us:
             self.environment.checks.clock_jumped_us = self._schedule.now_us
         self._clock.jump(ahead_us)
@@ -467,7 +473,7 @@ class Process:
         self.act(self.replica.announce_end)
 
     def now_us(self) -> int:
-        """The time of its own clock."""
+        """The time of the process's own clock."""
         return self._clock.read(self._schedule.now_us)
 
     def _wake_up(self) -> None:
@@ -528,7 +534,7 @@ class Process:
 
     @property
     def figures(self) -> dict[str, int]:
-        """What its transport tells in a diagnosis."""
+        """The figures that the process's transport reports in a diagnosis."""
         supported = {SUPPORTED_LEVEL: self.state.configuration.level}
         return {"pause_us": 0} | level_figure(self.state.log.level) | supported
 
@@ -588,7 +594,7 @@ class Process:
             self.environment.checks.check_ready(self.identity, replica.last_applied)
 
     def handle_instance(self, identity: ServerId, now_us: int) -> None:
-        """The checks already know the new instance."""
+        """Do nothing: the checks already know the new instance."""
 
     def handle_format_fault(self, fault: FormatFault, now_us: int) -> None:
         """End the run if the replica can't encode something."""

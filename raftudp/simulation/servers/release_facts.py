@@ -20,9 +20,9 @@ from raftudp.core.store.restores.commands import RESTORE_OPERATIONS
 PREVIOUS_CLIENT_NAME: Final = "p4"
 PREVIOUS_VERSION: Final = "0.10.0"
 PREVIOUS_FLOOR: Final = 8
-"""Its leaders raise their logs to this level."""
+"""The feature level to which leaders of the previous release raise their logs."""
 PART_BYTES: Final = 768
-"""A larger command was several entries."""
+"""The size of a command's parts in old logs, where a larger command was several entries."""
 LEVEL_OF_VERSIONS: Final = 5
 """From this level on, keys count their versions."""
 LEVEL_OF_REVISIONS: Final = 6

@@ -32,7 +32,7 @@ from raftudp.system.disk.snapshot_file import SnapshotWriter
 from raftudp.system.disk.writer import DiskJob, DiskWriter
 
 SEGMENT_BYTES: Final = 24 * SECTOR_BYTES
-"""Small segments, so that each log has many."""
+"""The size of a log segment. It is small, so that each log has many segments."""
 SNAPSHOT_LOG_BYTES: Final = 12_000
 """A replica saves a snapshot after this many bytes of log since the last one."""
 SLOW_US_MAXIMUM: Final = 30_000
@@ -81,7 +81,7 @@ class DiskUser(Protocol):
         """End the process."""
 
     def report_durable(self, count: int) -> None:
-        """Called when so many more writes are durable."""
+        """Called when `count` more writes are durable."""
 
 
 class Disk:
@@ -126,7 +126,7 @@ class SimulatedWriter:
         self._put(lambda: self._log.begin(identity))
 
     def write(self, writing: Writing) -> None:
-        """Write. It is durable later."""
+        """Queue a write, which becomes durable later."""
         assert self.announced is not None
         self._put((writing, *self.announced))
 

@@ -16,12 +16,12 @@ from raftudp.errors import ConfigurationError
 
 
 class TestedMachine(NamedTuple):
-    """A class, and its methods for tests."""
+    """The class of a user's state machine, with its methods that generate test inputs."""
 
     make: Callable[[], StateMachine]
     random_command: Callable[[Random], bytes]
     random_query: Callable[[Random], bytes] | None
-    """None if the class does not have it."""
+    """The method that generates a random query. None if the class does not have it."""
 
     def runner(self) -> MachineRunner:
         """A new object of the class, for a store."""
@@ -41,7 +41,7 @@ class TestedMachine(NamedTuple):
 
     @property
     def number(self) -> int:
-        """What members tell the leader."""
+        """The number by which members identify their state machine to the leader."""
         return machine_number(*self.runner().latest)
 
 

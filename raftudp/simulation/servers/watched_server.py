@@ -15,7 +15,7 @@ from raftudp.simulation.checks.violations import Violation
 
 
 class WatchedServer(Server):
-    """One instance."""
+    """The real `Server` of one instance, which reports each step to the checks."""
 
     def __init__(
         self,
@@ -25,7 +25,9 @@ class WatchedServer(Server):
         now_us: int,
         kept: RecoveredState | None = None,
     ) -> None:
-        """`kept`: what a disk has, if the instance continues in a new process."""
+        """Register the instance with the checks. `kept`: what a disk has, if the instance continues
+        in a new process.
+        """
         super().__init__(configuration, random, now_us, kept)
         self.checks = checks
         self.state = self._state

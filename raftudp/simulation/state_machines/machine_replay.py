@@ -102,7 +102,7 @@ class MachineReplay:
                 raise Violation("exactly once", f"{one} has the result of {claimed[revision]}")
 
     def _check_copy(self) -> None:
-        """What is saved and loaded is saved equal again."""
+        """Check that a second object, which loads the saved state, saves the same bytes again."""
         self._other.load([self._state])
         again = b"".join(self._other.save())
         if again != self._state:

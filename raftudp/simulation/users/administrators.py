@@ -195,7 +195,7 @@ class Administrators:
         return init_after_total_loss(tuple(self._pods.wanted), content.cluster.cluster_id)
 
     def _is_of_abandoned_creation(self, process: Process, content: MarkerContent) -> bool:
-        """Whether it was initialised late, by a command whose marker another command had
+        """Whether the replica was initialised late, by a command whose marker another command had
         replaced.
         """
         epoch_record = self._checks.epoch_record(process.state.cluster)
@@ -252,7 +252,7 @@ class Administrators:
         ]
 
     def _is_lost(self, cluster: Cluster) -> bool:
-        """Whether its quorum is lost, or no running replica has entered that epoch."""
+        """Whether the cluster's quorum is lost, or no running replica has entered that epoch."""
         entered = any(process.state.cluster == cluster for process in self._pods.running())
         return not entered or self._pods.is_lost(cluster)
 

@@ -51,24 +51,24 @@ from raftudp.simulation.models.witness import Model, check_changes
 
 KEYS: Final = tuple(b"c%d" % number for number in range(8))
 QUIET_KEY: Final = b"cq"
-"""The bystander writes it once."""
+"""A key that the bystander writes only once."""
 PREFIXES: Final = (b"c", *KEYS, b"k1", b"t0", QUIET_KEY, b"unused")
 RANGES: Final = ((b"c", b"d"), (b"c2", b"c6"), (b"\0", b"\0"))
 FIRST_LEASE: Final = 2**40
-"""Above the leases of other clients."""
+"""The first lease ID of the crowds. It is above the lease IDs of other clients."""
 LEASES: Final = 4
 LEASE_NAMES: Final = b"".join(lease_name(FIRST_LEASE + n) for n in range(LEASES))
 LEASE_MS: Final = 1_000
 REQUESTS: Final = 32
-"""The watches or small reads that one process sends at once."""
+"""The number of watches or small reads that one process sends at once."""
 LONG_COMMANDS: Final = 10
 FIRST_KEYS: Final = GetRange(b"c", b"d", 2, True)
 LONG_READ: Final = Txn((), (FIRST_KEYS,) * 8, ())
 VERY_LONG_READ: Final = Txn((), (FIRST_KEYS,) * 64, ())
 PAUSE_US: Final = 50_000
-"""Between two requests of the bystander."""
+"""The pause between two requests of the bystander."""
 SERVED_US: Final = 400_000
-"""The bystander waits at most so long."""
+"""The longest time that the bystander may wait for an answer."""
 
 
 class Rush(Enum):
@@ -90,11 +90,13 @@ class Crowd(SimulatedCaller):
         self._open: dict[int, ClientOperation] = {}
         self._written = 0
         self._written_at: dict[Cluster | None, int] = {}
-        """The revision of its latest put in each epoch."""
+        """The revision of this process's latest put in each epoch."""
         self._revision = 0
-        """The latest one of etcd's API that it has seen."""
+        """The latest revision that this process has seen through etcd's API."""
         self.answer_checks: list[tuple[Cluster, Callable[[Model], None]]] = []
-        """Each needs the committed log of the epoch that answered."""
+        """The checks of the received answers. Each needs the committed log of the epoch that
+        answered.
+        """
 
     @property
     def has_finished(self) -> bool:
@@ -121,7 +123,7 @@ class Crowd(SimulatedCaller):
             return
         if self._session.cluster_id not in (None, cluster.cluster_id):
             self._start_process()  # a session stays with its cluster
-        # Like clients of version 0.5.0, it sends all its long commands at once.
+        # Like clients of version 0.5.0, a crowd sends all its long commands at once.
         self._session._writes.long = self._session._writes.others
         server = server or self._random.choice((None, self._random.choice(self._servers)))
         long_read = Question(TxnRequest(0, server is not None, encode_operation(LONG_READ)), server)
@@ -245,7 +247,9 @@ def _check_list(wanted: ListKeys, listing: Listing, model: Model) -> None:
 
 
 def _check_loss(after: int, model: Model) -> None:
-    """A watch of one key that exists and has not changed needs no history. A restore ends it."""
+    """Check that a watch of `QUIET_KEY` was not lost without a reason. A watch of one key that
+    exists and has not changed needs no history. A restore ends it.
+    """
     changes, since = model.changes.get(QUIET_KEY), model.keyspace.at_revision(after).since
     if any(switched.index > since for switched in model.restores.switches):
         return

@@ -42,7 +42,9 @@ OWN_RANGES: Final = RANGES[:3]
 PAUSE_US: Final = 150_000
 LEASE_S: Final = 2
 SECOND_US_MINIMUM: Final = 1_000_000 * 10 // 11
-"""The clock of a server may be a tenth too fast."""
+"""The shortest simulated time in which a server counts one second. The clock of a server may be a
+tenth too fast.
+"""
 
 T = TypeVar("T")
 _Check: TypeAlias = Callable[[KeyspaceModel], None]
@@ -56,13 +58,15 @@ class Observations:
     """The highest revision, by the ID of the cluster."""
     checks: list[tuple[Cluster, _Check]] = field(default_factory=list)
     log_checks: list[tuple[Cluster, Callable[[Model], None]]] = field(default_factory=list)
-    """Those that need the whole model."""
+    """The checks that need the whole model of the log, and not only its keyspace."""
     may_advance: bool = False
     """Whether a user may still advance the revisions, as the previous release's restore does."""
     told: list[Told] = field(default_factory=list)
-    """For the comparison with the revisions of all other clients."""
+    """The revisions in the answers, for the comparison with the revisions of all other clients."""
     stale_renewals: list[Violation] = field(default_factory=list)
-    """They are raised last, so that a run also shows whether a lease has ended early."""
+    """The violations for answers about leases that had an outdated revision. They are raised last,
+    so that a run also shows whether a lease has ended early.
+    """
     reads: list[tuple[Cluster, int, int, object]] = field(default_factory=list)
     """The results with data, each with how much was committed before and after it."""
 
@@ -99,11 +103,11 @@ class KeyspaceUser(CoroutineCaller):
         self._answered_by: list[Cluster | None] = []
         """The epochs that have answered the requests of the current call."""
         self._request_id = ""
-        """The ID of its command."""
+        """The request ID of the current call's command."""
         self._count = 0
         self._lease = 0
         self._granted: tuple[int, Cluster | None] = (0, None)
-        """The latest lease that is known to have existed, and where."""
+        """The latest lease that is known to have existed, with the epoch that confirmed it."""
 
     def finish(self) -> None:
         """Make no more calls."""
@@ -209,7 +213,7 @@ class KeyspaceUser(CoroutineCaller):
             self._seen.checks.append((cluster, check))
 
     async def _read_key(self) -> None:
-        # The client sends a get for it.
+        # The client sends a get for a range of one key.
         await self._read(api.Range(self._random.choice((*KEYS, b"g%d" % self._lease, b"k0"))))
 
     async def _read_range(self) -> None:

@@ -27,15 +27,17 @@ from raftudp.simulation.environment.simulated_clock import SimulatedClock
 LOCK: Final = key_of("shared")
 TTL_MS: Final = 1_500
 USE_US: Final = 100_000
-"""From one use of the resource to the next."""
+"""The time from one use of the resource to the next."""
 USES_MAXIMUM: Final = 40
-"""How often a client uses the resource before it releases the lock."""
+"""The limit for the number of times that a client uses the resource before it releases the lock."""
 STANDSTILL_US: Final = 4_000_000
 """The longest time for which a client stands still."""
 STANDSTILL_SHARE: Final = 0.05
-"""How often a client stands still, before it looks at the clock or after it."""
+"""The probability, at each use of the resource, that a client stands still, before it looks at the
+clock or after it.
+"""
 LINE_UP_SHARE: Final = 0.5
-"""How often a client that had the lock lets others go first."""
+"""The probability that a client that had the lock lets others go first."""
 REST_US: Final = 300_000
 """The longest time between a release and the next attempt."""
 RATES_PPM: Final = (920_000, 1_100_000)
@@ -60,7 +62,7 @@ class Resource:
         self._checks = checks
         self._highest_accepted = 0
         self._grants: dict[int, _Grant] = {}
-        """By token."""
+        """All grants of the lock, by fencing token."""
         self.highest_granted = 0
         """The highest token that any client got."""
         self.unserved: set[str] = set()
@@ -126,7 +128,7 @@ class Locker(SimulatedCaller):
         )
         self._progress: LockProgress | None = None
         self._earlier: LockProgress | None = None
-        """The lock that it released last, if it lets other clients go first now."""
+        """The lock that this client released last, if it lets other clients go first now."""
         self._handle = 0
         self._earlier_token = 0
         """The highest token that was given out when this client sent its latest request."""
@@ -139,7 +141,7 @@ class Locker(SimulatedCaller):
 
     @property
     def has_finished(self) -> bool:
-        """Whether it has released the lock for good."""
+        """Whether the client has released the lock for good."""
         return self._progress is None and self._may_stop
 
     @property
@@ -152,7 +154,7 @@ class Locker(SimulatedCaller):
         self._resource.unserved.add(self.name)
 
     def has_lock(self, token: int) -> bool:
-        """Whether its own clock says that it still holds the lock with this token."""
+        """Whether the client's own clock says that it still holds the lock with this token."""
         progress = self._progress
         return (
             progress is not None
@@ -272,7 +274,9 @@ class Locker(SimulatedCaller):
             self._schedule.after(USE_US, self._use, progress)
 
     def _stand_still(self, progress: LockProgress) -> None:
-        """Do nothing for a while, and then what it was about to do."""
+        """Pause the client for a random time. Then it uses the resource without looking at the
+        clock again.
+        """
         self._is_still = True
 
         def resume() -> None:
@@ -291,7 +295,7 @@ class Locker(SimulatedCaller):
             self._ask()
 
     def receive(self, packets: Sequence[object]) -> None:
-        """Handle answers that arrived, unless it stands still."""
+        """Handle answers that arrived, unless the client stands still."""
         if self._is_still:
             self._inbox += packets
         else:

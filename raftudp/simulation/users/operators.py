@@ -105,11 +105,13 @@ class Operator(SimulatedCaller):
         self._failure: BaseException | None = None
         self.has_ended = False
         self.ends_before: MarkerState | None = None
-        """For schedules: the process ends before it gives the marker file this state."""
+        """The state of the marker file before whose write the process ends. Schedules set it."""
         self.pauses_after: MarkerState | None = None
-        """Or it pauses for the longest time after that."""
+        """The state of the marker file after whose write the process pauses for
+        `STALL_US_MAXIMUM`.
+        """
         self.opening: type[OpenCluster | OpenForRestore] = OpenCluster
-        """How it opens a cluster."""
+        """The type of the request with which the operator opens a cluster."""
         self._thread = Thread(target=self._run, name=name, daemon=True)
         self._thread.start()
         self._schedule.after(0, self._go_on)

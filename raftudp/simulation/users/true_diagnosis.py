@@ -25,7 +25,9 @@ _WITHOUT_LEADER: Final = frozenset(
 
 
 def check_diagnosis(running: Sequence[Process]) -> None:
-    """Judge as a client that reaches all servers, all but the leader, or only one follower."""
+    """Check the diagnosis of `why` for a client that reaches all servers, all but the leader, or
+    only one follower.
+    """
     awake = [one for one in running if not one.is_paused]
     clusters = {one.state.cluster for one in awake} - {None}
     if len(clusters) != 1 or len({one.name for one in running}) < len(running):
