@@ -8,12 +8,12 @@ import os
 import pty
 import signal
 import sys
+import termios
 from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from subprocess import DEVNULL, PIPE, Popen, run
 
-import pexpect
 import pytest
 
 from raftudp.cli import log_places
@@ -234,9 +234,12 @@ def test_a_terminal_gets_whole_words_and_whole_commands(tmp_path: Path) -> None:
     log, advice = tmp_path / "ss-0.log", f"{sentence}\n{advised}"
     log.write_text(line(1, level="error", message=sentence, what_to_do=advice))
     command = [sys.executable, "-m", "raftudp", "logs", str(log)]
-    screen = pexpect.spawn("env", ["NO_COLOR=1", *command], dimensions=(24, 60), encoding="utf-8")
-    with screen:
-        *rows, last = screen.read().splitlines()
+    outer, inner = pty.openpty()
+    termios.tcsetwinsize(inner, (24, 60))
+    with os.fdopen(outer) as screen, os.fdopen(inner, "w") as terminal:
+        run(command, stdout=terminal, env=os.environ | {"NO_COLOR": "1"}, check=True)
+        print("end", file=terminal, flush=True)
+        *rows, last = (row.rstrip() for row in iter(screen.readline, "end\n"))
     assert max(map(len, rows)) <= 60 and last.strip() == advised.strip()
     piped = run(command, stdout=PIPE, check=True, text=True).stdout
     assert sentence in piped and piped.split() == " ".join([*rows, last]).split()
