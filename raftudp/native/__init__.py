@@ -19,13 +19,15 @@ if TYPE_CHECKING:
 VARIABLE: Final = "RAFTUDP_NATIVE"
 """The environment variable that disables the module."""
 INTERFACE: Final = 13
-"""Must be equal to INTERFACE in native.h, so that a module built from older source is not used."""
+"""The version of the native module's interface. It must be equal to INTERFACE in native.h, so that
+a module built from older source is not used.
+"""
 REBUILD: Final = (
     "install a C compiler and Python's headers (apt install gcc python3-dev), then install raftudp"
     " again"
 )
 _REASON_FILE: Final = os.path.join(os.path.dirname(__file__), "not_built.txt")
-"""Here `build_hook.py` writes what was missing."""
+"""The file in which `build_hook.py` records what was missing to build the module."""
 _DISABLED: Final = f"disabled by {VARIABLE}"
 _NOT_LINUX: Final = "it needs Linux"
 _FREE_THREADED: Final = "it does not support free-threaded Python"

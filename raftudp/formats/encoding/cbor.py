@@ -67,7 +67,7 @@ def encode(value: object) -> bytes:
 
 def _encode_with_cbor2(value: object) -> bytes:
     try:
-        # without `default` it is a third faster, and only memberships need it
+        # cbor2 is a third faster without `default`, which only memberships need.
         return cbor2.dumps(value)
     except cbor2.CBOREncodeError:
         return cbor2.dumps(value, default=_encode_object)

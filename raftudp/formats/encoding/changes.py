@@ -24,7 +24,9 @@ def encode_page(changes: Sequence[KeyChange]) -> bytes:
 
 
 def decode_page(data: bytes, after: int, up_to: int) -> tuple[KeyChange, ...]:
-    """Decode them, or raise `DecodeError`. Revisions must be above `after` and at most `up_to`."""
+    """Decode a page of changes, or raise `DecodeError`. Revisions must be above `after` and at most
+    `up_to`.
+    """
     if not data:
         return ()
     columns = cbor.decode(data)

@@ -51,7 +51,7 @@ _Checks: TypeAlias = tuple[Callable[[object], object], ...]
 _FAILURES: Final = tuple(Failure)
 _TARGETS: Final = tuple(Target)
 _RELATIONS: Final = tuple(Relation)
-"""By their numbers. A call of an enum takes much longer."""
+"""The members of the enum, indexed by number. Calling an enum takes much longer."""
 
 
 def signed(value: object) -> int:
@@ -135,8 +135,8 @@ _OPTIONAL_FIELDS: Final[dict[type[Any], tuple[int, object]]] = {
     commands.RestoreKey: (2, 0),
     commands.AdvanceEpoch: (1, None),
 }
-"""So many last fields of these commands came after 0.5.0. At the end of a command, they are left
-out if they have this value.
+"""For each command: the number of trailing fields that were added after 0.5.0, and their default.
+Trailing fields that have the default are not encoded.
 """
 _KINDS: Final = (
     Txn,
@@ -150,11 +150,11 @@ _KINDS: Final = (
 _LIMITS: Final = (KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM, TRANSACTION_KEYS_MAXIMUM)
 _STEP_KINDS: Final = tuple(kind for kind in _KINDS if kind is not Compare)
 _BRANCH_KINDS: Final[tuple[Sequence[type[Any]], ...]] = ((Compare,), _STEP_KINDS, _STEP_KINDS)
-"""What its comparisons and its two branches can have."""
+"""The element types allowed in a transaction's comparisons and in each of its two branches."""
 
 
 def encode_operation(operation: KeyspaceOperation) -> bytes:
-    """The fields of an operation."""
+    """Encode the fields of an operation."""
     if isinstance(operation, Txn):
         return cbor.encode(tuple(_elements_of(operation)))
     if isinstance(operation, RevokeLease):
@@ -279,8 +279,9 @@ def _element_from(elements: Iterator[object], kinds: Sequence[type[Any]], depth_
 
 
 def encode_result(receipt: Receipt, pages: Sequence[Page | None]) -> bytes:
-    """The answer to a command: its receipt, and the first page of each Range that was executed.
-    None if the client must ask for it. Raises `EncodeError` if no client would accept the receipt.
+    """The answer to a command: its receipt, and the first page of each Range that was executed. A
+    page is None if the client must ask for it. Raises `EncodeError` if no client would accept the
+    receipt.
     """
     if type(receipt.failure) is not Failure:
         raise EncodeError(f"a receipt has {receipt.failure!r} in place of a Failure")
@@ -317,7 +318,7 @@ def page_from(value: object) -> Page:
     keys, records = array_up_to(keys, most), array_up_to(records, most)
     page = Page(integer(total), keys, records)
     if len(keys) > 1 and set(map(type, keys + records)) == {bytes}:
-        # It is enough to check those with extreme sizes.
+        # It is enough to check the keys and records with extreme sizes.
         keys = (max(keys, key=len),)
         short = [record for record in records if len(record) < LONG_HEAD_BYTES]
         records = (*short, max(records, key=len, default=b""))

@@ -22,7 +22,7 @@ _LENGTH_BYTES: Final = 4
 
 
 def encode_tail(entries: Sequence[Entry], base_index: Index) -> Iterator[bytes]:
-    """The records, one at a time."""
+    """Yield the records of the entries, and then the record of `base_index`."""
     first = size_bytes = 0
     for end, entry in enumerate(entries, 1):
         size_bytes += entry_bytes(entry)
@@ -43,7 +43,7 @@ class TailDecoder:
     def __init__(self) -> None:
         self.entries: list[Entry] = []
         self.base_index: Index | None = None
-        """None until the last record has arrived."""
+        """The log index before the first entry. None until the last record has arrived."""
         self._buffer = bytearray()
 
     def feed(self, data: bytes) -> bytes:

@@ -130,7 +130,7 @@ _OPERATION_CODES: dict[type[Operation], int] = {
 }
 _OPERATION_TYPES: Final = {code: kind for kind, code in _OPERATION_CODES.items()}
 _BEGIN_RESTORE: Final = _OPERATION_CODES[BeginRestore]
-"""It has a session, unless a leader appends it."""
+"""The code of BeginRestore. This command has a session, unless a leader appends it."""
 _WITHOUT_SESSION = frozenset(_OPERATION_CODES[kind] for kind in (OpenSession, *OF_LEADERS))
 _COMMAND_HEAD: Final = struct.Struct(f">{IDENTIFIER_BYTES}sqqqBH")
 _COMMAND_HEAD_BYTES: Final = _COMMAND_HEAD.size
@@ -138,8 +138,8 @@ _pack_command = _COMMAND_HEAD.pack
 _unpack_command = _COMMAND_HEAD.unpack_from
 _PLAIN_WRITES: Final = frozenset({Put, keyspace.PlainPut, keyspace.Increment, CompareAndSet, Call})
 _UNLOCK_BYTES_MAXIMUM: Final = 1_024
-"""A lock of etcd's API is released by a transaction that has only its key. Longer transactions are
-not searched for a deletion.
+"""The size of the largest transaction that is searched for a deletion. A lock of etcd's API is
+released by a short transaction, which has only the lock's key.
 """
 _EXPECTED_BYTES: Final = 4
 _MACHINE_VERSION_BYTES: Final = 4
@@ -195,7 +195,9 @@ def encode_command(command: Command) -> bytes:
 
 
 def is_plain_write(data: bytes) -> bool:
-    """Whether a command only writes data, and so hands over no lock. It is not checked."""
+    """Whether a command only writes data, and so hands over no lock. The command is not
+    validated.
+    """
     if len(data) < _COMMAND_HEAD_BYTES:
         return False
     kind = _OPERATION_TYPES.get(_unpack_command(data)[4])
@@ -373,7 +375,7 @@ def _encode_transaction(transaction: Transaction) -> bytes:
 
 
 def _columns(pairs: Sequence[tuple[bytes, bytes | int]]) -> tuple[Sequence[object], ...]:
-    """The keys, and what belongs to them."""
+    """Split pairs into two columns: the keys, and their values or revisions."""
     return tuple(zip(*pairs, strict=True)) if pairs else ((), ())
 
 
@@ -406,7 +408,7 @@ def _transaction_from(data: bytes) -> Transaction:
 
 
 def _are_octets(values: Sequence[Any], length_maximum: int) -> bool:
-    """Whether all of these are byte strings of at most this length."""
+    """Whether all values are byte strings of at most this length."""
     return set(map(type, values)) <= {bytes} and max(map(len, values), default=0) <= length_maximum
 
 

@@ -50,11 +50,13 @@ from raftudp.limits import (
 _KINDS: Final = {RecordsSlice: 2, TtlsSlice: 5, MachineSlice: 6, LeasesSlice: 8}
 _RECORD_BYTES_MAXIMUM: Final = LONG_HEAD_BYTES + VALUE_BYTES_MAXIMUM
 _TOKEN_MAXIMUM: Final = TOKEN_MINIMUM_MAXIMUM + TOKEN_MINIMUM_MAXIMUM // 2
-"""A cluster may have counted on from the highest minimum. There must be room for later ones."""
+"""The highest fencing token that a restore accepts. A cluster may have counted on from the highest
+minimum, and there must be room for later tokens.
+"""
 
 
 def fields_of(operation: RestoreOperation) -> tuple[object, ...]:
-    """The array of a command."""
+    """The fields of a restore command, as the array that is encoded."""
     if isinstance(operation, RestoreBlock):
         slices = [(_KINDS[type(one)], *one) for one in operation.slices]
         return operation.restore_id, operation.number, *slices
@@ -114,7 +116,7 @@ DECODERS: Final[dict[type, Callable[[object], RestoreOperation]]] = {
     SwitchRestore: _switch_from,
     CancelRestore: lambda fields: CancelRestore(*map(integer, array(fields, 1))),
 }
-"""They take the array of a command."""
+"""The decoder of each restore command. A decoder takes the command's array of fields."""
 
 
 def _any_text(value: object, bytes_maximum: int) -> str:

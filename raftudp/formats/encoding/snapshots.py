@@ -109,10 +109,10 @@ _PLAIN_KINDS: Final[dict[type, int]] = {
     MachineSlice: _MACHINE,
     CallResultsSlice: _CALL_RESULTS,
 }
-"""The slices whose fields are those of their record."""
+"""The record kind of each slice type whose fields are written to the record unchanged."""
 _LENGTH_BYTES = 4
 _TTLS_START = bytes((0x84, _TTLS))
-"""In CBOR: an array of four elements, and the first of them."""
+"""The first bytes of a `ttls` record: CBOR's head of an array of four elements, and the kind."""
 _KEYS_START, _LEASES_START = bytes((0x83, _KEYS)), bytes((0x83, _LEASES))
 _OUTCOMES_COUNT = len(Outcome)
 _FIRST_REVISION = (1).to_bytes(REVISION_BYTES)
@@ -183,7 +183,7 @@ class SnapshotDecoder:
 
     def __init__(self) -> None:
         self.head: SnapshotHead | None = None
-        """None until the first record has arrived."""
+        """The head of the snapshot. None until the first record has arrived."""
         self.is_complete = False
         """Whether the last record has arrived and the digest was correct."""
         self._format = StateFormat()
@@ -197,7 +197,7 @@ class SnapshotDecoder:
         self._last_call = 0
         """The log index of the latest result of a command for a user's own state machine."""
         self._last_with_ttl: dict[int, bytes] = {}
-        """By the kind of record."""
+        """The latest key with a time to live, and the latest lease name, by the kind of record."""
         self._restore_id = 0
         self._block_numbers: set[int] = set()
         self._revisions_end = b""
@@ -277,7 +277,7 @@ class SnapshotDecoder:
         return None
 
     def _times_from(self, kind: int, fields: tuple[object, ...], head: SnapshotHead) -> Slice:
-        """Times to live, leases, the log's clock, or the revisions."""
+        """Decode a record of times to live, leases, the log's clock or revisions."""
         if kind == _TTLS:
             latest_token, *ttls = array(fields, 3)
             return TtlsSlice(
@@ -390,13 +390,15 @@ class SnapshotDecoder:
 
 
 def times_to_live(read: Callable[[int], bytes]) -> Iterator[TtlsSlice]:
-    """Only these slices of a stream that was checked before. Raises `DecodeError`."""
+    """Decode only the times to live of a stream that was checked before. Raises `DecodeError`."""
     slices = _some_slices(read, lambda record: record.startswith(_TTLS_START))
     return (one for one in slices if isinstance(one, TtlsSlice))
 
 
 def keys_and_leases(read: Callable[[int], bytes], are_wanted: Iterator[bool]) -> Iterator[Slice]:
-    """The same for the leases, and some slices of keys. `are_wanted` has an answer for each."""
+    """Decode only the leases and some slices of keys of a stream that was checked before.
+    `are_wanted` says for each slice of keys whether to decode it.
+    """
 
     def is_wanted(record: bytes) -> bool:
         if record.startswith(_KEYS_START):

@@ -33,7 +33,9 @@ class DiagnosisAnswer(NamedTuple):
 
     request: int
     heard: tuple[Heard, ...]
-    """At most `HEARD_MAXIMUM`. Servers that were never heard are missing."""
+    """When each other server was last heard, for at most `HEARD_MAXIMUM` servers. Servers that were
+    never heard are missing.
+    """
     unresolved: str
     """The `host:port` of a server whose name can't be resolved; empty if there is none."""
     figures: tuple[Figure, ...]
@@ -75,9 +77,13 @@ class DigestAnswer(NamedTuple):
     applied_index: int
     """The index that the replica has applied last."""
     is_expected: bool
-    """Whether there is a digest, or will be: ask again. If not, ask for another index."""
+    """Whether the replica has the digest or will compute it, so that the client can ask again. If
+    False, the client must ask for another index.
+    """
     digest: bytes
-    """32 bytes: SHA-256 (`core.store.state_digest`). Empty if it is not computed."""
+    """The SHA-256 of the store, in 32 bytes (`core.store.state_digest`). Empty if it is not
+    computed.
+    """
     keys_count: int
     """The number of keys at the index. 0 if the digest is not computed."""
 
@@ -89,14 +95,14 @@ class RestoreRequest(NamedTuple):
 
 
 class RestoreAnswer(NamedTuple):
-    """What the pending `BeginRestore` leaves as it is."""
+    """The options of the pending `BeginRestore`, which say what data the restore keeps."""
 
     request: int
     restore_id: int
-    """0 if no restore is pending."""
+    """The ID of the pending restore; 0 if there is none."""
     keys_only: bool
     leases: int
-    """A `LeaseRule`."""
+    """The number of the restore's `LeaseRule`."""
     prefixes: tuple[bytes, ...]
 
 
@@ -105,9 +111,11 @@ class HistoryRequest(NamedTuple):
 
     request: int
     last_index: int
-    """The entries end here, or at the end of the log if it is shorter."""
+    """The index of the last entry to return. If the log is shorter, the entries end with the
+    log.
+    """
     entries_maximum: int
-    """At most `LOG_ENTRIES_MAXIMUM`."""
+    """The largest number of entries to return; at most `LOG_ENTRIES_MAXIMUM`."""
     with_summaries: bool = False
     """Asks for `SummarisedEntry` in place of `LogEntry`. Older replicas ignore it."""
 
@@ -121,7 +129,9 @@ class LogEntry(NamedTuple):
 
 
 class SummarisedEntry(NamedTuple):
-    """A `LogEntry` with one more field. That class keeps its length, because programs unpack it."""
+    """A `LogEntry` with a summary. `LogEntry` itself can't get a field, because programs unpack
+    it.
+    """
 
     term: int
     kind: str
@@ -149,9 +159,11 @@ class HistoryAnswer(NamedTuple):
     first_index: int
     """The index of the first of `entries`."""
     entries: tuple[LogEntry | SummarisedEntry, ...]
-    """Older entries may be missing, because they were replaced by a snapshot."""
+    """The requested log entries. Older entries may be missing, because they were replaced by a
+    snapshot.
+    """
     events: tuple[PastEvent, ...]
-    """At most `EVENTS_MAXIMUM`, the oldest one first."""
+    """The replica's latest events, oldest first; at most `EVENTS_MAXIMUM`."""
 
 
 class ChallengeRequest(NamedTuple):
@@ -163,7 +175,7 @@ class ChallengeRequest(NamedTuple):
 
 
 class ChallengeAnswer(NamedTuple):
-    """The challenge."""
+    """The answer to `ChallengeRequest`, with the challenge for one `Admin` request."""
 
     request: int
     challenge: bytes

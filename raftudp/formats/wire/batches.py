@@ -48,8 +48,8 @@ JOINED: Final[tuple[Any, ...]] = (
     EntryPiece,
     InstallSnapshot,
 )
-"""The pieces that are joined. All their fields but `data` are integers. If a decoder accepts two
-pieces of a run, it must accept those between them.
+"""The message types whose pieces are joined into runs. All their fields but `data` are integers. If
+a decoder accepts two pieces of a run, it must accept those between them.
 """
 _COUNTER_AT: Final = DecryptedDatagram._fields.index("counter")
 _NUMBER_AT: Final = {code_of(one): one._fields.index("number") for one in JOINED}
@@ -111,8 +111,8 @@ def encrypt_requests(
     sender: ServerId,
     requests: Sequence[tuple[tuple[AddressT, Cluster | None], Request | Run | bytes]],
 ) -> Sequence[tuple[bytes | Segments, AddressT]]:
-    """Encrypt requests to any server. Each has its address, and the cluster to name. It may be
-    encoded already.
+    """Encrypt requests to any server. Each has its address, and the cluster to name. A request may
+    be encoded already.
     """
     return _encrypt(encryptor, requests, encryptor.prefixes_of_requests(sender), encode_request)
 

@@ -117,7 +117,7 @@ def word(value: object) -> str:
 
 
 _CALL_STATUSES = tuple(sorted(CallStatus))
-"""By their numbers. A call of an enum takes much longer."""
+"""The members of `CallStatus`, indexed by number. Calling an enum takes much longer."""
 
 
 def _call_status(value: object) -> CallStatus:

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 PROTOCOL: Final = 5
 """The version of these messages. It rises with each release that adds a request or an answer, and
-if a release that is too old has the same one.
+also if a release that is too old would otherwise have the same version.
 """
 
 
@@ -36,7 +36,7 @@ class RefusalReason(IntEnum):
     """
 
     UNKNOWN = 0
-    """Never sent. It stands for a reason of a later version."""
+    """Stands for a reason that only a later version knows. This value is never sent."""
     NOT_LEADER = 1
     NOT_OPEN = 2
     TRANSFERRING = 3
@@ -106,7 +106,7 @@ class LeaderHint(NamedTuple):
 
     name: str
     address: str
-    """`host:port`. Name and address are empty if no leader is known."""
+    """The leader's `host:port`. Name and address are empty if no leader is known."""
 
 
 class Hello(NamedTuple):
@@ -117,7 +117,9 @@ class Hello(NamedTuple):
     """
 
     request: int
-    """Chosen by the client and returned in the answer. The same applies to all messages here."""
+    """The number of the request, which the client chooses and the answer repeats. This field has
+    the same meaning in all messages here.
+    """
 
 
 class HelloAnswer(NamedTuple):
@@ -131,9 +133,9 @@ class HelloAnswer(NamedTuple):
     leader: LeaderHint
     is_open: bool
     protocol: int = 0
-    """The replica's `PROTOCOL`. 0 if it does not say it."""
+    """The replica's `PROTOCOL`; 0 if the replica does not report it."""
     level: int = 0
-    """The feature level that it has applied. 0 if it does not say it."""
+    """The feature level that the replica has applied; 0 if the replica does not report it."""
 
 
 class Write(NamedTuple):
@@ -149,9 +151,10 @@ class Write(NamedTuple):
 
 
 NO_PROCESS: Final = bytes(16)
-"""A Write that names it is a *probe*: no replica executes its commands. It gets their results if
-they are known, PENDING_LOST if they are missing and would be executed, and otherwise nothing.
-Replicas up to 0.11.1 send OTHER_PROCESS for all that are not in the log, which proves no loss.
+"""The process ID that makes a Write a *probe*, whose commands no replica executes. A probe gets
+their results if they are known, PENDING_LOST if they are missing and would be executed, and
+otherwise nothing. Replicas up to 0.11.1 send OTHER_PROCESS for all that are not in the log, which
+proves no loss.
 """
 
 
@@ -171,8 +174,8 @@ class SessionOpened(NamedTuple):
     level: int
     """The feature level of the store."""
     machine_version: int | None
-    """The version of a user's state machine, if the log uses that of the leader. Then StartMachine
-    would change nothing.
+    """The version of a user's state machine, if the log already uses the leader's version, so that
+    StartMachine would change nothing. Otherwise None.
     """
 
 
@@ -184,11 +187,13 @@ class WriteAnswer(NamedTuple):
 
 
 class WriteRefused(NamedTuple):
-    """These sequences of this attempt were not accepted. PENDING_LOST means: outcome unknown."""
+    """The refusal of some commands of one Write. With PENDING_LOST, their outcome is unknown."""
 
     client_id: bytes
     attempt: int
-    """0 with PENDING_LOST, which applies to every attempt, unless it answers a probe."""
+    """The `attempt` of the refused Write. PENDING_LOST applies to every attempt and has 0 here,
+    unless it answers a probe.
+    """
     reason: RefusalReason
     leader: LeaderHint
     sequences: tuple[int, ...]
@@ -220,7 +225,7 @@ class Ask(NamedTuple):
 
     request: int
     stale: bool
-    """As in `Read`."""
+    """Whether the replica may answer from its current data, as with `Read.stale`."""
     query: bytes
 
 
@@ -236,11 +241,13 @@ class LifetimeAnswer(NamedTuple):
 
     request: int
     left_us: int | None
-    """None if the key is absent or stays."""
+    """The longest time that the key can still live. None if the key is absent or never expires."""
     no_ttl_before: bytes = b""
-    """No key from the asked one up to this one, which is excluded, has its own time to live."""
+    """The exclusive end of a range that begins at the requested key, and in which no key has its
+    own time to live.
+    """
     is_window: bool = False
-    """Whether it is the time of a counter, which `keep_lease` does not restart."""
+    """Whether `left_us` is the time window of a counter, which `keep_lease` does not restart."""
 
 
 class AskAnswer(NamedTuple):
@@ -275,17 +282,17 @@ class GetResult(NamedTuple):
     request: int
     value: bytes | None
     revision: int
-    """0 if the key is absent."""
+    """The revision of the key's last change; 0 if the key is absent."""
 
 
 class LongGetResult(NamedTuple):
-    """In place of a `GetResult`, if the key has a long record."""
+    """The value of a key that has a long record. This result is sent in place of a `GetResult`."""
 
     request: int
     value: bytes
     revision: int
     numbers: bytes
-    """See `records.NUMBERS`."""
+    """The key's create revision, version and lease, packed with `records.NUMBERS`."""
 
 
 class ReadAnswer(NamedTuple):
@@ -333,7 +340,7 @@ class BackupBlock(NamedTuple):
     """The number of blocks, or 0 while it is not known yet."""
     size_bytes: int
     data: bytes
-    """Empty if the block is not ready yet: ask again."""
+    """The bytes of the block. Empty if the block is not ready yet: ask again."""
 
 
 class BackupSaved(NamedTuple):
@@ -356,16 +363,17 @@ class Watch(NamedTuple):
     key: bytes
     end: bytes
     place: Place
-    """The client has all changes up to here."""
+    """The position in the history up to which the client has all changes."""
     for_etcd: bool
-    """True: it hides all of raftudp's own keys, may start in the future, and gets an
-    `EventsAnswer`. False: it gets a `WatchPage`, and the next two fields are ignored.
+    """Whether the watch is for etcd's API. True: the watch hides all of raftudp's own keys, may
+    start in the future, and gets an `EventsAnswer`. False: it gets a `WatchPage`, and the next two
+    fields are ignored.
     """
     with_previous: bool
     is_new: bool
-    """A compaction stops only new watches."""
+    """Whether the watch is new, rather than continued. A compaction stops only new watches."""
     wait_ms: int
-    """If there are no changes for this time, the replica answers without any."""
+    """How long the replica waits for changes before it answers without any."""
 
 
 def watch_of(request: int, prefix: bytes, place: Place, wait_ms: int) -> Watch:
@@ -374,17 +382,19 @@ def watch_of(request: int, prefix: bytes, place: Place, wait_ms: int) -> Watch:
 
 
 class WatchPage(NamedTuple):
-    """The next changes of a prefix. If one revision is too large for a page, it ends within it."""
+    """The next changes of a prefix. If one revision is too large for a page, the page ends within
+    that revision.
+    """
 
     request: int
     loss: Loss
-    """If there is one, another replica may have the changes."""
+    """Why this replica lacks the requested changes, if it does. Another replica may have them."""
     revision: int
-    """The current one. With a loss, the replica has the changes after this one."""
+    """The current revision. With a `loss`, the revision after which the replica has the changes."""
     place: Place
-    """The next request must continue here."""
+    """The position in the history at which the next request must continue."""
     changes: bytes
-    """Encoded by `formats.encoding.changes`, with the numbers of the keys.
+    """The changes, encoded by `formats.encoding.changes`, with the numbers of the keys.
 
     Empty if there were none.
     """
@@ -415,15 +425,19 @@ class RangePages(NamedTuple):
     stale: bool
     fetch: GetRange
     revision: int
-    """0: the current one."""
+    """The revision at which to read; 0 means the current revision."""
     entries: int | None
-    """None in a new read. Otherwise it continues a read that was made after so many changes of the
-    next revision, and a compaction does not stop it.
+    """The number of changes of the next revision that a continued read includes. None in a new
+    read. A compaction does not stop a continued read.
     """
     for_etcd: bool
-    """True: it hides all of raftudp's own keys, and the first page counts the whole range."""
+    """Whether the read is for etcd's API. If so, the replica hides all of raftudp's own keys, and
+    the first page counts the whole range.
+    """
     size_bytes: int
-    """The replica sends one page after the other, until keys and values have this size. 0: one."""
+    """The total size of keys and values at which the replica stops sending pages. 0 requests a
+    single page.
+    """
 
 
 class RangePage(NamedTuple):
@@ -432,12 +446,16 @@ class RangePage(NamedTuple):
     request: int
     failure: Failure
     revision: int
-    """The keys are those of this revision."""
+    """The revision at which the keys were read."""
     current: int
     start: bytes
-    """The first key of the request, or the last one of the previous page with a zero byte."""
+    """Where this page begins: the first key of the request, or the last key of the previous page
+    followed by a zero byte.
+    """
     page: Page
-    """If the range is not counted, `total` is one more than the page has if more keys follow."""
+    """The keys and their records. If the range is not counted and more keys follow, `total` is one
+    more than the number of keys in the page.
+    """
     has_indexes: bool
     """Whether `revision` is a log index that differs from the revision, which happens in a list
     that began below the serving level. Then each key is shown with its log index too.
@@ -452,7 +470,7 @@ class TxnRequest(NamedTuple):
     request: int
     stale: bool
     transaction: bytes
-    """Encoded by `formats.encoding.keyspace`."""
+    """The transaction, encoded by `formats.encoding.keyspace`."""
 
 
 class TxnAnswer(NamedTuple):
@@ -468,7 +486,7 @@ class LeaseRequest(NamedTuple):
     request: int
     lease: int
     first_key: bytes | None
-    """Also list its keys from this one on. None: no keys."""
+    """The key from which the answer lists the lease's keys. None requests no keys."""
 
 
 class LeaseCheck(NamedTuple):
@@ -482,7 +500,9 @@ class LeaseCheck(NamedTuple):
 
 
 RENEWALS_MAXIMUM: Final = 90
-"""The leases of one renewal. The request and its answer each fit into the smallest datagram."""
+"""The largest number of leases in one renewal. The request and its answer each fit into the
+smallest datagram.
+"""
 
 
 class RenewLeases(NamedTuple):
@@ -490,16 +510,16 @@ class RenewLeases(NamedTuple):
 
     request: int
     names: bytes
-    """8 bytes for each lease."""
+    """The IDs of the leases, concatenated, in 8 bytes each."""
 
 
 def renewal_of(names: bytes) -> RenewLeases:
-    """A renewal that has no number yet."""
+    """Build a `RenewLeases` that has no request number yet."""
     return RenewLeases(0, names)
 
 
 class RenewalAnswer(NamedTuple):
-    """What has become of the leases of a renewal."""
+    """The answer to `RenewLeases`, with a result for each lease."""
 
     request: int
     revision: int
@@ -529,7 +549,7 @@ class LeasesRequest(NamedTuple):
 
 
 class LeasesAnswer(NamedTuple):
-    """One page of IDs."""
+    """One page of lease IDs."""
 
     request: int
     failure: Failure
@@ -543,11 +563,13 @@ class EventsAnswer(NamedTuple):
 
     request: int
     failure: Failure
-    """FORGOTTEN: another replica may have the changes."""
+    """Why the watch failed, if it did. After FORGOTTEN, another replica may have the changes."""
     revision: int
-    """The current one. With COMPACTED and FORGOTTEN, the first one at which a watch can start."""
+    """The current revision. With COMPACTED and FORGOTTEN, the first revision at which a watch can
+    start.
+    """
     place: Place
-    """The next request must continue here."""
+    """The position in the history at which the next request must continue."""
     events: tuple[StoredEvent, ...]
 
 
@@ -562,14 +584,15 @@ class RequestRefused(NamedTuple):
 
 
 ALL_WATCHES: Final = 0
-"""No request has this number. A replica that is about to end refuses it with NOT_READY, and so
-refuses all watches of the client. Clients up to 0.11.2 ignore that refusal. After the refusal of a
-single watch, they would return to the stopped leader and wait there for another second.
+"""The request number that stands for all watches; no real request has it. A replica that is about
+to end refuses this number with NOT_READY, and so refuses all watches of the client. Clients up to
+0.11.2 ignore that refusal. After the refusal of a single watch, they would return to the stopped
+leader and wait there for another second.
 """
 
 
 class UnknownRequest(NamedTuple):
-    """What the decoder makes of a request or an action of a later version. It is never sent."""
+    """Stands for a decoded request or action that only a later version knows. It is never sent."""
 
     request: int
 
@@ -598,13 +621,13 @@ class StatusAnswer(NamedTuple):
     name: str
     instance_id: bytes
     role: str
-    """leader, candidate, follower, learner or blank (not initialised)."""
+    """The replica's role: leader, candidate, follower, learner or blank (not initialised)."""
     state: str
-    """unformed (not initialised), returning (catching up), ready, no-quorum, quorum-lost,
-    total-loss, peers-too-old or outdated.
+    """The replica's state: unformed (not initialised), returning (catching up), ready, no-quorum,
+    quorum-lost, total-loss, peers-too-old or outdated.
     """
     durability: str
-    """memory or disk."""
+    """Where the replica keeps its data: memory or disk."""
     term: int
     leader: LeaderHint
     commit_index: int
@@ -635,7 +658,7 @@ class AddressRequest(NamedTuple):
 
     request: int
     server: str
-    """`host:port` as in a leader hint or a membership."""
+    """The server's `host:port` as in a leader hint or a membership."""
 
 
 class AddressAnswer(NamedTuple):
@@ -643,12 +666,12 @@ class AddressAnswer(NamedTuple):
 
     request: int
     address: str
-    """`host:port` with an IP address. Empty if the replica knows none."""
+    """The server's `host:port` with an IP address. Empty if the replica knows none."""
 
 
 PROBE: Final = 3 << 61
-"""A part with a transfer from this number on only tests the size of datagrams. The receiver
-acknowledges it and keeps nothing.
+"""The lowest transfer number of a probe. A probe is a part that only tests the size of datagrams.
+The receiver acknowledges it and keeps nothing.
 """
 
 
@@ -656,7 +679,7 @@ class Part(NamedTuple):
     """One part of a message that is too large for one datagram. `number` counts from 0."""
 
     transfer: int
-    """Chosen by the sender of the large message. Unique within its process."""
+    """The number of the large message. The sender chooses it, and it is unique in that process."""
     number: int
     count: int  # type: ignore[assignment]  # hides tuple.count, which is not used
     total_bytes: int

@@ -55,7 +55,9 @@ _NONCE_HEAD = bytes(4)
 _TAG_BYTES = 16
 _NO_IDENTIFIER = bytes(IDENTIFIER_BYTES)
 _PREFIXES_PER_PROCESS_MAXIMUM = 64
-"""A process uses one prefix for each combination of kind, cluster, sender and receiver."""
+"""The largest number of prefixes that are cached for one sending process. A process uses one prefix
+for each combination of kind, cluster, sender and receiver.
+"""
 
 assert _PREFIX_BYTES_MAXIMUM < 256, "the length of a prefix is one byte"
 assert _PREFIX_BYTES_MAXIMUM + _COUNTER_BYTES + _TAG_BYTES <= ENVELOPE_BYTES_MAXIMUM
@@ -88,16 +90,18 @@ class DecryptedDatagram(NamedTuple):
 
     kind: Kind
     sender: ServerId
-    """A client is named `CLIENT_NAME`, and uses its process ID as instance ID."""
+    """The sender's name and instance. A client is named `CLIENT_NAME`, and uses its process ID as
+    instance ID.
+    """
     receiver: ServerId
     cluster: Cluster | None
     process: bytes
     """The sending process. One instance can continue in another process."""
     key_id: bytes
     counter: int
-    """For a run, that of its first piece."""
+    """The sender's number for this datagram. A run has the counter of its first piece."""
     body: bytes
-    """Empty for a run."""
+    """The decrypted body. Empty for a run."""
     message: Any = None
     """The decoded body or a `Run`, from `decrypt_batch`. None if the body is not valid."""
 
@@ -123,7 +127,7 @@ class _Process:
 
 
 class PrefixCache(dict[KeyT, bytes]):
-    """The prefixes of datagrams that differ only in a `KeyT`. A missing one is built."""
+    """A cache of datagram prefixes that differ only in a `KeyT`. Missing prefixes are built."""
 
     def __init__(self, build: Callable[[KeyT], bytes]) -> None:
         self._build = build

@@ -20,7 +20,8 @@ DecoderRow: TypeAlias = tuple[type[T], Check[T]]
 
 
 def record(kind: type[RecordT], /, **checks: Check[object]) -> Check[RecordT]:
-    """An array with the fields of a named tuple. A field that is not named here is an integer.
+    """Build a check for an array with the fields of a named tuple. A field that is not named here
+    is an integer.
 
     Further fields are ignored, and those with a default may be missing. So a message can grow.
     """
@@ -46,7 +47,9 @@ def complete(kind: type[RecordT], /, **checks: Check[object]) -> Check[RecordT]:
 def row(
     kind: type[RecordT], finish: Check[RecordT] | None = None, /, **checks: Check[object]
 ) -> DecoderRow[RecordT]:
-    """A message that is a `record`. `finish` gets it then, for rules about several fields."""
+    """Build the table row of a message that is a `record`. `finish` gets the decoded message, and
+    checks the rules that involve several fields.
+    """
     decode = record(kind, **checks)
     return kind, decode if finish is None else lambda value: finish(decode(value))
 
@@ -57,25 +60,25 @@ def codes_in(*tables: Mapping[int, DecoderRow[Any]]) -> dict[type, int]:
 
 
 def in_range(minimum: int, maximum: int = INTEGER_MAXIMUM) -> Check[int]:
-    """An integer from `minimum` to `maximum`, both included."""
+    """Build a check for an integer from `minimum` to `maximum`, both included."""
     return lambda value: integer(value, maximum, minimum)
 
 
 def bytes_up_to(length_maximum: int) -> Check[bytes]:
-    """A byte string of at most this length."""
+    """Build a check for a byte string of at most `length_maximum` bytes."""
     return lambda value: octets(value, length_maximum)
 
 
 def array_of(check: Check[T], length_maximum: int) -> Check[tuple[T, ...]]:
-    """An array of at most `length_maximum` such elements."""
+    """Build a check for an array of at most `length_maximum` elements that each pass `check`."""
     return lambda value: each(check, value, length_maximum)
 
 
 def or_none(check: Check[T]) -> Check[T | None]:
-    """Such a value, or None."""
+    """Extend `check` so that it also accepts None."""
     return lambda value: None if value is None else check(value)
 
 
 def or_empty(check: Check[str]) -> Check[str]:
-    """Such a text, or an empty one."""
+    """Extend `check` so that it also accepts an empty text."""
     return lambda value: "" if value == "" else check(value)

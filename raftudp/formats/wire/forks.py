@@ -14,7 +14,9 @@ from contextlib import suppress
 from typing import Final
 
 MADV_WIPEONFORK: Final = 18
-"""From Linux 4.14 on. The module `mmap` has no name for it."""
+"""The `madvise` option that clears a page in a forked child, from Linux 4.14 on. The module `mmap`
+has no name for it.
+"""
 
 
 def _new_mark() -> tuple[int, mmap.mmap]:
@@ -27,7 +29,7 @@ def _new_mark() -> tuple[int, mmap.mmap]:
 
 
 _MARKS: Final = {0: _new_mark()}
-"""Of this process and its ancestors, by their `fork_count`."""
+"""The process ID and the marked page of this process and its ancestors, by their `fork_count`."""
 _INHERITED: Final[list[object]] = []
 
 

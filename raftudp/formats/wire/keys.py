@@ -26,11 +26,13 @@ KEY_ID_BYTES: Final = 4
 PLAIN_KEY_ID: Final = bytes(KEY_ID_BYTES)
 """Marks a datagram that is not encrypted."""
 _APPLICATION_MARK: Final = b"app-key1"
-"""An application key begins with this, so that programs can tell it from a cluster key."""
+"""The first bytes of an application key, by which programs tell it from a cluster key."""
 
 _KEY_LINE = re.compile(rf"[0-9a-fA-F]{{{2 * SHARED_KEY_BYTES}}}")
 COPY_ADVICE: Final = "copy the key file from another server or client of the cluster"
-"""Part of error messages. A newly generated key would exclude all other servers and clients."""
+"""The advice in error messages about a key file. A newly generated key would exclude all other
+servers and clients.
+"""
 KEY_ADVICE: Final = f"{COPY_ADVICE}; only a new cluster needs a new key, from `raftudp keygen`"
 
 
@@ -126,7 +128,7 @@ class KeyRing:
         return self._by_id[self.encryption_key_id()].startswith(_APPLICATION_MARK)
 
     def application_keys(self) -> list[bytes]:
-        """The application key of each cluster key, which it does not reveal.
+        """Derive the application key of each cluster key. It does not reveal the cluster key.
 
         Raises KeyFileError if one of the keys is an application key itself.
         """
@@ -148,7 +150,9 @@ class KeyRing:
         ) + "".join(f"{key.hex()}\n" for key in self.application_keys())
 
     def keys_for(self, purpose: bytes) -> list[bytes]:
-        """A key for another purpose from each key, which it does not reveal."""
+        """Derive a key for `purpose` from each shared key. The results don't reveal the shared
+        keys.
+        """
         return [_derive(key, b"", purpose) for key in self._by_id.values()]
 
     def key_ids_hex(self) -> list[str]:

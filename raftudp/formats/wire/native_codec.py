@@ -82,7 +82,9 @@ _LIMITS: Final = (
     "TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM",
 )
 GROWN: Final = (HelloAnswer, RequestRefused, LifetimeAnswer)
-"""Their last field is sent only if it is set, so `formats.wire.codec` encodes them in Python."""
+"""The answers whose last fields are sent only if they are set. For that reason,
+`formats.wire.codec` encodes them in Python.
+"""
 
 
 def make_codec() -> _native.Codec | None:

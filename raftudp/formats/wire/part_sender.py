@@ -27,19 +27,24 @@ from raftudp.limits import (
 )
 
 SHORT_BYTES: Final = 64 * KIB
-"""Messages up to this size take turns with longer ones, so that they don't wait for a backup."""
+"""The largest size of a short message. Short messages take turns with longer ones, so that they
+don't wait for a backup.
+"""
 LOOPBACK_PART_BYTES: Final = 16 * KIB
-"""No network carries larger parts."""
+"""The part size above which a path counts as loopback, because no network carries larger parts."""
 LOOPBACK_IN_FLIGHT_BYTES: Final = 120 * KIB
-"""On loopback the only queue is the receiver's socket buffer, usually of 212,992 bytes. It
-overflows before it causes a delay that the path could measure. One more part may leave below this.
+"""The limit for bytes in flight on loopback. There the only queue is the receiver's socket buffer,
+usually of 212,992 bytes, which overflows before it causes a delay that the path could measure. The
+last part that is sent may exceed the limit.
 """
 LOOPBACK_EXTRA_BYTES: Final = 2 * MIB
-"""With a larger buffer that limit would halve the rate. So while almost nothing is lost, a
-sixteenth of all that has arrived is added to it, up to this size.
+"""The largest addition to `LOOPBACK_IN_FLIGHT_BYTES`, which would halve the rate if the receiver
+has a larger buffer. While almost nothing is lost, a sixteenth of all delivered bytes is added.
 """
 _NUMBER_BITS: Final = PARTS_MAXIMUM.bit_length()
-"""The key of a part in the `Flight` is its transfer, followed by its number in so many bits."""
+"""The number of low bits of a key in the `Flight` that hold the part's number. The higher bits hold
+the transfer.
+"""
 
 
 class OutgoingParts(PieceProgress):
@@ -58,7 +63,7 @@ class OutgoingParts(PieceProgress):
     )
 
     def __init__(self, transfer: int, body: bytes, part_bytes: int) -> None:
-        """`transfer` must be unique within this process."""
+        """Cut `body` into parts. `transfer` must be unique within this process."""
         assert 0 < len(body) <= MESSAGE_BYTES_MAXIMUM
         self.size_bytes = len(body)
         self._body = body
@@ -79,7 +84,7 @@ class OutgoingParts(PieceProgress):
         """`arrived` with one bit for each part, to find what is new in an acknowledgement."""
 
     def begin_again(self, transfer: int, part_bytes: int) -> None:
-        """Cut it into other parts. Those that were sent so far may still arrive."""
+        """Cut the message into parts again. The parts that were sent so far may still arrive."""
         self._earlier_copies = self.copies
         self._cut(transfer, part_bytes)
 
@@ -123,11 +128,13 @@ class PartSender:
         self.path = Path(self._part_bytes)
         self._flight = Flight(self.path)
         self._messages: dict[int, OutgoingParts] = {}
-        """By transfer, until they end."""
+        """The messages that have not ended, by transfer number."""
         self._queues: tuple[deque[OutgoingParts], deque[OutgoingParts]] = (deque(), deque())
         """Short and long messages with parts that were never sent."""
         self._long_lead_bytes = 0
-        """How much more the long ones have sent than the short ones, while both were waiting."""
+        """How many more bytes were sent of long messages than of short ones, while both kinds were
+        waiting.
+        """
         self._with_lost: dict[OutgoingParts, None] = {}
         """Messages with parts that must be sent again."""
         self._heard_us = self._repeated_us = 0
@@ -156,9 +163,9 @@ class PartSender:
     def resize(
         self, body_bytes: int, next_transfer: Callable[[], int], now_us: int
     ) -> dict[int, int]:
-        """Called when the path carries another size. Messages that have not begun use it. Those
-        that have begun with larger parts begin again as new transfers. Returns their new numbers,
-        by the old ones.
+        """Adapt the part size after the path's datagram size has changed. Messages that have not
+        begun use the new size. Messages that have begun with larger parts begin again as new
+        transfers. Returns the new transfer numbers, by the old ones.
         """
         self.body_bytes = body_bytes
         self.path.resize(part_bytes := self._part_bytes)
@@ -257,8 +264,8 @@ class PartSender:
     def take_parts(
         self, now_us: int, bytes_maximum: int = NEVER, runs_maximum: int = NEVER
     ) -> list[Part | Run]:
-        """What may be sent now, lost parts first. Only the last part may end beyond
-        `bytes_maximum`.
+        """Return the parts that may be sent now, lost parts first. Only the last part may end
+        beyond `bytes_maximum`.
 
         If the receiver has been silent for too long, all messages end instead.
         """
@@ -300,7 +307,9 @@ class PartSender:
         return limit_bytes - path.in_flight_bytes
 
     def _take_lost(self, room_bytes: int, now_us: int) -> tuple[OutgoingParts, range]:
-        """The next lost parts. No numbers if the message was given up."""
+        """Take the next lost parts of one message. The range is empty if the message was given
+        up.
+        """
         message = next(iter(self._with_lost))
         if now_us - max(message.began_us, message.progress_us) >= TRANSFER_SILENCE_US:
             # The receiver acknowledges only other messages. An old one that has dropped this
@@ -335,5 +344,5 @@ class PartSender:
 
 
 def _count_in(room_bytes: int, part_bytes: int) -> int:
-    """The parts of a run that fills this room."""
+    """The number of parts that fill `room_bytes`, limited to one run."""
     return min(-(-room_bytes // part_bytes), RUN_BYTES_MAXIMUM // part_bytes, RUN_PIECES_MAXIMUM)

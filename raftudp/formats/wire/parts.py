@@ -38,8 +38,9 @@ ARRIVED_OVERHEAD_BYTES: Final = 13
 
 ACKNOWLEDGEMENT_DELAY_US: Final = 2_000
 ACKNOWLEDGEMENT_BYTES: Final = 16 * KIB
-"""Parts are acknowledged when so many bytes have arrived, or after the delay. One acknowledgement
-for each part would take a sixth of a link, and as much processor time as the part.
+"""The number of received bytes at which parts are acknowledged without waiting for
+`ACKNOWLEDGEMENT_DELAY_US`. One acknowledgement for each part would take a sixth of a link, and as
+much processor time as the part.
 """
 
 PeerT = TypeVar("PeerT")
@@ -51,7 +52,8 @@ class IncomingParts:
     __slots__ = ("_joiner", "_transfer", "arrived", "heard_us", "size_bytes")
 
     def __init__(self, first: Part | Run) -> None:
-        """Start with what arrived first. Raises DecodeError if it contradicts itself.
+        """Start with the first part or run that arrived. Raises DecodeError if it contradicts
+        itself.
 
         All parts except the last have the same size, so any part tells the size of the others.
         """
@@ -96,10 +98,10 @@ class PartReceiver:
 
     def __init__(self) -> None:
         self._incoming: OrderedDict[TransferKey, IncomingParts] = OrderedDict()
-        """The one that has been silent for longest comes first."""
+        """The incomplete messages. The one that has been silent for longest comes first."""
         self._completed: OrderedDict[TransferKey, tuple[int, int]] = OrderedDict()
-        """The latest messages, with their number of parts and the time when they were complete. A
-        late part must not begin one again.
+        """The latest complete messages, with their number of parts and their time of completion.
+        They are remembered so that a late part does not begin a message again.
         """
         self.size_bytes = 0
         """The full size of all incomplete messages."""
@@ -209,7 +211,7 @@ class Unacknowledged(Generic[PeerT]):
         self.due_us = min(self.due_us, now_us if is_due else now_us + ACKNOWLEDGEMENT_DELAY_US)
 
     def take(self) -> dict[PeerT, dict[int, None]]:
-        """Return all, and forget them."""
+        """Return the unacknowledged transfers by sender, and forget them."""
         transfers, self._transfers = self._transfers, {}
         self._size_bytes, self.due_us = 0, NEVER
         return transfers

@@ -9,13 +9,17 @@ from __future__ import annotations
 from typing import Final
 
 RECENT_US: Final = 300_000_000
-"""Pauses and elections count for so long."""
+"""How long a pause or an election counts as recent."""
 TIME_OF_DAY: Final = "time_of_day_us"
-"""Microseconds since 1970, when the answer was made."""
+"""The figure with the time when the answer was made, in microseconds since 1970."""
 LONGEST_PAUSE: Final = "stood_still_us"
 PAUSES: Final = "stood_still"
-"""How often the replica stood still for at least its shortest election timeout."""
+"""The figure that says how often the replica stood still for at least its shortest election
+timeout.
+"""
 PAUSE_AGO: Final = "stood_still_ago_us"
 ELECTIONS: Final = "elections"
-"""The terms with a leader, without planned handovers and the first term that the instance saw."""
+"""The figure that counts the terms with a leader, without planned handovers and the first term that
+the instance saw.
+"""
 ELECTION_AGO: Final = "election_ago_us"

@@ -60,4 +60,6 @@ MESSAGES: dict[int, DecoderRow[Message]] = {
     27: row(messages.MayStop),
     121: row(messages.LeftBehind),
 }
-"""By type code. Fields that a row does not name are integers. Codes 2 and 18 are reserved."""
+"""The decoders of the messages, by type code. Fields that a row does not name are integers. Codes 2
+and 18 are reserved.
+"""

@@ -27,9 +27,11 @@ from raftudp.system.marker.content import Marker, MarkerContent, MarkerState
 
 TIMEOUT_S: Final = 60.0
 OPEN_AGAIN_TIMEOUT_S: Final = 5.0
-"""For a cluster that was opened before: it should be open, and need not run now."""
+"""The timeout for opening a cluster that was opened before. It is short, because that cluster
+should be open already, and need not run now.
+"""
 ASK_TIMEOUT_S: Final = 1.5
-"""Enough for a round trip of one second."""
+"""The timeout of one request to a server. It allows a round trip of one second."""
 PAUSE_S: Final = 0.1
 
 Confirm: TypeAlias = Callable[[bytes, Sequence[str]], None]
@@ -80,11 +82,11 @@ class CommandSettings(NamedTuple):
 
     timeout_s: float = TIMEOUT_S
     progress: Callable[[str], None] = say_nothing
-    """Called with lines of text."""
+    """Called with each line of text that reports progress."""
     key_file: str | None = None
-    """For the commands in error messages."""
+    """The path of the key file, for the commands that error messages suggest."""
     prompt: Prompt = Prompt.TERMINAL
-    """Where the administrator types these commands."""
+    """Where the administrator types the commands that error messages suggest."""
     replace_stuck: Callable[[Collection[str]], Sequence[str]] = replace_nothing
     """Called with servers that do not answer. Replaces those whose pods prevent that a corrected
     deployment is rolled out, and returns their names.
@@ -93,9 +95,9 @@ class CommandSettings(NamedTuple):
     clock: Callable[[], float] = monotonic_s
     sleep: Callable[[float], None] = time.sleep
     show_work: Callable[[str, float | None], None] = show_nothing
-    """Called with what takes long now, and the share of it that is done, if that is known."""
+    """Called with the name of the current long task, and its completed share if that is known."""
     opener: Opener | None = None
-    """Opens the cluster, if that is not done in the usual way."""
+    """Opens the cluster to clients in place of `Replicas.open_cluster`, if it is set."""
 
 
 DEFAULT_SETTINGS: Final = CommandSettings()
@@ -105,7 +107,7 @@ class AdministrativeCommand:
     """One run of an administrator's command."""
 
     _error: type[ClientError]
-    """Raised for every failure, with a text that says what to do."""
+    """The class of the error that is raised for every failure, with a text that says what to do."""
 
     def __init__(
         self,
@@ -153,7 +155,9 @@ class AdministrativeCommand:
     def _ask(
         self, servers: Sequence[tuple[str, str]], timeout_s: float = ASK_TIMEOUT_S
     ) -> dict[str, StatusAnswer]:
-        """The answers, by name; raises the error if a server has another name than expected."""
+        """Ask the servers for their status, and return the answers by name. Raises `_error` if a
+        server has another name than expected.
+        """
         outcomes = self._replicas.ask_status([a for _, a in servers], timeout=timeout_s)
         self._note_unresolved(outcomes.values())
         answers: dict[str, StatusAnswer] = {}
@@ -180,7 +184,9 @@ class AdministrativeCommand:
         marker: MarkerContent | None,
         others: Iterable[tuple[str, str]] = (),
     ) -> Evidence:
-        """These answers of the expected servers and `others`, for a diagnosis."""
+        """Build the evidence for a diagnosis from the answers of the expected servers and
+        `others`.
+        """
         servers = (*self._expected, *others)
         reports = [ServerReport(at, name, answers.get(name), None) for name, at in servers]
         return Evidence(reports, self._places, marker=marker, declared_gone=self._gone)

@@ -26,9 +26,9 @@ from raftudp.operations.administration.backup_file import BackupFacts, BackupWri
 from raftudp.operations.administration.backup_places import STANDARD_STREAM, Destination, NewFile
 
 PAUSE_S: Final = 0.01
-"""Wait before a block is requested again that was not ready."""
+"""The pause before a block is requested again that was not ready."""
 RETRY_S: Final = 0.2
-"""Wait before the backup is started again."""
+"""The pause before the backup is started again."""
 FETCH_TIMEOUT_S: Final = 5.0
 """The timeout for fetching one block of a backup."""
 REPORT_TIMEOUT_S: Final = 1.0
@@ -64,7 +64,7 @@ class BlockWriter(Protocol):
 
     @property
     def is_complete(self) -> bool:
-        """Whether it has got the last block."""
+        """Whether the last block was written."""
 
     def write(self, data: bytes) -> None:
         """Add a block. Raises DecodeError."""
@@ -139,9 +139,9 @@ class _ReadAhead:
         self._token = token
         self._clock = clock
         self._asked: dict[int, Callable[[], Fetched]] = {}
-        """By the number of the block."""
+        """The function that waits for each requested block, by the number of the block."""
         self._arrived: dict[int, Fetched] = {}
-        """Blocks after one that was not ready."""
+        """The blocks that arrived while an earlier block was not ready, by number."""
         self._backlog = Backlog(2, BACKUP_BLOCKS_AHEAD)
         self._blocks = 0
         """The number of blocks; 0 while it is not known."""
@@ -157,7 +157,7 @@ class _ReadAhead:
             self._backlog.note_finished(1, self._clock())
             self._blocks = self._blocks or fetched.block.blocks
             return fetched
-        # The replica had not produced it yet. It may have got the later requests after that.
+        # The replica had not produced the block yet. It may have got the later requests after that.
         for later in list(self._asked):
             if (early := self._wait_for(later)) is not None and early.block.data:
                 self._arrived[later] = early
@@ -166,7 +166,7 @@ class _ReadAhead:
 
     def _wait_for(self, number: int) -> Fetched | None:
         if (wait := self._asked.pop(number, None)) is not None:
-            with suppress(NoAnswer):  # its time began before its turn
+            with suppress(NoAnswer):  # its timeout began when it was requested ahead
                 return wait()
         return None
 
@@ -198,7 +198,9 @@ class Download:
         self._server: str | None = None
 
     def report_saved(self) -> None:
-        """Tell the replica, whose metrics have the time of the last backup."""
+        """Tell the replica that the backup is saved. Its metrics have the time of the last
+        backup.
+        """
         with suppress(ClientError):  # the backup is complete, whatever the answer is
             self._source.report_backup(self._token, self._server, timeout=REPORT_TIMEOUT_S)
 
@@ -241,7 +243,8 @@ class Download:
             except NotDone as error:
                 if server is None:
                     raise
-                # It had accepted this backup, so it has restarted or lost its leadership since.
+                # The server had accepted this backup, so it has restarted or lost its leadership
+                # since.
                 raise BackupGone(str(error)) from error
             if not block.data:
                 if self._settings.clock() >= self._deadline_s:

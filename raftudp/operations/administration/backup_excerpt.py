@@ -19,7 +19,7 @@ from raftudp.operations.administration.backup_file import OwnBackup
 from raftudp.operations.administration.program_prefixes import widest_prefix
 
 RUN_KEYS: Final = 256
-"""Slices are noted together until they have so many keys. So the notes need little memory."""
+"""The number of keys at which a `_SliceRun` is full. Grouping slices keeps the notes small."""
 
 
 @dataclass(slots=True)
@@ -61,7 +61,9 @@ class SliceNotes:
 
 
 class BackupExcerpt:
-    """A `CheckedBackup` with these parts, and the facts of the whole."""
+    """A `CheckedBackup` with only the parts that a restore may leave out. Its facts are those of
+    the whole backup.
+    """
 
     def __init__(self, backup: OwnBackup, notes: SliceNotes) -> None:
         self._backup, self._notes = backup, notes

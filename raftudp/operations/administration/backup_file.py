@@ -34,10 +34,12 @@ from raftudp.version import __version__
 FORMAT: Final = backups.format_at(LEVEL_SUPPORTED)
 """The highest format that this version reads."""
 CLOCK_ERROR_MS: Final = 5_000
-"""If a backup is from further in the future, a clock is wrong, and its age is not known."""
+"""The tolerated difference between clocks. If a backup is from further in the future, a clock is
+wrong, and its age is not known.
+"""
 _NAME: Final = "raftudp_backup"
 FIRST_BYTES: Final = f'{{"{_NAME}":'.encode()
-"""Every backup begins with these."""
+"""The bytes with which every backup begins."""
 _LINE_BYTES_MAXIMUM: Final = 1 * KIB
 _READ_BYTES: Final = 256 * KIB
 _SHOWN_CHARACTERS: Final = 60
@@ -48,31 +50,33 @@ _COMPRESSIONS: Final = {
     b"\xfd7zXZ": "xz",
     b"BZh": "bzip2",
 }
-"""By the first bytes of their files."""
+"""The names of compression formats, by the first bytes of their files."""
 
 
 class EtcdFacts(NamedTuple):
-    """What only a snapshot of etcd has."""
+    """The facts that only a snapshot of etcd has."""
 
     has_checksum: bool
-    """A member's file `db` has none."""
+    """Whether the file ends with a checksum. A member's file `db` has none."""
     largest_keys: Sequence[str]
     keys_with_lease: int
     keys_with_missing_lease: int
-    """These are restored without a lease."""
+    """The number of keys whose lease does not exist. They are restored without a lease."""
     earlier_changes: int
-    """Replaced values, and deletions. They are not restored, and neither is what follows."""
+    """The number of replaced values and of deletions. They are not restored, and neither are etcd's
+    authentication, users, roles, members and alarms.
+    """
     is_auth_enabled: bool
     users: Sequence[str]
     roles: Sequence[str]
     members: int
     alarms: Sequence[str]
     refusal: str
-    """The error, if it has keys that raftudp can't store."""
+    """The error message if the snapshot has keys that raftudp can't store; otherwise empty."""
 
     @property
     def data_warnings(self) -> list[str]:
-        """Why its keys may differ from those that the cluster had."""
+        """Warnings that say why the snapshot's keys may differ from those that the cluster had."""
         conditions = {
             "This file has no checksum, like a member's own file `db`. That may lack the latest"
             " writes, which etcd had only in its log or on other members. If etcd still runs, use"
@@ -84,7 +88,7 @@ class EtcdFacts(NamedTuple):
 
     @property
     def warnings(self) -> list[str]:
-        """What to know before it is restored."""
+        """All warnings that are shown before the snapshot is restored."""
         conditions = {
             "etcd's users and roles are not restored. Give your programs access as described in"
             " raftudp/docs/guides/etcd/gateway.md#users-and-rights.": bool(self.users),
@@ -98,19 +102,21 @@ class BackupFacts(NamedTuple):
     """Facts about a backup."""
 
     made_at: str
-    """UTC, in the format of ISO 8601. For a data directory, the time of its last write."""
+    """When the backup was made, in UTC and in the format of ISO 8601. For a data directory, the
+    time of its last write.
+    """
     made_by: str
-    """The version of raftudp."""
+    """The version of raftudp, or of etcd, that made the backup."""
     cluster: Cluster
-    """The cluster from which it was made."""
+    """The cluster from which the backup was made."""
     index: int  # type: ignore[assignment]  # hides tuple.index
-    """The last log index that it includes."""
+    """The last log index that the backup includes."""
     term: int
     keys: int
     size_bytes: int
     """The size of the file."""
     machine: str = ""
-    """The user's own state machine whose data it has besides the keys."""
+    """The name of the user's own state machine whose data is in the backup; empty if none is."""
     level: int = 0
     """The feature level of the cluster."""
     revision: int = 0
@@ -118,25 +124,31 @@ class BackupFacts(NamedTuple):
     leased_keys: int = 0
     """The number of keys that have a time to live of their own."""
     dropped_keys: int = 0
-    """Those of them that are locks or other records of running processes. They are not restored."""
+    """The number of `leased_keys` that are locks or other records of running processes. They are
+    not restored.
+    """
     leases: int = 0
     memory_bytes: int = 0
-    """What its keys and leases count for the data limit."""
+    """The size that the backup's keys and leases count towards the data limit."""
     machine_version: int = 0
     machine_digest: bytes = b""
-    """Of the name, version and state of the user's own state machine; empty if it has none."""
+    """The SHA-256 of the name, version and state of the user's own state machine; empty if the
+    backup has none.
+    """
     latest_token: int = 0
     """The latest fencing token; 0 if there is none."""
     etcd: EtcdFacts | None = None
-    """For a snapshot of etcd. It has no `made_at`, `cluster`, `index` and `term`."""
+    """The additional facts of a snapshot of etcd; otherwise None. Such a snapshot has no `made_at`,
+    `cluster`, `index` and `term`.
+    """
     from_member: str = ""
-    """The member from whose own copy it was made. Empty if a quorum confirmed the data."""
+    """The member from whose own copy the backup was made. Empty if a quorum confirmed the data."""
     folders: Folders = MappingProxyType({})
     """The installations of known programs."""
 
     @property
     def data_warnings(self) -> list[str]:
-        """Why its keys may differ from those that the cluster had."""
+        """Warnings that say why the backup's keys may differ from those that the cluster had."""
         if self.etcd is not None:
             return self.etcd.data_warnings
         if not self.from_member:
@@ -165,17 +177,19 @@ class CheckedBackup(Protocol):
     """A backup that was checked. Its methods raise BackupError if the file has changed since."""
 
     def __str__(self) -> str:
-        """Its name in messages."""
+        """The backup's name in messages."""
 
     @property
     def facts(self) -> BackupFacts:
-        """What the check has found."""
+        """The facts that the check of the backup has found."""
 
     def slices(self) -> Iterator[Slice]:
-        """All that it has, in the order of a snapshot."""
+        """All slices of the backup, in the order of a snapshot."""
 
     def outline(self) -> Iterator[Slice]:
-        """Like `slices`, but of each record only the lease must be right. It may be faster."""
+        """Like `slices`, but possibly faster: only the lease in each key's record must be
+        correct.
+        """
 
     def leased_keys(self) -> Iterator[bytes]:
         """The keys that have a time to live of their own, in order."""
@@ -185,7 +199,9 @@ class OwnBackup:
     """A `CheckedBackup` that raftudp has made."""
 
     def __init__(self, source: BackupSource, facts: BackupFacts | None = None) -> None:
-        """With the `facts` of its writer or of `verify`, it is not checked again."""
+        """Check the backup, unless the caller passes the `facts` from its writer or from
+        `verify`.
+        """
         self._source = source
         self.facts: Final = facts or verify(source)
 
@@ -254,7 +270,7 @@ class BackupWriter:
         self._contents = _Contents()
         self._size_bytes = 0
         self._first_bytes = b""
-        """The beginning of the stream, until it tells the format."""
+        """The first bytes of the stream, buffered until its head shows the backup's format."""
 
     def _write_line(self, level: int) -> None:
         facts: dict[str, object] = {

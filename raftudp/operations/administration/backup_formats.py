@@ -26,7 +26,7 @@ from raftudp.operations.administration.etcd_files.bolt import RECOGNISED_BYTES, 
 def open_backup(
     source: BackupSource, see: Callable[[Slice], None] | None = None
 ) -> Iterator[CheckedBackup]:
-    """Read and check all of it. Raises BackupError if it is incomplete or damaged.
+    """Read and check the whole backup. Raises BackupError if it is incomplete or damaged.
 
     `see` gets the slices of a backup of raftudp during the check.
     """
@@ -50,7 +50,9 @@ def open_backup(
 
 
 def etcd_file_in(folder: Path) -> Path | None:
-    """A member's file, if this is etcd's data directory or a folder on the way to that file."""
+    """The database file of an etcd member, if `folder` is etcd's data directory or a folder on the
+    way to that file; otherwise None.
+    """
     files = (folder / name for name in ("member/snap/db", "snap/db", "db"))
     return next(filter(_is_from_etcd, files), None)
 

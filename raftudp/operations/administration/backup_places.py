@@ -36,28 +36,30 @@ STANDARD_STREAM: Final = "-"
 HELD_BYTES_MAXIMUM: Final = 32 * MIB
 """A backup up to this size reaches standard output only when it is complete."""
 _SYSTEM_DIRECTORIES: Final = ("/var/tmp", "/tmp")  # noqa: S108  # the files have no names
-"""In this order, because /tmp is often in memory."""
+"""The system's temporary directories, in order of preference: /tmp is often in memory."""
 _OPEN_FILES: Final = Path("/proc/self/fd")
 _DATA_VARIABLE: Final = "RAFTUDP_DATA_DIRECTORY"
 _FREE_PER_COPIED_BYTE: Final = 3
-"""In a replica's data directory, a copy leaves room for the log and the snapshots of a restore."""
+"""The free bytes that a replica's data directory must have for each byte of a temporary copy. They
+leave room for the log and the snapshots of a restore.
+"""
 
 
 class BackupSource(Protocol):
     """A backup that can be read several times; a `Path` is one."""
 
     def __str__(self) -> str:
-        """Its name in messages."""
+        """The backup's name in messages."""
 
     def open(self, mode: Literal["rb"], /) -> BinaryIO:
-        """Read it from the start; may raise OSError."""
+        """Open the backup for reading from the start. May raise OSError."""
 
 
 class Destination(Protocol):
     """Where a backup is written; each method may raise OSError."""
 
     def __str__(self) -> str:
-        """Its name in messages."""
+        """The destination's name in messages."""
 
     @property
     def is_partly_out(self) -> bool:
@@ -251,7 +253,9 @@ class TemporaryCopy:
     is_partly_out = False
 
     def __init__(self, directory: str | None, other_bytes: int = 0) -> None:
-        """`other_bytes`: the size of another copy that shares this room."""
+        """Start with an empty copy. `other_bytes` is the size of another copy that shares the
+        memory.
+        """
         self._room_bytes = default_data_bytes_maximum(memory_maximum()) - other_bytes
         self.directory: Final = directory
         self.file: IO[bytes] = io.BytesIO()
@@ -264,12 +268,12 @@ class TemporaryCopy:
         return io.BufferedReader(_Reader(self.read_at))
 
     def read_at(self, offset: int, size_bytes: int) -> bytes:
-        """Read at most so many bytes at an offset."""
+        """Read at most `size_bytes` bytes at an offset."""
         self.file.seek(offset)
         return self.file.read(size_bytes)
 
     def restart(self) -> None:
-        """Empty it, which frees its room."""
+        """Empty the copy, which frees its memory or disk space."""
         self.size_bytes = self.file.truncate(0)
 
     def write(self, data: bytes) -> None:
@@ -295,7 +299,7 @@ class TemporaryCopy:
             raise OSError(errno.ENOSPC, "the replica needs the remaining room")
 
     def finish(self) -> None:
-        """Nothing to do: it need not be durable."""
+        """Nothing to do: a temporary copy need not be durable."""
 
     def abandon(self) -> None:
         """Nothing to do: the file has no name."""
@@ -324,11 +328,11 @@ class ReadOnce:
         return self._name
 
     def open(self, _mode: Literal["rb"] = "rb", /) -> BinaryIO:
-        """Read it from the start. Reads raise BackupError if the copy fails."""
+        """Open the backup for reading from the start. Reads raise BackupError if the copy fails."""
         return io.BufferedReader(_Reader(self._read_at))
 
     def as_file(self) -> IO[bytes]:
-        """All of it, for random access. Raises BackupError."""
+        """The whole backup as a file, for random access. Raises BackupError."""
         if (copy := self._copy) is None:
             return self._stream
         while copy.directory is not None or copy.size_bytes <= BACKUP_COPY_MEMORY_BYTES:

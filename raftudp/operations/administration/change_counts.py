@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from raftudp.client.requests import ConditionalChange
 
 EXAMPLES: Final = 5
-"""Single keys that are shown for each kind of change."""
+"""The number of single keys that are shown for each kind of change."""
 _GROUPS_KEPT: Final = 1_000
 _PART: Final = group_pattern(b"")
 
@@ -27,7 +27,9 @@ class ChangeCount:
         self.keys = 0
         self._first: list[bytes] = []
         self._folder = b""
-        """The longest one that has all keys. They are grouped by the part that follows it."""
+        """The longest folder that contains all counted keys. The keys are grouped by the part that
+        follows it.
+        """
         self._pattern = _PART
         self._groups: Counter[bytes] = Counter()
 
@@ -69,13 +71,15 @@ class ChangeCount:
         return ", ".join(parts) + self._rest(self.keys - sum(count for _, count in shown))
 
     def _rest(self, keys: int) -> str:
-        """Says where the keys are that are not shown, if one folder has all."""
+        """The text that counts the keys that are not shown, and names their common folder if
+        any.
+        """
         where = f" below {shown_key(self._folder)}" if self._folder else ""
         return f", and {keys} more{where}" if keys else ""
 
     @property
     def amount(self) -> str:
-        """Such as "2 keys with a lease"."""
+        """The number of keys as text, such as "2 keys with a lease"."""
         return f"{self.keys} key{'' if self.keys == 1 else 's'} {self._detail}".rstrip()
 
     def __str__(self) -> str:

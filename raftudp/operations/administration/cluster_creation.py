@@ -36,7 +36,9 @@ from raftudp.operations.administration.administrative_command import (
 from raftudp.system.marker.content import Marker, MarkerContent, MarkerState
 
 FIRST_MEMBERSHIP_COMMITTED_INDEX: Final = 2
-"""Index 1 is the first membership. A leader commits it with the first entry of its own term."""
+"""The commit index that shows that the first membership is committed. Index 1 is the first
+membership. A leader commits it with the first entry of its own term.
+"""
 CLIENTS_CONTINUE: Final = (
     "Running clients will use the new cluster at once. If they must wait for a backup, use"
     " `raftudp restore --after-total-loss` instead of `init`."
@@ -52,7 +54,7 @@ class CreatedCluster(NamedTuple):
 
     cluster: Cluster
     is_new: bool
-    """Whether this run created it, or an earlier one."""
+    """True if this run created the cluster, False if an earlier run did."""
     notices: tuple[str, ...]
     """What the user should know, one line each."""
 
@@ -108,11 +110,11 @@ class _MemberProgress(NamedTuple):
     """The members of a cluster that is being created, by their progress."""
 
     joined: list[str]
-    """They belong to the cluster."""
+    """The members that belong to the cluster."""
     waiting: list[Member]
-    """Empty, and still the instance that the marker file names."""
+    """The members that are empty, and still the instance that the marker file names."""
     gone: list[str]
-    """Empty, and another instance: they restarted since."""
+    """The members that are empty, and have restarted as another instance."""
     silent: list[str]
     evidence: Evidence
     is_committed: bool
@@ -297,7 +299,7 @@ class _Creation(AdministrativeCommand):
             f"{lost}: {names} {names:is|are} empty.",
             f"A new, empty cluster of {names} will replace it in the marker file {self._marker}.",
         ]
-        if self._places.prompt is Prompt.SHELL_OF_UP:  # it knows all servers, and they run
+        if self._places.prompt is Prompt.SHELL_OF_UP:  # `up` knows and runs all servers
             return lines
         note = advice.other_directory_note(self._places).strip()
         last = (
@@ -311,7 +313,7 @@ class _Creation(AdministrativeCommand):
     # -- the first membership ---------------------------------------------------------------------
 
     def _join_members(self, content: MarkerContent) -> None:
-        """Tell every member until the first membership is committed."""
+        """Ask every member to join, until the first membership is committed."""
         members = [(member.name, member.address) for member in content.membership.members]
         if set(members) != set(self._expected):
             raise self._refusal(advice.INIT_OTHER_SERVERS, site=Site(members, self._places))

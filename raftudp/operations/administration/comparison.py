@@ -55,12 +55,12 @@ def source_of(facts: BackupFacts, cluster_id: bytes) -> Source:
 
 
 class _Section(NamedTuple):
-    """Some keys in order."""
+    """Consecutive keys of a backup in order, with their records."""
 
     keys: Sequence[bytes] = ()
     records: Sequence[bytes] = ()
     leased: frozenset[bytes] = frozenset()
-    """Has those of them that have a time to live of their own."""
+    """A set that includes the section's keys that have a time to live of their own."""
 
     def split_after(self, last: bytes) -> tuple[_Section, _Section]:
         keys, records, leased = self
@@ -81,7 +81,9 @@ class _Section(NamedTuple):
 
 
 class BackupComparison:
-    """What a restore would change. Raises BackupError if one of the two can't be read."""
+    """What a restore would change. Raises BackupError if the present data or the backup can't be
+    read.
+    """
 
     def __init__(
         self,
@@ -95,9 +97,9 @@ class BackupComparison:
         programs: Mapping[bytes, str] = {},
         edited_out: Mapping[str, Sequence[bytes]] = {},
     ) -> None:
-        """`elapsed_ms` and `why_ended` are those of the `LeaseDecision`. `programs` has the
-        prefixes that are kept for known programs, with their names. `edited_out` has their keys
-        that only the file of `backup` has.
+        """Compare the present data with the backup. `elapsed_ms` and `why_ended` are those of the
+        `LeaseDecision`. `programs` has the prefixes that are kept for known programs, with their
+        names. `edited_out` has their keys that only the file of `backup` has.
         """
         self._present, self._backup, self._keeping = present, backup, keeping
         now, facts = present.facts, backup.facts
@@ -106,7 +108,7 @@ class BackupComparison:
         self._revision_minimum = 0 if self._source is Source.SAME_CLUSTER else facts.revision + lead
         self.added: Final = ChangeCount("add")
         self.changed: Final = ChangeCount("change")
-        """Keys with another value or lease, or of which only one has a time to live."""
+        """The keys whose value or lease differs, or that have a time to live on only one side."""
         self.deleted: Final = ChangeCount("delete")
         self._held = ChangeCount("keep", "held by a living lease")
         self._by_prefix = ChangeCount("keep", "because of --keep")
@@ -128,7 +130,7 @@ class BackupComparison:
         """How many keys the cluster gets from the backup, changed or not."""
         staying_leases = now.leases * keeping.has_living_leases
         self.memory_bytes = facts.memory_bytes + KEY_MEMORY_BYTES * (staying_leases - facts.leases)
-        """What the data counts for the data limit after the restore."""
+        """The size that the data counts towards the data limit after the restore."""
         self.keeps_difference = bool(edited_out)
         """Whether the data will differ from that of the backup. Locks are not data."""
         has_other_machine = bool(facts.machine) and now.machine_digest != facts.machine_digest
@@ -343,7 +345,7 @@ def _content(record: bytes | None) -> tuple[bytes, int] | None:
 
 
 class _LeaseNames:
-    """A set that needs only 8 bytes for each lease."""
+    """A set of lease names that needs only 8 bytes for each lease."""
 
     def __init__(self, in_order: Iterator[bytes]) -> None:
         self._numbers = array("Q", map(int.from_bytes, in_order))

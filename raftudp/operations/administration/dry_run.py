@@ -54,7 +54,7 @@ def would_change(
 class _WouldChange(Exception):
     def __init__(self, content: MarkerContent | None = None) -> None:
         self.content = content
-        """Describes the cluster, if the present marker file does not."""
+        """The marker content that describes the cluster; None if the present marker file does."""
 
 
 class _ReadOnlyMarker:

@@ -29,7 +29,7 @@ class EditedBackup:
 
     @cached_property
     def facts(self) -> BackupFacts:
-        """Those of the file, with the number and the size of the keys after the edits."""
+        """The facts of the file, with the number and the size of the keys after the edits."""
         old = {key: record for key, record in records_of(self._backup) if key in self._edits}
         new = {key: record for key, record in self._edits.items() if record is not None}
         facts = self._backup.facts
@@ -66,7 +66,7 @@ class EditedBackup:
     outline = slices
 
     def leased_keys(self) -> Iterator[bytes]:
-        """As in the file, without the keys that are left out."""
+        """The file's keys that have their own time to live, except those that are left out."""
         return (key for key in self._backup.leased_keys() if self._edits.get(key, b"") is not None)
 
     def _new(self, keys: list[bytes]) -> list[RecordsSlice]:

@@ -15,32 +15,40 @@ class KnownProgram(NamedTuple):
 
     name: str
     signs: tuple[tuple[bytes, bytes], ...]
-    """Patterns for the end of a key, whose group follows the folder, and for its value."""
+    """The patterns that identify the program, in pairs: one for the end of a key, and one for its
+    value. The group in the key's pattern begins where the folder ends.
+    """
     signs_needed: int
-    """So many different ones prove that a folder is of this program."""
+    """The number of different signs that prove that a folder belongs to this program."""
     own_names: bytes
-    """A pattern for all its keys in a folder."""
+    """A pattern that matches the names of all of the program's keys in a folder."""
     has_namespace: bool
-    """Whether its guide keeps the parent of the folders."""
+    """Whether the parent of the folders is a namespace, which the program's guide keeps whole."""
     harm: str
-    """What its old keys can do."""
+    """The harm that restoring the program's old keys can do, as a phrase for messages."""
     steps_after_loss: str
-    """`{name}` is the last part of the folder."""
+    """The advice for a folder that the cluster has lost. `{name}` is the last part of the
+    folder.
+    """
     steps_after_restore: str = ""
     choice_of_leader: str = ""
-    """The steps that end the wait of a guarded folder, with the same `{name}`."""
+    """The steps that end the wait of a guarded folder, with `{name}` as in `steps_after_loss`."""
     guard: tuple[tuple[bytes, bytes], ...] = ()
-    """Names and values that keep it from choosing a leader. A folder that was lost gets them."""
+    """The key names and values that keep the program from choosing a leader. A folder that was lost
+    gets them.
+    """
     identity: bytes = b""
-    """The name of a key that a lost folder gets back. It is empty if the backup lacks it."""
+    """The name of a key that a lost folder gets back. Its value is empty if the backup lacks the
+    key.
+    """
 
     @property
     def option(self) -> str:
-        """Its name for --include."""
+        """The program's name for --include."""
         return self.name.lower()
 
     def owns(self, name: bytes) -> bool:
-        """Whether a key with this name in its folder is one of its own."""
+        """Whether a key with this name in the program's folder belongs to the program."""
         return re.fullmatch(self.own_names, name) is not None
 
 
@@ -100,7 +108,7 @@ PROGRAMS: Final = (
         steps_after_restore="Restart the controller managers and schedulers after the restore.",
     ),
 )
-"""Add a new one at the end: the ID of a restore has a bit for each position."""
+"""The known programs. Add a new one at the end: the ID of a restore has a bit for each position."""
 _SIGNS: Final = [
     (program, re.compile(key + rb"\Z"), re.compile(value))
     for program in PROGRAMS
@@ -110,7 +118,9 @@ _ANY_SIGN: Final = re.compile(
     b"|".join(key.replace(b"(", b"(?:", 1) + b"$" for one in PROGRAMS for key, _ in one.signs),
     re.MULTILINE,
 )
-"""For keys, one in each line. It has no groups, which would make it three times slower."""
+"""A pattern that finds the key of any sign in a text with one key per line. It has no groups, which
+would make it three times slower.
+"""
 
 Folders: TypeAlias = Mapping[bytes, KnownProgram]
 
@@ -137,6 +147,6 @@ class FolderSearch:
                 self._seen.setdefault((key[: match.start(1)], program), set()).add(of_key.pattern)
 
     def folders(self) -> Folders:
-        """What it has found."""
+        """The folders that have shown enough signs, each with its program."""
         seen = self._seen.items()
         return {folder: one for (folder, one), signs in seen if len(signs) >= one.signs_needed}

@@ -25,7 +25,9 @@ class LeaseDecision(NamedTuple):
 
     rule: LeaseRule
     elapsed_ms: int = 0
-    """Only leases with a longer time to live are sent."""
+    """The time that counts as elapsed since the backup. Only leases with a longer time to live are
+    sent.
+    """
     why_ended: str = ""
     """Why leases that only the backup has are left out. Empty if all come back."""
 
@@ -33,7 +35,9 @@ class LeaseDecision(NamedTuple):
 def decide_leases(
     mode: LeaseMode, facts: BackupFacts, source: Source, age_ms: int | None, *, is_empty: bool
 ) -> LeaseDecision:
-    """`age_ms` is None if the age of the backup is not known. `is_empty` is about the cluster."""
+    """Decide which leases of the backup come back. `age_ms` is None if the age of the backup is not
+    known. `is_empty` says whether the cluster is empty.
+    """
     if mode is LeaseMode.NONE:
         return LeaseDecision(LeaseRule.NONE, 0, "--leases none restores no lease.")
     if mode is not LeaseMode.UNEXPIRED:

@@ -38,7 +38,9 @@ from raftudp.system.disk.inspection import inspect, replay_directory
 from raftudp.system.disk.replay import Replay
 
 READ_ATTEMPTS: Final = 3
-"""A running replica may write or delete a file while it is read, which looks like damage."""
+"""How often reading a data directory is tried. A running replica may write or delete a file while
+it is read, which looks like damage.
+"""
 SPARE_MEMORY_BYTES: Final = 16 * MIB
 _OTHER_PLACES: Final = "Use a writable directory with free space, or - for standard output."
 _FROM_DIRECTORY: Final = "If the member has a data directory, use --from-directory on its machine."
@@ -57,7 +59,9 @@ class MachineChoice(NamedTuple):
 
 
 def choose_machine(name: str | None, *, keys_only: bool) -> MachineChoice:
-    """The choice for `MODULE:CLASS`. Raises ConfigurationError."""
+    """Build the `MachineChoice` for a state machine named as `MODULE:CLASS`. Raises
+    ConfigurationError.
+    """
     return MachineChoice(find_machine(name) if name and not keys_only else None, keys_only)
 
 
@@ -68,7 +72,7 @@ class _Copy(NamedTuple):
     state: ReplicatedState
     head: SnapshotHead
     written_at: datetime | None = None
-    """The last write to the log of a data directory."""
+    """The time of the last write to the log of a data directory."""
 
 
 def back_up_member(
@@ -145,7 +149,9 @@ class _Received:
 
 
 def _require_memory(needed_bytes: int) -> None:
-    """Stop before the container's limit. There, the kernel could kill the surviving replica."""
+    """Raise BackupError if the container has less than `needed_bytes` of free memory. At the limit,
+    the kernel could kill the surviving replica.
+    """
     free_bytes = free_in_container()
     if free_bytes is not None and free_bytes < needed_bytes:
         raise _not_made(

@@ -29,7 +29,7 @@ class UploadSettings(NamedTuple):
 def back_up_offsite(
     source: BlockSource, directory: Path, upload: UploadSettings, settings: CommandSettings
 ) -> tuple[Path, BackupFacts]:
-    """Return the local file and its facts. Raises BackupError.
+    """Make a backup and upload it. Returns the local file and its facts. Raises BackupError.
 
     Older backups are deleted only after this one was fetched back.
     """
@@ -66,8 +66,8 @@ def back_up_offsite(
 
 
 def delete_earlier_attempts(latest: Path) -> None:
-    """Of a cluster's files that were not uploaded, keep one for each of the latest days.
-    Otherwise retries would fill the disk while the repository is down.
+    """Delete a cluster's backup files that were not uploaded, except one for each of the latest
+    days. Otherwise retries would fill the disk while the repository is down.
     """
     attempts = sorted(latest.parent.glob(f"raftudp-*{latest.suffix}"))
     by_day = {path.name.partition("T")[0]: path for path in attempts}
@@ -79,7 +79,9 @@ def delete_earlier_attempts(latest: Path) -> None:
 def _require_newer_data(
     found: list[restic.UploadedBackup], cluster_id: str, made_at: datetime
 ) -> None:
-    """Only a later backup of this cluster, from another machine, may be `latest` instead."""
+    """Raise BackupError unless restic's `latest` is a later backup of this cluster, which another
+    machine may have uploaded.
+    """
     now = datetime.now(UTC)
     if future := [one.short_id for one in found if one.made_at > now]:
         raise BackupError(
@@ -95,16 +97,17 @@ def _require_newer_data(
 
 
 def _was_restored(backup: OwnBackup) -> bool:
-    """Whether its cluster has got another cluster's data. Revisions advance once for each such
-    restore, and once for each recovery epoch after the first.
+    """Whether the backup's cluster has got another cluster's data. Revisions advance once for each
+    such restore, and once for each recovery epoch after the first.
     """
     found = (one.revisions for one in backup.slices() if isinstance(one, RevisionsSlice))
     return any(len(revisions.advances) >= revisions.epoch for revisions in found)
 
 
 def _require_own_repository(backup: OwnBackup, upload: UploadSettings) -> None:
-    """A cluster that was installed after a loss must not become `latest` before it is restored.
-    Its number of keys does not show that, because programs may already write to it.
+    """Raise BackupError if the repository belongs to another cluster, and this cluster may not take
+    it over yet. A cluster that was installed after a loss must not become `latest` before it is
+    restored. Its number of keys does not show that, because programs may already write to it.
     """
     cluster_id = backup.facts.cluster.cluster_id.hex()
     found = restic.backups(upload.open_timeout_s)

@@ -13,17 +13,17 @@ class OmissionReason(NamedTuple):
     """Why a part of a backup is not restored."""
 
     name: str
-    """For JSON."""
+    """The name of the reason in JSON output."""
     detail: str
-    """Follows "3 keys"."""
+    """The phrase that follows a count such as "3 keys" in messages."""
     why: str
     option: str | None
-    """Brings the data back. None if no added option does."""
+    """The option that brings the data back. None if no added option does."""
     advice: str = "To restore them, use {option}."
 
     @property
     def explanation(self) -> str:
-        """Why, and what to do."""
+        """The text that says why the data is left out, and how to restore it."""
         return f"{self.why} {self.advice.format(option=self.option)}"
 
 
@@ -73,12 +73,12 @@ STATE_MACHINE: Final = OmissionReason(
 
 
 def ended_lease(why: str) -> OmissionReason:
-    """`why` is that of the `LeaseDecision`."""
+    """The reason for keys whose lease has ended. `why` is `LeaseDecision.why_ended`."""
     return OmissionReason("ended_lease", "whose lease has ended", why, "--leases live")
 
 
 def known_program(name: str) -> OmissionReason:
-    """For the keys of the program with this name."""
+    """The reason for leaving out the keys of the program with this name."""
     program = next(one for one in PROGRAMS if one.name == name)
     why = f"Old ones can {program.harm}."
     return OmissionReason("known_program", f"of {name}", why, f"--include {program.option}")
@@ -90,23 +90,25 @@ class Omission(NamedTuple):
     reason: OmissionReason
     keys: int
     what: str
-    """Such as "3 keys whose lease has ended"."""
+    """A description of the omitted data, such as "3 keys whose lease has ended"."""
     names: str
 
     @property
     def preview(self) -> list[str]:
-        """Its lines in the preview. Known programs have explanations of their own there."""
+        """The omission's lines in the preview. Known programs have explanations of their own
+        there.
+        """
         line = f"- leave out {self.what}: {self.names}"
         is_explained = self.reason.name == "known_program"
         return [line] if is_explained else [line, f"  {self.reason.explanation}"]
 
     @property
     def summary(self) -> str:
-        """Its line after the restore."""
+        """The omission's line in the summary after the restore."""
         return f"Not restored: {self.what}. {self.reason.explanation}"
 
     def fields(self) -> dict[str, object]:
-        """Its fields in JSON."""
+        """The omission's fields in JSON."""
         reason = self.reason
         return {
             "reason": reason.name,
@@ -120,7 +122,7 @@ class Omissions:
     """Counts the keys that are left out."""
 
     def __init__(self, of_programs: Mapping[str, Sequence[bytes]]) -> None:
-        """It begins with these keys of known programs."""
+        """Begin by counting `of_programs`: the omitted keys of known programs, by program name."""
         self._counts: dict[OmissionReason, ChangeCount] = {}
         self.machine = ""
         """The user's own state machine, if it is left out."""
@@ -135,7 +137,7 @@ class Omissions:
             self._counts[reason].add_all(keys)
 
     def found(self) -> list[Omission]:
-        """One for each reason."""
+        """One `Omission` for each reason that applies."""
         found = [
             Omission(why, one.keys, one.amount, one.names) for why, one in self._counts.items()
         ]

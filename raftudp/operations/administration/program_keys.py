@@ -28,9 +28,9 @@ class ProgramPlan(NamedTuple):
     backup: CheckedBackup
     """The data to compare and to send."""
     prefixes: tuple[bytes, ...]
-    """All that the replicas keep, with those of --keep."""
+    """All prefixes that the replicas keep, including those of --keep."""
     names: Mapping[bytes, str]
-    """The program of each prefix that is kept for one."""
+    """The name of the known program for which each prefix is kept."""
     notes: Sequence[str]
     """Lines for the preview."""
     left_out: Mapping[str, Sequence[bytes]]
@@ -247,7 +247,8 @@ def _around(
     needed: Collection[bytes], prefixes: tuple[bytes, ...], backup: CheckedBackup
 ) -> tuple[list[bytes], list[bytes]]:
     """Narrower prefixes for the backup's keys below `prefixes`, which cover no `needed` key. Also
-    returns the keys that have none. Unlike edits, prefixes are known to --resume.
+    returns the keys for which there is no such prefix. Unlike edits, prefixes are known to
+    --resume.
     """
     taken = {key[:end] for key in needed for end in range(len(key) + 1)}
     narrower, without = set(), []

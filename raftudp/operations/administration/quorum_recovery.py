@@ -38,7 +38,9 @@ from raftudp.operations.administration.administrative_command import (
 from raftudp.system.marker.content import Marker, MarkerContent, MarkerState
 
 SURVEY_TIMEOUT_S: Final = 2.0
-"""Longer than for other questions: a server that does not answer in time counts as silent."""
+"""The timeout for asking all servers before a recovery. It is longer than for other requests,
+because a server that does not answer in time counts as silent.
+"""
 
 
 class Recovered(NamedTuple):
@@ -47,7 +49,7 @@ class Recovered(NamedTuple):
     cluster: Cluster
     survivor: str
     is_new: bool
-    """Whether this run recovered it, or an earlier one."""
+    """True if this run recovered the cluster, False if an earlier run did."""
     notices: tuple[str, ...]
     """What the user should know, one line each."""
 
@@ -98,7 +100,7 @@ class _Recovery(AdministrativeCommand):
         evidence = self._survey(seen)
         if seen.state is MarkerState.RECOVERING and self._is_under_way(seen, evidence):
             confirm(seen.cluster.cluster_id, self._resume_lines(seen, evidence))
-            if not self._is_under_way(seen, self._survey(seen)):  # that may have taken long
+            if not self._is_under_way(seen, self._survey(seen)):  # confirming can take long
                 raise self._refusal(advice.OTHERS_CAME_BACK)
             return self._finish(seen)
         if seen.state is MarkerState.RECOVERED and self._is_finished(seen, evidence):

@@ -25,7 +25,9 @@ from raftudp.operations.administration.backup_places import (
 from raftudp.operations.administration.comparison import BackupComparison
 
 _PIECE_BYTES: Final = 64 * KIB
-"""Small, so that a slow reader of standard output counts as progress."""
+"""The size of one write to standard output. It is small, so that a slow reader still counts as
+progress.
+"""
 _OTHER_FILE: Final = "Name another file with --save-current FILE."
 _OTHER_DIRECTORY: Final = (
     "Set TMPDIR to a writable directory with room for it. On Kubernetes, use the shell's pod."
@@ -70,7 +72,9 @@ class PresentData:
         self._written: Path | None = None
 
     def fetch(self) -> CheckedBackup | None:
-        """A copy that is valid until the next call. None if a restore has closed the cluster."""
+        """Fetch a copy of the present data, which is valid until the next call. None if a restore
+        has closed the cluster.
+        """
         try:
             return self._fetch()
         except BackupError as error:
@@ -79,7 +83,9 @@ class PresentData:
             raise BackupError(f"The present data can't be read. {error}") from None
 
     def check_place(self, present: CheckedBackup, *, is_resumed: bool) -> None:
-        """Find out before the question whether the data can be saved."""
+        """Check that the present data can be saved, before the administrator is asked to
+        confirm.
+        """
         if isinstance(place := self._place, Path):
             with self._saving():
                 if not place.exists():
@@ -88,7 +94,9 @@ class PresentData:
                     raise _exists(place)
 
     def save(self) -> None:
-        """Save the data as it is now. A file of an interrupted run stays if it has all of it."""
+        """Save the data as it is now. A file of an interrupted run stays if it has all of that
+        data.
+        """
         show = partial(self._settings.show_work, "saving the present data")
         with self._saving():
             if isinstance(place := self._place, StandardOutput):
@@ -108,8 +116,8 @@ class PresentData:
             self._copy.restart()
 
     def discard(self) -> None:
-        """Called when the restore was cancelled. Its file would be in the way of the same
-        command.
+        """Delete the saved file after a cancelled restore. The file would make a repetition of the
+        command fail.
         """
         if self._written is not None:
             with suppress(OSError):

@@ -23,22 +23,28 @@ from raftudp.errors import BackupError
 
 TAG: Final = "raftudp"
 FILE_NAME: Final = "raftudp.backup"
-"""Of the only file in each snapshot."""
+"""The name of the only file in each snapshot."""
 _OURS: Final = ("--tag", TAG, "--path", f"/{FILE_NAME}")
 """Selects the snapshots that are backups. The guide "Restore a lost site" has the same options."""
 TRANSFER_TIMEOUT_S: Final = 6 * 3600.0
-"""A run that hangs must end before the next night's."""
+"""The default timeout of a restic command. A run that hangs must end before the next night's."""
 LOCK_WAIT_S: Final = 35 * 60
-"""The lock of a killed process becomes stale after 30 minutes."""
+"""How long an upload waits for a locked repository. The lock of a killed process becomes stale
+after 30 minutes.
+"""
 _PAUSE_S_MAXIMUM: Final = 60
 _UNLOCK_TIMEOUT_S: Final = 120
 _ERROR_LINES: Final = 8
 _LOCKED: Final = "repository is already locked"
-"""Older versions have neither an exit status for this nor --retry-lock."""
+"""restic's error text for a locked repository. Older versions have neither an exit status for this
+error nor --retry-lock.
+"""
 _INCOMPLETE: Final = re.compile(
     rb'^(could not load snapshot|Ignoring "|unable to remove )', re.MULTILINE
 )
-"""After these warnings, `snapshots`, `forget` and `prune` can end with status 0."""
+"""Matches restic's warnings about skipped files. Despite them, `snapshots`, `forget` and `prune`
+can end with status 0.
+"""
 _STACK_FRAME: Final = re.compile(r"^.*\n\t.*\.(go|s):\d+.*\n?", re.MULTILINE)
 _REQUIRED: Final = (
     ("RESTIC_REPOSITORY", "RESTIC_REPOSITORY_FILE"),
@@ -47,7 +53,7 @@ _REQUIRED: Final = (
 
 
 class UploadedBackup(NamedTuple):
-    """One of our snapshots."""
+    """A restic snapshot that contains a backup of raftudp."""
 
     made_at: datetime
     short_id: str
@@ -127,7 +133,9 @@ def is_latest(backup: Path) -> bool:
 
 
 def delete_old(cluster_id: str, keep: int) -> None:
-    """Keep this cluster's latest backups, and one for each of as many days. Raises BackupError."""
+    """Delete this cluster's backups, except the latest `keep` and one for each of the latest `keep`
+    days with a backup. Raises BackupError.
+    """
     _run(
         *("forget", *_OURS, "--host", cluster_id, "--group-by", "host"),
         *("--keep-last", str(keep), "--keep-daily", str(keep)),
@@ -174,7 +182,9 @@ def _run(
 
 
 def _plain_text(line: str) -> str:
-    """With --json, some of restic's errors are JSON too."""
+    """The message in a line of restic's error output. With --json, some of restic's errors are JSON
+    too.
+    """
     try:
         return str(json.loads(line)["message"])
     except (ValueError, KeyError, TypeError):
@@ -182,6 +192,8 @@ def _plain_text(line: str) -> str:
 
 
 def _without_password(text: str) -> str:
-    """restic prints an address that it can't parse in full, and quotes the wrong part of it."""
+    """Remove passwords from an error message. restic prints an address that it can't parse in full,
+    and quotes the wrong part of it.
+    """
     text = re.sub(r'(invalid (?:port|URL escape)) ".*"', r"\1", text)
     return re.sub(r"(//[^\s:/]*:).*@", r"\1***@", text)

@@ -122,12 +122,14 @@ class Restored(NamedTuple):
     created: CreatedCluster
     facts: BackupFacts
     is_changed: bool
-    """False if the cluster already had this data."""
+    """Whether the restore changed the cluster. False if the cluster already had this data."""
     keys: int
-    """How many were restored."""
+    """The number of keys that were restored."""
     left_out: Sequence[Omission] = ()
     preview: Sequence[str] = ()
-    """Only after a dry run. The other fields then say what a restore would do."""
+    """The lines of the preview, which are set only after a dry run. The other fields then say what
+    a restore would do.
+    """
     next_steps: Sequence[str] = ()
     """What the administrator must do for programs that now wait."""
 

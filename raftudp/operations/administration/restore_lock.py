@@ -22,11 +22,15 @@ from raftudp.operations.administration.administrative_command import CommandSett
 LOCK: Final = "raftudp-restore"
 """The lock that a restore holds."""
 OWN_LOCK_TTL_S: Final = 4.0
-"""Short, because the next run waits so long for a command that was killed."""
+"""The time to live of the lock. It is short, because the next run must wait for the lock of a
+killed command to expire.
+"""
 STALL_S: Final = 10.0
 """A command releases the lock after this time without progress."""
 LOCK_WAIT_S: Final = 1.5 * max(LOCK_TTL_S, STALL_S)
-"""Longer than a blocked restore, or a killed one of any version, keeps the lock."""
+"""How long a command waits for the lock. This is longer than a blocked restore, or a killed one of
+any version, keeps the lock.
+"""
 LATEST_COMMAND: Final = REQUEST_RECORD_PREFIX + b"restore"
 """The key with the ID of the command that took the lock last."""
 _RECORD_TTL_S: Final = 86_400
@@ -43,7 +47,7 @@ def dismiss_command(client: Client, timeout_s: float) -> None:
 
 
 class RestoreLock:
-    """Lets one `restore` command run at a time. A command that makes no progress loses it."""
+    """Lets one `restore` command run at a time. A command that makes no progress loses the lock."""
 
     def __init__(self, client: Client, settings: CommandSettings) -> None:
         self._client = client
@@ -57,7 +61,7 @@ class RestoreLock:
         self._has_ended = threading.Event()
 
     def take(self) -> None:
-        """Take it for the first time. Raises BackupError if another restore keeps it."""
+        """Take the lock for the first time. Raises BackupError if another restore keeps it."""
         timeout_s = self._settings.timeout_s
         self._acquire()
         threading.Thread(target=self._release_if_blocked, daemon=True).start()
@@ -70,7 +74,9 @@ class RestoreLock:
             self._id = own
 
     def note_progress(self) -> None:
-        """Take it again if it was released or lost. Raises Superseded."""
+        """Record progress, and take the lock again if it was released or lost. Raises
+        Superseded.
+        """
         self._progress_s = self._settings.clock()
         if not self._is_held():
             with suppress(ClientError):  # the step itself reports a cluster that does not answer
@@ -90,7 +96,7 @@ class RestoreLock:
 
     @contextmanager
     def computing(self) -> Iterator[None]:
-        """The block counts as progress, however long it takes."""
+        """Count the whole `with` block as progress, however long it takes."""
         self._progress_s = inf
         try:
             yield
@@ -98,10 +104,10 @@ class RestoreLock:
             self._progress_s = self._settings.clock()
 
     def close(self) -> None:
-        """Release it for good."""
+        """Release the lock for good."""
         self._has_ended.set()
         if self._id is not None:
-            with suppress(ClientError):  # it expires
+            with suppress(ClientError):  # the key expires anyway
                 own = {LATEST_COMMAND: self._id}
                 self._client.transact(own, delete=[LATEST_COMMAND], timeout=_CLEANUP_TIMEOUT_S)
         self._release()

@@ -24,7 +24,7 @@ class RestoreOptions(NamedTuple):
     keys_only: bool = False
     """Leave the user's own state machine as it is."""
     leases: LeaseMode | None = None
-    """None if none was chosen."""
+    """The value of --leases; None if the option was not given."""
     kept_prefixes: tuple[bytes, ...] = ()
     resumes: bool = False
     """Only finish an interrupted restore, with its options unless others were chosen."""
@@ -33,7 +33,7 @@ class RestoreOptions(NamedTuple):
 
     @property
     def lease_mode(self) -> LeaseMode:
-        """The chosen one, or the default."""
+        """The chosen mode for leases, or the default."""
         return self.leases or LeaseMode.UNEXPIRED
 
 
@@ -42,7 +42,9 @@ class RestorePlan(NamedTuple):
 
     keeping: Keeping
     elapsed_ms: int
-    """Only leases with a longer time to live are sent."""
+    """The time that counts as elapsed since the backup. Only leases with a longer time to live are
+    sent.
+    """
     changes: BackupComparison
     heading: str
     notes: Sequence[str]
@@ -51,12 +53,14 @@ class RestorePlan(NamedTuple):
 
     @property
     def preview(self) -> list[str]:
-        """All that the administrator should know."""
+        """The lines of the preview: the heading, the changes and the notes."""
         return [self.heading, *self.changes.lines, *self.notes]
 
     @property
     def without_change(self) -> list[str]:
-        """In place of the preview, if the restore has nothing to change."""
+        """The lines that are shown in place of the preview, if the restore has nothing to
+        change.
+        """
         name = self.programs.backup
         if self.changes.keeps_difference:
             heading = f"The cluster differs from {name}, but this restore changes nothing. It must:"
@@ -115,7 +119,7 @@ class RestorePlanner:
         return RestorePlan(keeping, elapsed_ms, changes, self._heading(source), notes, programs)
 
     def check_for_empty_cluster(self) -> None:
-        """Raise the errors of that plan, without the cost of a comparison."""
+        """Raise the errors of the plan for an empty cluster, without the cost of a comparison."""
         facts = self.backup.facts
         self._programs.plan(source_of(facts, b""), _NoData(facts, b""))
 

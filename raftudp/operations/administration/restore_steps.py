@@ -59,13 +59,15 @@ class SendBlocks(NamedTuple):
 
 
 StepCommand: TypeAlias = BeginRestore | SwitchRestore | CancelRestore
-"""Execute it. The result is its `Outcome`."""
+"""A step that is a command for the cluster to execute. The result is the command's `Outcome`."""
 RestoreStep: TypeAlias = (
     StepCommand | FetchPresent | AskToReplace | ShowPreview | SavePresent | SendBlocks
 )
 T = TypeVar("T")
 Procedure: TypeAlias = Generator[RestoreStep, Any, T]
-"""The caller sends the result of each step, or throws its `ClientError`."""
+"""A generator of the steps of a restore. The caller sends the result of each step, or throws its
+`ClientError`.
+"""
 
 
 class RestoreStage(Enum):
@@ -76,11 +78,13 @@ class RestoreStage(Enum):
     """The cluster may have executed `BeginRestore`."""
     READ_ONLY = auto()
     CLOSED = auto()
-    """Reads are refused too."""
+    """The cluster refuses both reads and writes."""
     SWITCHING = auto()
     """The cluster may have executed `SwitchRestore`."""
     CANCELLED = auto()
-    """By this command. The cluster has its earlier data, and accepts writes."""
+    """This command has cancelled the restore. The cluster has its earlier data, and accepts
+    writes.
+    """
     TAKEN_OVER = auto()
     """Another command has cancelled or replaced this restore."""
     RESTORED = auto()
@@ -90,7 +94,7 @@ class RestoreSteps:
     """The steps of one restore. The caller holds the lock of restores."""
 
     plan: RestorePlan
-    """The latest one. It exists from the first preview or `BeginRestore` on."""
+    """The latest plan. It exists from the first preview or `BeginRestore` on."""
 
     def __init__(
         self,
@@ -137,7 +141,8 @@ class RestoreSteps:
 
     def _begin_if_empty(self, present: CheckedBackup | None) -> Procedure[bool]:
         """Begin the restore if the cluster has no data, and return whether it began."""
-        # It looks first, because even a refused Begin raises the feature level for good.
+        # The present data is checked first, because even a refused Begin raises the feature level
+        # for good.
         source = self._command.source
         if present is None:
             self.stage = RestoreStage.CLOSED
@@ -201,7 +206,7 @@ class RestoreSteps:
 
     def _save(self) -> Procedure[None]:
         """Save the present data."""
-        # After Begin, so that it has every write that the switch replaces.
+        # This step follows Begin, so that the copy has every write that the switch replaces.
         yield SavePresent()
 
     def _begin(self, *, expects_empty: bool) -> Procedure[bool]:

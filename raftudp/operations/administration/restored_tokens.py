@@ -40,7 +40,7 @@ class TokenChanges:
         self.deleted: Final[list[bytes]] = []
 
     def lines(self, *, is_in_use: bool) -> list[str]:
-        """Their part of the preview. `is_in_use`: the cluster has keys."""
+        """The preview's lines about tokens. `is_in_use`: the cluster has keys."""
         kinds = (
             ("add", self.added, "It can sign in again." * is_in_use),
             ("change", self.changed, "It gets its earlier password and rights."),
@@ -59,7 +59,7 @@ class TokenChanges:
 
 
 def names_in(keys: Sequence[bytes], prefix: bytes) -> str:
-    """What follows the prefix in the first keys."""
+    """List the first keys without their prefix, and count the rest, for a message."""
     names = ", ".join(shown_key(key.removeprefix(prefix)) for key in keys[:GROUPS_SHOWN])
     return names + f", and {len(keys) - GROUPS_SHOWN} more" * (len(keys) > GROUPS_SHOWN)
 

@@ -11,7 +11,9 @@ from raftudp.core.store.keys.intervals import prefix_end
 from raftudp.operations.administration.backup_file import shown_key
 
 CANDIDATES_MAXIMUM: Final = 2_000
-"""For each prefix. Keys without a slash could otherwise give a million."""
+"""The limit for the candidate suggestions that are collected for each prefix. Keys without a slash
+could otherwise give a million.
+"""
 _CANDIDATES_PER_SECTION: Final = 100
 _SIMILARITY_MINIMUM: Final = 0.75
 
@@ -23,13 +25,16 @@ class UnusedPrefixes:
         self._candidates: dict[bytes, set[bytes]] = {one: set() for one in prefixes}
 
     def see(self, keys: Sequence[bytes]) -> None:
-        """Look at some sorted keys."""
+        """Drop the prefixes that match one of these sorted keys. Collect suggestions for the
+        rest.
+        """
         for prefix, candidates in [*self._candidates.items()]:
             at = bisect_left(keys, prefix)
             if at < len(keys) and keys[at].startswith(prefix):
                 del self._candidates[prefix]
                 continue
-            # The usual mistakes, a late letter or the first slash, are found among any number.
+            # The usual mistakes, a late letter or the first slash, are found among any number of
+            # keys.
             for variant in (prefix, b"/" + prefix, prefix.lstrip(b"/")):
                 at = bisect_left(keys, variant)
                 candidates.update(_cut_like(prefix, key) for key in keys[max(0, at - 1) : at + 1])
@@ -40,7 +45,7 @@ class UnusedPrefixes:
                     at = bisect_left(keys, prefix_end(candidate))
 
     def warnings(self) -> list[str]:
-        """One line for each prefix."""
+        """One warning for each prefix that has matched no key."""
         lines = []
         for prefix, candidates in self._candidates.items():
             shown, others = shown_key(prefix), [*map(shown_key, candidates)]

@@ -14,13 +14,17 @@ from itertools import accumulate
 from typing import Final, NamedTuple
 
 SIGNIFICANT_BITS: Final = 11
-"""A stored time is at most 1/1,024 below the measured one."""
+"""The number of leading bits of a latency that are stored. A stored time is at most 1/1,024 below
+the measured one.
+"""
 STEPS_PER_DECADE: Final = (1, 2, 3, 5, 7)
 """The histogram's bars begin at 1, 2, 3, 5, 7, 10, 20, ... microseconds."""
 DECADES: Final = 9
 EDGES_US: Final = (0, *(step * 10**power for power in range(DECADES) for step in STEPS_PER_DECADE))
 BARS_MAXIMUM: Final = 14
-"""More bars would not fit on the screen beside those of other levels."""
+"""The largest number of bars in a histogram. More bars would not fit on the screen beside those of
+other levels.
+"""
 
 
 class Bar(NamedTuple):
@@ -28,7 +32,7 @@ class Bar(NamedTuple):
 
     from_us: int
     below_us: int | None
-    """None if there is no upper limit."""
+    """The exclusive upper limit of the bar; None if it has none."""
     operations: int
 
 

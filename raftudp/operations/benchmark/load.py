@@ -39,7 +39,9 @@ OTHER_DESCRIPTORS: Final = 64
 
 ALL_CLIENTS: Final = slice(None)
 OPENED_AT_A_TIME: Final = 64
-"""Sessions that are opened together. Each one begins by asking several servers for the leader."""
+"""The number of sessions that are opened together. Each one begins by asking several servers for
+the leader.
+"""
 
 
 @dataclass(slots=True)
@@ -48,8 +50,8 @@ class Tally:
 
     latencies: Latencies = field(default_factory=Latencies)
     done: int = 0
-    """Successful operations that ended before the level's time was over. Later ones count only for
-    the latencies.
+    """The number of successful operations that ended before the level's time was over. Later ones
+    count only for the latencies.
     """
     errors: Counter[str] = field(default_factory=Counter)
     """The number of failed operations, by type of error."""
@@ -63,7 +65,7 @@ class Level:
 
     clients: int
     outstanding: int
-    """The operations at a time of all clients together."""
+    """The number of concurrent operations of all clients together."""
     writes: Tally = field(default_factory=Tally)
     reads: Tally = field(default_factory=Tally)
     began_us: int = 0
@@ -92,7 +94,7 @@ class _Client:
         self.idle = 0
         """How many more operations can be submitted now."""
         self.failed = 0
-        """How many more can be submitted at the next sweep, because as many have failed."""
+        """The number of failed operations, which are replaced at the next sweep."""
         self.due_us: int | None = None
         """When the session must be called, if no datagram arrives."""
 

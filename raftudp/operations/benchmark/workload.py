@@ -12,12 +12,12 @@ from raftudp.core.store.commands import Put
 from raftudp.errors import ConfigurationError
 
 KEY_PREFIX: Final = b"benchmark-"
-"""The benchmark's keys begin with this, so users' keys are not changed. Short keys have only a part
-of it.
+"""The prefix of the benchmark's keys, which keeps them apart from users' keys. Short keys have only
+a part of the prefix.
 """
 KEYS_DEFAULT: Final = 10_000
 CHOICES: Final = 8_192
-"""The choices between write and read are made in advance, and repeated after so many."""
+"""The number of choices between write and read that are made in advance, and then repeated."""
 
 LoadOperation: TypeAlias = Put | Get
 
@@ -28,12 +28,14 @@ class Workload(NamedTuple):
     key_bytes: int
     value_bytes: int
     read_share: float
-    """From 0 (only writes) to 1 (only reads)."""
+    """The share of reads, from 0 (only writes) to 1 (only reads)."""
     keys: int
     """The number of different keys. They are used in random order."""
 
     def check(self) -> None:
-        """Raise ConfigurationError if there are fewer different keys of this length."""
+        """Raise ConfigurationError if there are fewer than `keys` different keys of `key_bytes`
+        digits.
+        """
         if self.keys > 10**self.key_bytes:
             raise ConfigurationError(
                 f"there are no {self.keys:,} different keys of {self.key_bytes} bytes; "

@@ -226,7 +226,7 @@ class LocalCluster:
         names: Iterable[str],
         timeout_s: float = _QUESTION_TIMEOUT_S,
     ) -> dict[str, StatusAnswer]:
-        """The status of those that answer."""
+        """Ask the named replicas for their status, and return the answers by name."""
         addresses = {self.addresses[name]: name for name in names}
         outcomes = client.ask_status(list(addresses), timeout=timeout_s)
         return {

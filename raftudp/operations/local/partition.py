@@ -29,9 +29,9 @@ builds of Python have no `os.pidfd_open`.
 """
 _SO_ATTACH_FILTER: Final = 26
 _SO_DETACH_FILTER: Final = 27
-"""`<asm-generic/socket.h>`"""
+"""The socket options for filters, from `<asm-generic/socket.h>`."""
 _LOAD_SENDER_PORT: Final = (0x28, 0, 0, 0)
-"""The first two bytes of a UDP datagram are the sender's port."""
+"""The filter instruction that loads the sender's port: the first two bytes of a UDP datagram."""
 _IF_EQUAL: Final = 0x15
 _RETURN: Final = 0x06
 _ALL_BYTES: Final = 0xFFFF_FFFF
@@ -45,7 +45,9 @@ class Partition:
     def __init__(self, ports: Mapping[str, int]) -> None:
         self._ports = ports
         self._group_of: dict[str, int] = {}
-        """Replicas without an entry form a group of their own. Empty: there is no partition."""
+        """The group number of each replica, by name. Replicas without an entry form a group of
+        their own. Empty: there is no partition.
+        """
 
     def change(
         self, groups: Sequence[Iterable[str]], running: Mapping[str, subprocess.Popen[bytes]]

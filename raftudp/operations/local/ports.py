@@ -10,8 +10,8 @@ from raftudp.errors import ConfigurationError, RaftudpError
 
 HOST: Final = "127.0.0.1"
 _FREE_PORTS: Final = range(10_000, 30_000)
-"""Below the ports that systems give to clients. Otherwise a client could get the port of a replica
-that is not running.
+"""The range from which ports are chosen. It is below the ports that systems give to clients.
+Otherwise a client could get the port of a replica that is not running.
 """
 
 
@@ -23,7 +23,7 @@ class ReservedPorts:
     """
 
     def __init__(self, count: int) -> None:
-        """Raises RaftudpError if there are not enough free ports."""
+        """Reserve `count` ports. Raises RaftudpError if there are not enough free ports."""
         self._sockets: list[socket.socket] = []
         self.ports: list[int] = []
         for port in (random.choice(_FREE_PORTS) for _ in _FREE_PORTS):  # noqa: S311  # no secret

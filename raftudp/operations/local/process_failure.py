@@ -19,13 +19,13 @@ class ProcessFailure(NamedTuple):
     """How a process ended by itself or by a signal, and why."""
 
     exit_status: int
-    """A negative status is the number of a signal."""
+    """The exit status of the process. A negative status is the number of a signal."""
     reason: str
     """The error that ended the process. Empty if it printed none."""
 
     @property
     def text(self) -> str:
-        """All that is known, as a sentence without a subject and a full stop."""
+        """How and why the process ended, as a sentence without a subject and a full stop."""
         how = how_ended(self.exit_status)
         return f"{how}: {self.reason.removesuffix('.')}" if self.reason else how
 
@@ -67,7 +67,7 @@ def end_of(log_file: Path) -> str:
 
 
 def _event(line: str) -> dict[str, object] | None:
-    """A log line. None if this is other output of a process that fails."""
+    """Parse a log line. None if the line is other output of a process that fails."""
     try:
         event = json.loads(line)
     except (ValueError, RecursionError):

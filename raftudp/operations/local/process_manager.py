@@ -62,7 +62,7 @@ class ProcessManager:
         servers = list(self._cluster.addresses.items())
         marker = FileMarker(self._cluster.marker_file)
         settings = self._settings(progress)
-        with self._cluster.client() as client:  # the other one expects the lost cluster
+        with self._cluster.client() as client:  # `self._client` expects the lost cluster
             before = marker.read()
             answers = [report.answer for report in client.status()]
             if before is None or any(answer and answer.cluster for answer in answers):

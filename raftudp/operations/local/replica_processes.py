@@ -48,7 +48,7 @@ class LocalReplica(NamedTuple):
 
     @property
     def address(self) -> str:
-        """The `host:port` on which it listens."""
+        """The `host:port` on which the replica listens."""
         return f"{HOST}:{self.port}"
 
 
@@ -76,7 +76,7 @@ class ReplicaProcesses:
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
         self._paused: set[str] = set()
         self._killed: set[str] = set()
-        """Their processes were ended by `kill`, which is no failure."""
+        """The replicas whose processes were ended by `kill`, which is no failure."""
         self._partition = Partition({replica.name: replica.port for replica in self.replicas})
         self._thread = ThreadPoolExecutor(1, "raftudp-replicas")
 
@@ -110,7 +110,7 @@ class ReplicaProcesses:
         raise ConfigurationError(f"there is no replica {name!r}; use one of {names}")
 
     def _call(self, work: Callable[[], None]) -> None:
-        """Run this on the thread that starts processes. Ctrl-C interrupts only the caller, so no
+        """Run `work` on the thread that starts processes. Ctrl-C interrupts only the caller, so no
         process is started and then not known.
         """
         self._thread.submit(work).result()
@@ -205,7 +205,9 @@ class ReplicaProcesses:
         return [str(folder) for each in data for folder in kept_directory.set_aside_folders(each)]
 
     def is_running(self, name: str) -> bool:
-        """Whether it was started and has not ended. Unlike in `running`, a paused one counts."""
+        """Whether a replica was started and has not ended. Unlike in `running`, a paused one
+        counts.
+        """
         process = self._processes.get(name)
         return process is not None and process.poll() is None
 

@@ -35,7 +35,7 @@ GATEWAY_UNITS: Final = {"http": "raftudp-http.service", ETCD: "raftudp-etcd.serv
 ETCD_PORT: Final = 2379
 TOKEN_BYTES: Final = 32
 SECRET_MODE: Final = 0o640
-"""For root, and the group of the services."""
+"""The mode of secret files: only root and the group of the services can read them."""
 _EVERYWHERE: Final = "::"
 _ETCD_HINTS: Final = f"""\
 # After a change of this file: systemctl restart raftudp-etcd
@@ -58,7 +58,7 @@ class MachineSettings(NamedTuple):
 
     name: str
     servers: Mapping[str, str]
-    """`host:port` by name."""
+    """The `host:port` of each server, by name."""
     programs: Path
     """The directory of the program `raftudp`."""
     key: str | None = None
@@ -70,7 +70,7 @@ class MachineSettings(NamedTuple):
     has_backups: bool = False
     has_etcd: bool = False
     etcd_port: int | None = None
-    """None: the one that the machine has."""
+    """The port of the etcd gateway. None keeps the machine's present port, or uses `ETCD_PORT`."""
     restic: str | None = None
     """The text of restic's settings. None: those that the machine has, if any."""
 
@@ -179,7 +179,7 @@ def _key(root: Path, wanted: MachineSettings) -> str:
             f" --key-file with a copy of its /{KEY}"
         )
     texts = [text for text in (present, wanted.key) if text] or [new_key_text()]
-    # The application key stands for the keys, however the file is written.
+    # Comparing the derived application keys ignores differences in how the files are written.
     if len({KeyRing.parse(text).application_text() for text in texts}) > 1:
         raise ConfigurationError(
             f"/{KEY} has another key than --key-file. To keep it, leave out --key-file. If it is"
@@ -189,7 +189,9 @@ def _key(root: Path, wanted: MachineSettings) -> str:
 
 
 def _restic_settings(text: str) -> str:
-    """The text in the form that systemd reads. Errors quote no line, because it may be a secret."""
+    """Convert restic's settings to the form that systemd reads. Errors quote no line, because it
+    may be a secret.
+    """
     lines = [line.strip().removeprefix("export ") for line in text.splitlines()]
     variables = {}
     for number, line in enumerate(lines, 1):

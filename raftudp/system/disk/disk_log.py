@@ -108,7 +108,7 @@ class DiskLog:
     # ---- writing
 
     def fits(self, writings: Sequence[Writing]) -> bool:
-        """Whether these can be made durable with one write and one sync."""
+        """Whether these writings can be made durable with one write and one sync."""
         size_bytes = 0
         for writing in writings:
             if writing.installed is not None or writing.cluster or writing.level > self._level:

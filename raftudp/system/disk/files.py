@@ -107,7 +107,7 @@ class RealFile:
             offset, rest = offset + written, rest[written:]
 
     def reserve(self, size_bytes: int) -> bool:
-        # `posix_fallocate`, which some systems and file systems lack.
+        # Some systems and file systems lack `posix_fallocate`.
         if not IS_LINUX:
             return False
         try:
@@ -199,6 +199,8 @@ class ReadOnlyFiles(RealFiles):
 
 
 def number_in_name(name: str, prefix: str, digits_count: int) -> int | None:
-    """The number in a name that is `prefix` and so many digits. None for 0 and for other names."""
+    """The number in a name that is `prefix` and `digits_count` digits. None for 0 and for other
+    names.
+    """
     found = re.fullmatch(f"{prefix}([0-9]{{{digits_count}}})", name)
     return (int(found[1]) or None) if found else None

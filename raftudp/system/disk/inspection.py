@@ -46,7 +46,7 @@ class SegmentFacts(NamedTuple):
     name: str
     size_bytes: int
     header: Header | None
-    """None if it can't be read."""
+    """The segment's header; None if the segment can't be read."""
     records: int = 0
     first_index: Index | None = None
     """The index of the first entry in the segment; None if there are no entries."""
@@ -217,7 +217,7 @@ def _entries_of(records: list[Record]) -> tuple[Index | None, Index | None, Term
 
 
 def _inspect_snapshot(files: Files, index: Index) -> tuple[SnapshotFacts, int]:
-    """The facts, and the feature level; 0 if the snapshot is damaged."""
+    """The facts about a snapshot, and its feature level, which is 0 if the snapshot is damaged."""
     file = files.open(snapshot_name(index))
     size_bytes = file.size()
     file.close()

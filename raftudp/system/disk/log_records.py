@@ -47,7 +47,9 @@ _FIELDS: Final = struct.Struct(">IBQ")
 _CHECKS: Final = struct.Struct(">II")
 HEAD_BYTES: Final = _FIELDS.size + _CHECKS.size
 _ENTRIES_BYTES_MAXIMUM: Final = DISK_RECORD_BYTES_MAXIMUM - KIB // 2
-"""The entries of one record. The rest is for its other fields."""
+"""The largest total size of the entries in one record. The rest of a record is for its other
+fields.
+"""
 
 
 class RecordType(IntEnum):

@@ -33,7 +33,7 @@ class Manifest(NamedTuple):
     server: str
     """The name of the replica to which the directory belongs."""
     newest_segment: int = 0
-    """0 while the log is empty."""
+    """The number of the newest segment; 0 while the log is empty."""
     level: int = 0
     """The highest feature level that the log ever had."""
 

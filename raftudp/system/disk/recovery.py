@@ -69,7 +69,7 @@ class Recovery:
     log: DiskLog
     """The log, ready for new records."""
     instance: StoredInstance | None = None
-    """None if the replica must start empty."""
+    """The instance that continues; None if the replica must start empty."""
     damage: str | None = None
     """Why all files were set aside; None if they were not."""
     set_aside: str | None = None

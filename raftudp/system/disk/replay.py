@@ -21,7 +21,9 @@ from raftudp.system.disk.without_machine import KeysDecoder, for_keys_only
 
 
 class Replay:
-    """Call `load` with each slice of the snapshot, and then `finish`. Both raise MachineError."""
+    """Replays a snapshot and its log. Call `load` with each slice of the snapshot, and then
+    `finish`. Both raise MachineError.
+    """
 
     def __init__(
         self, entries: Sequence[Entry], machine: MachineRunner | None, *, keys_only: bool

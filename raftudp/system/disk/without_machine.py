@@ -30,7 +30,7 @@ class KeysDecoder:
     """Leaves out the machine's commands, and its part in restores."""
 
     def __init__(self, entries: Iterable[Entry]) -> None:
-        """`entries`: all that will be decoded."""
+        """Find the outcomes of the restores in `entries`, which are all that will be decoded."""
         self._begins: dict[int, BeginRestore] = {}
         """The latest attempt of each restore, by its ID."""
         self._with_blocks: set[int] = set()

@@ -39,11 +39,13 @@ from raftudp.system.disk.snapshot_file import SnapshotWriter
 
 DiskJob: TypeAlias = Callable[[], None]
 RECENT_WRITE_US: Final = 30_000_000
-"""An older write says nothing about the present speed of the disk."""
+"""How long a write counts as recent. An older write says nothing about the present speed of the
+disk.
+"""
 SLOW_WRITE_US: Final = 250_000
 SLOW_WRITES_US_MINIMUM: Final = 1_000_000
-"""Recent slow writes are reported if they took this long together. A good disk also has a slow
-write now and then.
+"""The total duration from which recent slow writes are reported. A good disk also has a slow write
+now and then.
 """
 
 
@@ -116,7 +118,7 @@ class LogWorker(Worker):
         self.latest_write_us = 0
         """How long the latest write to the log took."""
         self.written_us = 0
-        """When it ended."""
+        """When the latest write to the log ended."""
         self.writing_since_us = 0
         """When the write in progress began; 0 if there is none."""
         self.slow_writes: tuple[tuple[int, int], ...] = ()
@@ -143,8 +145,8 @@ class LogWorker(Worker):
         super().end()
 
     def take_direct_write(self) -> DiskJob | None:
-        """The call that makes the kept writes durable, if there are any. It must be made. Other
-        threads may add jobs during it.
+        """The call that makes the kept writes durable, if there are any. The caller must make this
+        call. Other threads may add jobs while it runs.
         """
         if not self._direct:
             return None
@@ -245,7 +247,7 @@ class SnapshotFileStream:
 
     @property
     def given_bytes(self) -> int:
-        """The number of bytes so far."""
+        """The number of bytes that were passed to `write` so far."""
         return self._given_bytes
 
     @property
@@ -308,7 +310,9 @@ class DiskWriter:
         self._snapshots = Worker("snapshot-writer", wake)
         self._writer = LogWorker(log, wake, writes_all=not may_block_loop)
         self.write: Callable[[Writing], None] = self._writer.put
-        """Make this durable after all earlier writes. `take_durable` reports it."""
+        """Make a `Writing` durable after all earlier ones. `take_durable` reports when it is
+        durable.
+        """
         self.measure_wait_us = self._writer.measure_wait_us
         """How far the disk is behind. Call this several times a second."""
         self.take_direct_write = self._writer.take_direct_write

@@ -33,7 +33,7 @@ DELETED: Final = "DELETED"
 """The type of the last change of an object that was deleted."""
 _ERROR: Final = "ERROR"
 _TCP_KEEPIDLE: Final[int] = getattr(socket, "TCP_KEEPIDLE", 0x10)
-"""macOS has it as TCP_KEEPALIVE."""
+"""The socket option for the idle time before the first keepalive. macOS calls it TCP_KEEPALIVE."""
 _KEEPALIVE_OPTIONS: Final = (
     (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),
     (socket.IPPROTO_TCP, _TCP_KEEPIDLE, 30),

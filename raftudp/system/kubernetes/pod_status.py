@@ -14,14 +14,18 @@ from raftudp.system.kubernetes.api import Object
 
 CONTAINER: Final = "servidor"
 RECENT_RESTART_S: Final = 300
-"""A restart is reported for so long."""
+"""How long a restart of a container is reported."""
 MESSAGE_MAXIMUM: Final = 600
-"""The message of a container that has ended can be its log. Only the end is quoted."""
+"""The largest number of characters that are quoted from a message. The message of a container that
+has ended can be its log, so only the end is quoted.
+"""
 _KILLED: Final = 128 + signal.SIGKILL
 _TEXT_ERROR: Final = re.compile(r"  ERROR: (.*(?:\n    .*)*)$")
-"""With `--log-format text`."""
+"""Matches the error at the end of a log that was written with `--log-format text`."""
 _SUMMARIES: Final = {None, "ContainersNotReady", "ContainersNotInitialized"}
-"""Conditions with these reasons add nothing to the states of the containers."""
+"""The reasons of conditions that are not quoted, because they add nothing to the states of the
+containers.
+"""
 
 
 def is_running(pod: Object) -> bool:

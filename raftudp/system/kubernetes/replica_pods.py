@@ -17,7 +17,9 @@ from raftudp.system.kubernetes.api import KubernetesApi, Object, object_path
 from raftudp.system.kubernetes.pod_names import set_and_ordinal
 
 REVISION_LABEL: Final = "controller-revision-hash"
-"""Kubernetes sets it on each pod of a StatefulSet: the revision from which the pod was made."""
+"""The label that Kubernetes sets on each pod of a StatefulSet. It names the revision from which the
+pod was made.
+"""
 
 
 def read_stateful_set(api: KubernetesApi, namespace: str, name: str) -> Object | None:
@@ -26,7 +28,7 @@ def read_stateful_set(api: KubernetesApi, namespace: str, name: str) -> Object |
 
 
 def pods_with_key(api: KubernetesApi, namespace: str, names: Iterable[str]) -> list[str]:
-    """The pods whose containers run now, which they can't without the key."""
+    """The pods that must have the key, because their containers run now."""
     found = ((name, api.read(object_path("api/v1", namespace, "pods", name))) for name in names)
     return [name for name, pod in found if pod is not None and pod_status.is_running(pod)]
 
@@ -39,9 +41,11 @@ class StuckPod(NamedTuple):
     path: str = ""
     found: Object | None = None
     is_waiting: bool = False
-    """It exists and is not ending, but its container does not run."""
+    """Whether the pod exists and is not ending, but its container does not run."""
     is_outdated: bool = False
-    """It waits, and its StatefulSet was changed since. Kubernetes may never replace it."""
+    """Whether the pod waits, and is of an older revision of its StatefulSet. Kubernetes may never
+    replace such a pod.
+    """
     has_failed: bool = False
     started_ago_s: float | None = None
 

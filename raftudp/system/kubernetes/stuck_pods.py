@@ -11,8 +11,8 @@ from raftudp.system.kubernetes.replica_pods import remove_stuck
 
 
 def replace_stuck_pods(place: str | None) -> Callable[[Collection[str]], Sequence[str]]:
-    """Deletes those pods that prevent a rollout (`replica_pods.remove_stuck`), if the marker file
-    is a ConfigMap. It is only a help: an error of the API server is ignored.
+    """Return a function that deletes the pods that prevent a rollout (`replica_pods.remove_stuck`),
+    if the marker file is a ConfigMap. It is only a help: an error of the API server is ignored.
     """
     namespace, api = namespace_of(place), KubernetesApi.of_this_pod()
 

@@ -58,7 +58,7 @@ class ConfigMapMarker:
             return self._api.replace(self._path, self._owned(_with(found, content), content))
 
     def replace(self, expected: MarkerContent, content: MarkerContent) -> bool:
-        """Change it if the content is `expected` and is not changed at the same time."""
+        """Change the marker if the content is `expected` and is not changed at the same time."""
         with self._explaining():
             found = self._api.read(self._path)
             if found is None or self._content(found) != expected:
@@ -107,7 +107,7 @@ class ConfigMapMarker:
     def _content(self, found: Object | None) -> MarkerContent | None:
         if found is None:
             return None
-        # `kubectl create configmap --from-file` puts a file that is not UTF-8 there.
+        # `kubectl create configmap --from-file` puts a file that is not UTF-8 in `binaryData`.
         encoded = (found.get("binaryData") or {}).get(DATA_KEY)
         if encoded is not None:
             return content_read(base64.b64decode(encoded), self)
@@ -125,6 +125,6 @@ class ConfigMapMarker:
 def _with(found: Object, content: MarkerContent) -> Object:
     """A copy of the ConfigMap with another marker."""
     changed = {**found, "data": {**(found.get("data") or {}), DATA_KEY: content_to_json(content)}}
-    if binary := found.get("binaryData"):  # a key can be only in one of both
+    if binary := found.get("binaryData"):  # a key can't be in both `data` and `binaryData`
         changed["binaryData"] = {key: value for key, value in binary.items() if key != DATA_KEY}
     return changed

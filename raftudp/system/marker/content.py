@@ -27,7 +27,7 @@ class MarkerState(Enum):
     RECOVERING = "recovering"
     """A surviving server is to start the epoch. Until it has, other copies of the data are kept."""
     RECOVERED = "recovered"
-    """It has started the epoch: data of older epochs is obsolete."""
+    """The surviving server has started the epoch: data of older epochs is obsolete."""
 
 
 class MarkerContent(NamedTuple):
@@ -62,10 +62,10 @@ class Marker(Protocol):
         """The content; None if the file does not exist."""
 
     def create(self, content: MarkerContent) -> bool:
-        """Create it durably; False if it exists already, which changes nothing."""
+        """Create the marker file durably; False if it exists already, which changes nothing."""
 
     def replace(self, expected: MarkerContent, content: MarkerContent) -> bool:
-        """Change it durably if the content is `expected`; else return False."""
+        """Change the marker file durably if the content is `expected`; else return False."""
 
 
 def content_to_json(content: MarkerContent) -> str:

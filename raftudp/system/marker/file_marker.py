@@ -17,7 +17,9 @@ from raftudp.system.disk.durability import sync
 from raftudp.system.marker.content import MarkerContent, content_read, content_to_json
 
 NEW_MODE: Final = 0o644
-"""The file has no secret, and the replicas may run as another user than `init`."""
+"""The mode of a new marker file, which all users can read. The file has no secret, and the replicas
+may run as another user than `init`.
+"""
 
 
 class FileMarker:

@@ -18,8 +18,8 @@ from raftudp.limits import ADDRESS_BYTES_MAXIMUM, MEMBERS_MAXIMUM, NAME_BYTES_MA
 from raftudp.system.network.udp import SocketAddress
 
 SILENCE_US: Final = 2_000_000
-"""If a peer was not heard for this long, its name is resolved again, and again after each such
-time.
+"""The time of silence after which a peer's name is resolved again. The look-up is repeated at this
+interval while the peer stays silent.
 """
 REFRESH_US: Final = 1_000_000
 """How often to check for silent peers."""
@@ -237,7 +237,9 @@ class AddressBook:
         self._places: dict[str, _Place] = {}
         self._sources: OrderedDict[ServerId, tuple[SocketAddress, int]] = OrderedDict()
         self.answers: deque[tuple[str, str, list[SocketAddress]]] = deque()
-        """Written by resolver threads (adding to a deque is thread-safe), read by `refresh`."""
+        """The results of look-ups: name, `host:port` and addresses. Written by resolver threads
+        (adding to a deque is thread-safe), read by `refresh`.
+        """
         self._refreshed_us = 0
 
     def learn(self, servers: Iterable[tuple[str, str]], now_us: int) -> None:

@@ -32,7 +32,9 @@ RESOLVE_TIMEOUT_S: Final = 5.0
 
 _SIOCGIFCONF: Final = 0x8912
 _REQUEST_BYTES: Final = 16 + struct.calcsize("LLHBBB3x")
-"""`struct ifreq`: the interface's name, then a union whose largest member is `struct ifmap`."""
+"""The size of `struct ifreq`: the interface's name, then a union whose largest member is
+`struct ifmap`.
+"""
 _REQUESTS_MAXIMUM: Final = 1_024
 
 

@@ -19,41 +19,45 @@ from raftudp.limits import BODY_BYTES_MINIMUM, DATAGRAM_BYTES_MINIMUM, PATHS_MAX
 from raftudp.system.network.udp import Datagram, UdpSocket
 
 SMALL_PROBE_BYTES: Final = 512
-"""Every path carries this much (RFC 791: 576 bytes with their headers)."""
+"""The size of the small probe that ends each round. Every path carries this much (RFC 791: 576
+bytes with their headers).
+"""
 WORTHWHILE_BYTES: Final = 8_000
-"""A path is measured when large datagrams with so many bytes in all were sent on it."""
+"""The total size of large datagrams that must be sent on a path before the path is measured."""
 SIZES_PER_ROUND: Final = 7
 ATTEMPTS: Final = 6
-"""A size is too large if it is lost in this many rounds whose small probe arrives. Random losses
-alone rarely cause that.
+"""The number of rounds in which a size must be lost, although the small probe arrives, to count as
+too large. Random losses alone rarely cause that.
 """
 REORDERING_US: Final = 10_000
 """How long a round of a search waits for the larger probes after its small one."""
 ATTEMPT_INTERVAL_US: Final = 100_000
-"""Like `REORDERING_US`, for the size in use. A queue that is full for a moment must not lose all
-attempts.
+"""How long a round that checks the size in use waits after its small probe has arrived. A queue
+that is full for a moment must not lose all attempts.
 """
 TIMEOUT_US_MINIMUM: Final = 250_000
 TIMEOUT_US_MAXIMUM: Final = 4_000_000
 CHECK_INTERVAL_US: Final = 2_000_000
-"""How often the size is checked while it is used."""
+"""How often a path's datagram size is checked while it is used."""
 RAISE_INTERVAL_US: Final = 30_000_000
 """How often a check also tries a larger size."""
 ROUNDS_PER_CALL_MAXIMUM: Final = 8
-"""So many clients get probes in one iteration of the event loop."""
+"""The largest number of receivers that get probes in one iteration of the event loop."""
 
 _SIZES: Final = 1 << 16
-"""The number of a probe is `PROBE + round * _SIZES + size`."""
+"""The factor that packs a round and a size into one number. The number of a probe is
+`PROBE + round * _SIZES + size`.
+"""
 _LENGTH_BYTES: Final = 2
-"""A byte string of 256 to 65,535 bytes has a CBOR header that is longer by this than that of an
-empty one.
+"""The extra bytes in the CBOR header of a byte string of 256 to 65,535 bytes, compared with the
+header of an empty one.
 """
 
 ReceiverT = TypeVar("ReceiverT", bound=Hashable)
 
 
 class SizeSearch:
-    """The size for one path. It has no I/O.
+    """The search for the datagram size of one path. It has no I/O.
 
     Probes are sent in rounds. Each round ends with a small probe. If that is lost too, the receiver
     or the network has a problem that does not depend on the size, and the round does not count.
@@ -61,15 +65,17 @@ class SizeSearch:
 
     def __init__(self) -> None:
         self.datagram_bytes = DATAGRAM_BYTES_MINIMUM
-        """The size to use."""
+        """The datagram size to use on this path."""
         self.is_settled = False
         """Whether the search has ended. Rounds then only check its result."""
         self._passed_bytes = SMALL_PROBE_BYTES
         """The largest size that is known to pass."""
         self._lost_bytes: int | None = None
-        """The smallest size above that which was lost. It may have been a random loss."""
+        """The smallest size above `_passed_bytes` that was lost. It may have been a random loss."""
         self._losses = 0
-        """In how many rounds in a row that size was lost, or the size in use if it is settled."""
+        """The number of consecutive rounds that lost `_lost_bytes`, or the size in use once the
+        search is settled.
+        """
         self._route_bytes = 0
         self._round = self._first_valid_round = 0
         self._unanswered: list[int] = []
@@ -101,7 +107,7 @@ class SizeSearch:
         if lost is None or lost > route_bytes:
             self._unanswered = [route_bytes]
         else:
-            # The lost size is one of them, so that a random loss costs only one round.
+            # The lost size is probed again, so that a random loss costs only one round.
             steps = range(SIZES_PER_ROUND)
             between = {lost - (lost - passed) * step // len(steps) for step in steps}
             self._unanswered = sorted(between, reverse=True)
@@ -180,7 +186,7 @@ class PathSize(NamedTuple):
 
     datagram_bytes: int
     is_settled: bool
-    """False while a search may still change it."""
+    """Whether the search has ended. Until then, the size may still change."""
 
 
 class Paths(Generic[ReceiverT]):
@@ -204,9 +210,11 @@ class Paths(Generic[ReceiverT]):
         self._encrypt = encrypt
         self._on_deadline = on_deadline
         self._paths: OrderedDict[ReceiverT, _Path] = OrderedDict()
-        """The one whose latest round is oldest comes first."""
+        """The paths, by receiver. The path whose latest round is oldest comes first."""
         self._timers: list[tuple[int, int, ReceiverT]] = []
-        """A heap. Entries with another time than the path's `due_us` are stale."""
+        """A heap of the times at which paths are due. Entries with another time than the path's
+        `due_us` are stale.
+        """
         self._numbers = count(1)
         self.next_deadline_us = NEVER
         """When `send_probes` must be called."""

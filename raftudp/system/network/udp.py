@@ -83,7 +83,7 @@ GSO_REFUSED_ERRORS: Final = frozenset(
 size.
 """
 GSO_REFUSALS_MAXIMUM: Final = 1_024
-"""The limit for peers whose refusal is remembered."""
+"""The largest number of peers for which a refusal of GSO is remembered."""
 IP_MTU_DISCOVER: Final = 10
 """Linux: whether datagrams may be split into IP fragments (`man 7 ip`)."""
 IPV6_MTU_DISCOVER: Final = 23
@@ -91,7 +91,7 @@ IP_MTU: Final = 14
 """Linux: the MTU of a connected socket's route."""
 IPV6_MTU: Final = 24
 HEADERS_BYTES: Final = {4: 28, 6: 48}
-"""The headers of IP and UDP, by the version of IP."""
+"""The total size of the headers of IP and UDP, by the version of IP."""
 FRAGMENTS_ALLOWED: Final = 0
 """IP_PMTUDISC_DONT, and IPV6_PMTUDISC_DONT."""
 FRAGMENTS_FORBIDDEN: Final = 3
@@ -181,7 +181,7 @@ class UdpSocket:
         """Whether the kernel may join received datagrams."""
         self._is_server = is_server
         self._gso_refused: dict[SocketAddress, int] = {}
-        """By peer, the smallest datagram size for which GSO was refused."""
+        """The smallest datagram size for which GSO was refused, by peer."""
         self._refusals: list[GsoRefusal] = []
         self._kernel_drops = 0
         self.errors: Counter[str] = Counter()
@@ -210,7 +210,7 @@ class UdpSocket:
     def _set_fragments(self, value: int) -> None:
         """Allow or forbid IP fragments. An IPv6 socket has a separate option for IPv4 peers."""
         if not IS_LINUX:
-            return  # the numbers of these options mean something else there
+            return  # these option numbers mean something else on other systems
         if self._socket.family == socket.AF_INET6:
             self._set_if_known(socket.IPPROTO_IPV6, IPV6_MTU_DISCOVER, value)
         self._set_if_known(socket.IPPROTO_IP, IP_MTU_DISCOVER, value)
@@ -295,8 +295,9 @@ class UdpSocket:
     def receive_segments(self, maximum: int) -> Sequence[Datagrams]:
         """Like `receive_batch`, but with the datagrams that the kernel has joined.
 
-        These can only be read together. A server stops so early that they do not exceed `maximum`,
-        because its work in one iteration is limited. A client may get more, with fewer calls.
+        Joined datagrams can only be read together. A server stops early enough that they do not
+        exceed `maximum`, because its work in one iteration is limited. A client may get more, with
+        fewer calls.
         """
         if self._native is None or not self.has_gro:
             return self.receive_batch(maximum)

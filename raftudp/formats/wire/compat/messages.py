@@ -27,26 +27,30 @@ from raftudp.limits import (
 )
 
 FULL_SEQUENCE: Final = int.from_bytes(b"is full ")
-"""As the last sequence number of a refusal with TOO_LARGE, it means STORE_FULL. Clients up to
-version 0.6.0 ignore a refusal whose reason they don't know.
+"""A sequence number that means STORE_FULL if it comes last in a refusal with TOO_LARGE. Clients up
+to version 0.6.0 ignore a refusal whose reason they don't know.
 """
 LOWEST_KEY: Final = b"\0"
-"""A `LeaseRequest` from this key on, or from one that does not end with it, is a `LeaseCheck`."""
+"""Marks a `LeaseRequest` as a `LeaseCheck`: its `first_key` is this key, or does not end with this
+byte.
+"""
 RENEWING_LEASE: Final = 0
-"""A `LeaseRequest` for this lease is a `RenewLeases`. It has the names in place of a key."""
+"""The lease ID that marks a `LeaseRequest` as a `RenewLeases`. Such a request has the names of the
+leases in place of a key.
+"""
 NEW_CLIENT: Final = 1 << 61
-"""Clients after version 0.5.0 add this to the number of each request. A replica then may send what
-older clients can't decode. Older replicas only repeat the number.
+"""A flag that clients after version 0.5.0 add to the number of each request. A replica then may
+send what older clients can't decode. Older replicas only repeat the number.
 """
 
 
 LEVEL_SEQUENCE: Final = (1 << 62) - 1
-"""The result of an OpenSession is followed by one with this sequence number, whose revision is the
-feature level of the store. Sessions never get that far, so older clients ignore it.
+"""The sequence number of an extra result that follows the result of an OpenSession. Its revision is
+the feature level of the store. Sessions never get that far, so older clients ignore it.
 """
 MACHINE_SEQUENCE: Final = LEVEL_SEQUENCE - 1
-"""A result with this number follows too, if the log uses the leader's version of a user's state
-machine. Then StartMachine would change nothing.
+"""The sequence number of a second extra result of an OpenSession, which is sent if the log uses the
+leader's version of a user's state machine. Then StartMachine would change nothing.
 """
 
 
@@ -74,8 +78,8 @@ class ListAnswer(NamedTuple):
 
 
 BACKUP_SAVED_NUMBER: Final = 2**31 - 1
-"""A `Backup` with this number tells the replica that the backup is saved, for its metrics. There is
-no such block, so replicas of all versions answer with a refusal.
+"""The block number with which a `Backup` tells the replica that the backup is saved, for its
+metrics. There is no such block, so replicas of all versions answer with a refusal.
 """
 
 
@@ -93,7 +97,7 @@ class ListPages(NamedTuple):
     limit: int
     """The most keys in all pages together."""
     size_bytes: int
-    """The last page is the one with which keys and values reach this size."""
+    """The total size of keys and values at which the replica stops sending pages."""
 
 
 class ListPage(NamedTuple):
@@ -110,9 +114,9 @@ class ListPage(NamedTuple):
 
 
 WAITS_FOR_LOCK: Final = 1 << 62
-"""Added to the number of a WatchRequest by a client that waits for a lock, whose key is the prefix.
-The leader answers with LockTurn. Other replicas and older versions ignore this and answer like any
-WatchRequest.
+"""A flag that is added to the number of a WatchRequest by a client that waits for a lock, whose key
+is the prefix. The leader answers with LockTurn. Other replicas and older versions ignore this and
+answer like any WatchRequest.
 """
 
 
@@ -129,7 +133,7 @@ class WatchRequest(NamedTuple):
     after: int
     """The client has all changes up to this revision."""
     wait_ms: int
-    """If there are no changes for this time, the replica answers without any."""
+    """How long the replica waits for changes before it answers without any."""
 
 
 class WatchAnswer(NamedTuple):
@@ -137,15 +141,15 @@ class WatchAnswer(NamedTuple):
 
     request: int
     begins_after: int
-    """If this is higher than the requested revision, the replica has only the changes after it, and
-    there are none in this answer: ask another replica.
+    """The revision after which the replica has all changes. If it is higher than the requested
+    revision, this answer has no changes, and the client must ask another replica.
     """
     revision: int
     """The next request must continue after this revision."""
     more: bool
     """Whether the replica has applied later revisions."""
     changes: bytes
-    """Encoded by `formats.encoding.changes`. Empty if there were none."""
+    """The changes, encoded by `formats.encoding.changes`. Empty if there were none."""
 
 
 class ContinueWatch(NamedTuple):
@@ -168,10 +172,10 @@ class RangeRequest(NamedTuple):
     stale: bool
     fetch: GetRange
     revision: int
-    """0: the current one."""
+    """The revision at which to read; 0 means the current revision."""
     entries: int | None
-    """None in a new read. Otherwise it continues a read that was made after so many changes of the
-    next revision, and a compaction does not stop it.
+    """The number of changes of the next revision that a continued read includes. None in a new
+    read. A compaction does not stop a continued read.
     """
 
 
@@ -181,7 +185,7 @@ class RangeAnswer(NamedTuple):
     request: int
     failure: Failure
     revision: int
-    """The current one."""
+    """The current revision."""
     page: Page
 
 
@@ -192,10 +196,10 @@ class EventsRequest(NamedTuple):
     key: bytes
     end: bytes
     place: Place
-    """The client has all changes up to here."""
+    """The position in the history up to which the client has all changes."""
     with_previous: bool
     is_new: bool
-    """A compaction stops only new watches."""
+    """Whether the watch is new, rather than continued. A compaction stops only new watches."""
     wait_ms: int
 
 

@@ -15,11 +15,12 @@ from raftudp.limits import (
 )
 
 PACED: Final = 1 << 62
-"""Added to the number of a transfer by a sender that finds lost parts by itself, and wants
-`PartsArrived`. Versions up to 0.4 don't add it, and acknowledge all parts with `PartsReceived`.
+"""A flag that is added to the number of a transfer by a sender that finds lost parts by itself, and
+wants `PartsArrived`. Versions up to 0.4 don't add it, and acknowledge all parts with
+`PartsReceived`.
 """
 FIRST_TRANSFER: Final = PACED
-"""Lower numbers show an old sender."""
+"""The lowest transfer number that this version uses. Lower numbers identify an old sender."""
 
 
 class PartsReceived(PartsArrived):
@@ -34,7 +35,7 @@ class PartsReceived(PartsArrived):
     missing: tuple[int, ...]
 
     def __new__(cls, transfer: int, received_below: int, missing: tuple[int, ...]) -> Self:
-        """These are the fields that are sent."""
+        """Build the acknowledgement from the three fields that are sent."""
         end = received_below
         if missing:
             # The part after the last gap has arrived, unless the list of gaps was cut off.

@@ -26,7 +26,9 @@ _MAGIC: Final = (0xED0CDAED).to_bytes(4, "little")
 _VERSION: Final = 2
 _PAGE: Final = struct.Struct("<QHHI")
 _META: Final = struct.Struct("<4sII4xQ16xQQQ")
-"""Magic, version, page size, root, number of pages, transaction and checksum."""
+"""The fields of a meta page: magic, version, page size, root, number of pages, transaction and
+checksum.
+"""
 _BRANCH_ELEMENT: Final = struct.Struct("<IIQ")
 _LEAF_ELEMENT: Final = struct.Struct("<IIII")
 _ELEMENT_BYTES: Final = _LEAF_ELEMENT.size
@@ -38,7 +40,7 @@ _USUAL_PAGE_BYTES: Final = 4 * KIB
 _KEY_BYTES_MAXIMUM: Final = 32 * KIB
 _DEPTH_MAXIMUM: Final = 32
 RECOGNISED_BYTES: Final = _USUAL_PAGE_BYTES + _PAGE.size + len(_MAGIC)
-"""So many of a file's first bytes tell whether it is one of these."""
+"""The number of bytes at the start of a file that `is_bolt` needs."""
 
 
 def is_bolt(first_bytes: bytes) -> bool:
@@ -65,7 +67,7 @@ class BoltFile:
         self.size_bytes: Final = file.seek(0, os.SEEK_END)
         # A buffered file would fill its whole buffer for each small read at another place.
         self._descriptor = None if getattr(file, "name", None) is None else file.fileno()
-        """None if the file is in memory."""
+        """The file's descriptor; None if the file is in memory."""
         self._meta: Final = self._newer_meta()
         needed_bytes = self._meta.pages * self._meta.page_bytes
         if self.size_bytes < needed_bytes:
@@ -74,7 +76,7 @@ class BoltFile:
             )
 
     def read(self, offset: int, size_bytes: int) -> bytes:
-        """Exactly these bytes."""
+        """Read exactly `size_bytes` bytes at `offset`."""
         if size_bytes > ETCD_RECORD_BYTES_MAXIMUM:
             raise DecodeError(f"the record at byte {offset} has {size_bytes} bytes")
         if self._descriptor is None:

@@ -17,15 +17,19 @@ Fields: TypeAlias = list[Any]
 _NUMBER, _BYTES = 0, 2
 """The wire types of protobuf that etcd's records have."""
 _REVISION: Final = struct.Struct(">Qc8x")
-"""The main revision, `_`, and the number of the change in that revision. A deletion adds `t`."""
+"""The name of a change's record: the main revision, `_`, and the number of the change in that
+revision. A deletion adds `t`.
+"""
 _VARINT: Final = rb"([\x80-\xff]{0,8}[\x00-\x7f])"
 _AFTER_KEY: Final = re.compile(rb"\x10%b\x18%b\x20%b\x2a%b" % ((_VARINT,) * 4))
 """The fields between a key and its value: both revisions, the version and the value's size."""
 _AFTER_VALUE: Final = re.compile(rb"\x30" + _VARINT)
-"""The lease."""
+"""The field after a key's value, which is the lease."""
 _KEY_TAG: Final = 0x0A
 _LEASE_S_MINIMUM: Final = 2
-"""etcd raises a shorter time to live to this when it starts with its default settings."""
+"""The shortest time to live of a lease. etcd raises shorter ones to this value when it starts with
+its default settings.
+"""
 _ALARMS: Final = {1: "NOSPACE", 2: "CORRUPT"}
 
 
@@ -52,7 +56,9 @@ def change_from(record: bytes) -> Fields:
 
 
 def _usual_change(record: bytes) -> Fields | None:
-    """A fast path for a short key with a value. None if `_fields` must decide."""
+    """Decode a record with a short key and a value, as a fast path. Returns None for records that
+    `_fields` must decode.
+    """
     if len(record) < 2 or record[0] != _KEY_TAG or record[1] >= 0x80:
         return None
     key_end = 2 + record[1]
@@ -88,12 +94,14 @@ def lease_from(name: bytes, record: bytes) -> tuple[int, int]:
 
 
 def alarm_from(name: bytes) -> str:
-    """What etcd calls an alarm. The whole record is in its name."""
+    """etcd's name for the type of an alarm. The whole record of an alarm is in its key, `name`."""
     return _ALARMS.get(_fields(name, [0, 0])[1], "unknown")
 
 
 def _fields(record: bytes, absent: Fields) -> Fields:
-    """The fields 1, 2 and so on. `absent` has their defaults, which tell their types."""
+    """Decode the fields 1, 2 and so on of a protobuf message. `absent` has their defaults, which
+    tell their types.
+    """
     fields, at, last, size_bytes = [*absent], 0, 0, len(record)
     try:
         while at < size_bytes:

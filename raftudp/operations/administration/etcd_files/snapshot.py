@@ -45,12 +45,14 @@ from raftudp.operations.administration.etcd_files.bolt import BoltFile
 from raftudp.operations.administration.known_programs import Folders, FolderSearch, possible_signs
 
 NAMES_MAXIMUM: Final = 20
-"""So many keys are named for each reason to refuse them."""
+"""The largest number of keys that the error message names for each reason to refuse them."""
 _LARGEST_KEYS: Final = 5
 _TEXT_BYTES_MAXIMUM: Final = 64
 _NO_CLUSTER: Final = Cluster(b"", 0, b"")
 _LOG_INDEX: Final = 1
-"""Each record of the store has one. It is from before the restore, so it means nothing."""
+"""The log index that all imported records get. Each record of the store needs one, but an index
+from before the restore means nothing.
+"""
 _SLICE_LEASES: Final = 2_048
 _KEYS_AT_A_TIME: Final = 512
 _ROW_BYTES: Final = 350
@@ -68,7 +70,7 @@ _SCHEMA: Final = f"""
 _Row: TypeAlias = tuple[bytes, int, int, int, int, int, int, int]
 """A row of the table `keys`."""
 _VALUE_BYTES: Final = 6
-"""The position of that column in a row."""
+"""The position of the column `value_bytes` in a row."""
 _REFUSED: Final = (
     (f"longer than {size_text(KEY_BYTES_MAXIMUM)}", f"length(key) > {KEY_BYTES_MAXIMUM}"),
     (
@@ -80,7 +82,7 @@ _REFUSED: Final = (
         f"key >= x'{RESERVED_PREFIX.hex()}' AND key < x'{prefix_end(RESERVED_PREFIX).hex()}'",
     ),
 )
-"""The keys that can't be stored: for people, and in SQL."""
+"""The kinds of keys that can't be stored, each as a text for people and a condition in SQL."""
 
 
 @contextmanager
@@ -157,7 +159,7 @@ class EtcdSnapshot:
             yield from self._lease_slices()
 
     def outline(self) -> Iterator[RecordsSlice | LeasesSlice]:
-        """Only the index is read."""
+        """Like `slices`, but without values, so that only the SQLite index is read."""
         with _explaining(self._name):
             rows = self._index.execute("SELECT key, lease FROM keys ORDER BY key")
             while some := rows.fetchmany(_KEYS_AT_A_TIME):
@@ -220,7 +222,9 @@ class EtcdSnapshot:
         return True
 
     def _index_keys(self) -> tuple[int, int]:
-        """Replay the changes in the index. Returns the latest revision, and their number."""
+        """Replay the changes in the index. Returns the latest revision, and the number of
+        changes.
+        """
         revision = changes = size_bytes = 0
         latest: dict[bytes, _Row | None] = {}
         for name, record, offset in self._bolt.items(b"key"):
@@ -309,7 +313,7 @@ class EtcdSnapshot:
         return search.folders()
 
     def _value(self, bucket: bytes, name: bytes) -> bytes:
-        """A short value; empty if there is none."""
+        """Read a short value from a bucket; empty if there is none."""
         for key, value, _ in self._bolt.items(bucket):
             if key == name:
                 return value[:_TEXT_BYTES_MAXIMUM]
