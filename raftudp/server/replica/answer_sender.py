@@ -70,11 +70,13 @@ _WITH_DATA: Final = frozenset(
         wire.BackupBlock,
     }
 )
-"""Decoding these as a check would cost as much as reading their data."""
+"""Answers with data of the store. They are not decoded as a check before they are sent, because
+that would cost as much as reading their data.
+"""
 
 
 class AnswerSender:
-    """The way out for the answers of one instance, and for the log lines about them."""
+    """Sends the answers of one instance, and reports failed and slow requests to the log."""
 
     def __init__(
         self,
@@ -160,7 +162,9 @@ class AnswerSender:
         return self.large_messages.take_parts(allowance, now_us, may_read=may_read)
 
     def _send_in_parts(self, origin: Origin, answer: Answer, now_us: int) -> bool:
-        """Returns False if the answer fits into a datagram."""
+        """Take over an answer that is too large for a datagram, and send it in parts. Returns False
+        if the answer fits into a datagram.
+        """
         body_bytes, large_messages = self._body_bytes(origin), self.large_messages
         if not _may_be_large(answer, body_bytes):
             return False
@@ -225,7 +229,7 @@ def _may_be_large(answer: Answer, body_bytes: int) -> bool:
 def _request_of(answer: Answer) -> int:
     """A number that is the same for all answers to one request and its repetitions."""
     if isinstance(answer, Called):
-        # It is negative, unlike the numbers that clients choose.
+        # This number is negative, unlike the numbers that clients choose.
         return -int.from_bytes(answer.client_id + answer.sequence.to_bytes(8))
     number = answer[0]
     assert isinstance(number, int), "all other large answers begin with `request`"

@@ -20,7 +20,9 @@ from raftudp.server.replica.snapshots.snapshot_work import SnapshotWork
 PUT_WORK: Final = 2
 """The least work of a small write: to apply a put and to answer it, without its bytes."""
 ENTRIES_PER_STEP: Final = 256
-"""A small write has up to 9 KiB, so the bytes of these take less than a share."""
+"""The most entries that are applied in one batch. A small write has up to 9 KiB, so the bytes of a
+batch take less than a share of the budget.
+"""
 AT_ONCE: Final = 2**62
 """The allowance to apply all entries without a pause."""
 _DATA: Final = itemgetter(2)
@@ -39,7 +41,7 @@ class Applier:
         self._writes = writes
         self._snapshots = snapshots
         self._command: Stepwise[tuple[Command | None, Result]] | None = None
-        """The rest of the next command, if it has begun."""
+        """The remaining steps of the command that is being applied; None between commands."""
         self.work = 0
         """The work of the latest `apply`, also after an exception."""
         self.has_paused = False

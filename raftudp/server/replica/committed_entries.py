@@ -46,14 +46,14 @@ class CommittedEntries:
         self._committed: Index = 0
         """The last index that the core has handed out as committed."""
         self._pacing: MachinePacing | None = None
-        """Only with a user's state machine. It decides which committed entries are applied."""
+        """Decides which committed entries are applied. None without a user's state machine."""
         if state_machine.own_machine.latest is not None:
             self._pacing = MachinePacing(server, state_machine, service.writes, self._applier)
             service.administration.skip_refusal = self._pacing.skip_refusal
 
     @property
     def stopped_at(self) -> Index:
-        """The command for which a user's state machine has not enough memory; or 0."""
+        """The log index of the command for which a user's state machine lacks memory; or 0."""
         return 0 if self._pacing is None else self._pacing.stopped_at
 
     def next_step_us(self) -> int:

@@ -84,7 +84,7 @@ class Dispatcher:
         self._has_writes = False
         """Whether a request of this iteration is a Write."""
         self.malformed = 0
-        """Requests with invalid content. They get no answer."""
+        """The number of requests with invalid content. They get no answer."""
 
     def run(self, allowance: int, now_us: int) -> int:
         """Handle the requests whose turn it is, and propose their writes. Returns the work."""
@@ -154,7 +154,7 @@ class Dispatcher:
     def _dispatch(  # noqa: C901, PLR0912  # one case for each request
         self, origin: Origin, request: Request | Run, cluster: Cluster | None, now_us: int
     ) -> int:
-        """Returns the work beyond `intake_work`."""
+        """Pass any request but a Write to its handler. Returns the work beyond `intake_work`."""
         status = self._availability.status
         match request:
             case Part() | Run():

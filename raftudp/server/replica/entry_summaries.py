@@ -26,11 +26,12 @@ from raftudp.formats.wire.admin_messages import SummarisedEntry
 from raftudp.limits import SUMMARY_CHARACTERS, SUMMARY_DECODED_BYTES
 
 _VERBS: Final[dict[type, str]] = {Put: "put", PlainPut: "put", Txn: "transaction"}
-"""Other operations are named after their class."""
+"""The word for an operation in a summary, by class. Other operations are named after their class.
+"""
 
 
 def summarised(entries: Sequence[Entry]) -> list[SummarisedEntry]:
-    """These entries, which follow each other in the log."""
+    """Returns a summary of each entry. The entries must be consecutive in the log."""
     found, is_rest = [], False
     for entry in entries:
         # The last part of a large command begins in the middle of a value.

@@ -9,7 +9,7 @@ from raftudp.formats.wire.admin_messages import PastEvent
 from raftudp.limits import EVENT_DETAIL_CHARACTERS, EVENTS_MAXIMUM
 
 _LEFT_OUT: Final = frozenset({Action.UPDATE_TERM, Action.MEMBERSHIP, Action.TRUNCATE})
-"""They follow from other events."""
+"""The events that are not remembered, because they follow from other events."""
 
 
 class EventHistory:

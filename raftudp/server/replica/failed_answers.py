@@ -17,7 +17,7 @@ from raftudp.server.replica.received import FormatFault
 
 
 def fault_of(answer: Answer, error: EncodeError) -> FormatFault:
-    """The report for the log."""
+    """Returns the log's report about an answer that can't be encoded."""
     if isinstance(answer, Called):
         return FormatFault("A write was committed, but its result can't be encoded.", error)
     return FormatFault(f"The answer {type(answer).__name__} can't be encoded.", error)

@@ -19,7 +19,7 @@ from raftudp.server.replica.requests.write_requests import WriteRequests
 
 RETRY_US_MINIMUM: Final = 1_000_000
 RETRY_US_MAXIMUM: Final = 60_000_000
-"""The time between two attempts to execute a command doubles up to this."""
+"""The longest time between two attempts to execute a command. Each failure doubles the pause."""
 
 
 class MachinePacing:
@@ -84,7 +84,9 @@ class MachinePacing:
         return [applied, *handover], work
 
     def _continue_skip_check(self, allowance: int, now_us: int) -> int:
-        """No commands are applied meanwhile, so this uses their share. Returns the work."""
+        """Continue to check whether the failed command may be skipped. No commands are applied
+        meanwhile, so the check uses their share. Returns the work.
+        """
         requests = self._skip_requests
         if requests is None or requests.index != self.stopped_at:
             self._skip_requests = None

@@ -12,7 +12,7 @@ from raftudp.core.consensus.inputs import (
 
 
 class ProcessFacts:
-    """Remembers such facts, and queues them for the core's next step."""
+    """Remembers the facts about the process, and queues them for the core's next step."""
 
     def __init__(self, core_inputs: list[Input]) -> None:
         self._core_inputs = core_inputs
@@ -21,7 +21,7 @@ class ProcessFacts:
         self.too_old_peers: frozenset[str] = frozenset()
 
     def repeat(self) -> None:
-        """Tell a new instance everything."""
+        """Queue all remembered facts again, for a new instance."""
         if self._ending is not None:
             self._core_inputs.append(self._ending)
         self._core_inputs += self._paths.values()

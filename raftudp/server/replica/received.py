@@ -56,7 +56,7 @@ class AdaptedOrigin(UnversionedOrigin):
     adapt: Callable[[Any], Any]
     """Returns an answer in the form that the client expects. None if it must ask again."""
     wants_whole_revisions = False
-    """Whether its watch can't continue within a revision."""
+    """Whether the client's watch can't continue within a revision."""
 
 
 EARLIER_ORIGINS: Final[dict[str, type[Origin]]] = {
@@ -66,7 +66,9 @@ EARLIER_ORIGINS: Final[dict[str, type[Origin]]] = {
     "p3": PlainLockOrigin,
     "p4": PlainLockOrigin,
 }
-"""By the sender's name in the envelope. All other clients have an `Origin`."""
+"""The class of origin for clients of earlier protocols, by the sender's name in the envelope. All
+other clients have an `Origin`.
+"""
 BATCHING_ORIGINS: Final = (Origin, PlainLockOrigin)
 """The clients that know `CalledBatch`."""
 
@@ -91,7 +93,7 @@ class RequestReport(NamedTuple):
     """A client's request that failed, was slow, or is for the audit log."""
 
     kind: str
-    """write, read, list or an administrative request's name."""
+    """The kind of request: write, read, list or an administrative request's name."""
     origin: Origin
     client_id: bytes
     """The client ID of a write; empty for other requests."""

@@ -120,11 +120,11 @@ class Replica:
         self._facts = ProcessFacts(self._inputs)
         self._barrier = WriteBarrier(storage, transport, self._inputs)
         self.expects_cluster = False
-        """The marker file says that a cluster was created. The loop keeps it current."""
+        """Whether the marker file says that a cluster was created. The loop keeps it current."""
         self.misaddressed = 0
-        """Messages that the core ignored, since the start."""
+        """The number of misaddressed messages that the core has ignored since the start."""
         self.instances_started = 0
-        """Instances that this process has started."""
+        """The number of instances that this process has started."""
         self._is_ending = False
         self.budget: Final = WorkBudget(identity.started_us, share_work)
         self._events = EventHistory()
@@ -226,16 +226,20 @@ class Replica:
             self._step_and_answer()
 
     def note_pause(self, duration_us: int) -> None:
-        """Called when the process stood still for this long. Call this before the next `handle`."""
+        """Called when the process stood still for `duration_us`. Call this before the next
+        `handle`.
+        """
         self._inputs.append(ProcessPaused(duration_us))
 
     def note_path(self, name: str, body_bytes: int) -> None:
-        """The largest encoded message in a datagram to this server, from the next `handle` on."""
+        """Set the size of the largest encoded message in a datagram to this server, from the next
+        `handle` on.
+        """
         self._facts.note_path(name, body_bytes)
 
     def note_too_old(self, names: frozenset[str]) -> None:
-        """The running servers whose messages are dropped because of their version, from the next
-        `handle` on.
+        """Set the running servers whose messages are dropped because of their version, from the
+        next `handle` on.
         """
         self._facts.note_too_old(names)
 
@@ -413,7 +417,9 @@ class Replica:
 
     @property
     def unfinished_writes(self) -> int:
-        """Writes that the storage has yet to report as durable, also of earlier instances."""
+        """The number of writes that the storage has yet to report as durable, also of earlier
+        instances.
+        """
         return self._barrier.unfinished_writes
 
     @property
@@ -456,12 +462,14 @@ class Replica:
 
     @property
     def machine_differs_at(self) -> Index:
-        """Where the user's own state machine differed from that of the leader; 0 if it did not."""
+        """The log index at which the user's own state machine differed from that of the leader; 0
+        if it did not.
+        """
         return self._state_machine.own_machine.differs_at
 
     @property
     def machine_stopped_at(self) -> Index:
-        """The command for which the user's own state machine has not enough memory; or 0."""
+        """The log index of the command for which the user's state machine lacks memory; or 0."""
         return self._committed.stopped_at
 
     @property
@@ -477,7 +485,7 @@ class Replica:
 
     @property
     def data_memory_bytes(self) -> int:
-        """An estimate of the memory that the data takes. The data limit is for this."""
+        """An estimate of the memory that the data takes. The data limit applies to this size."""
         return self._state_machine.memory_bytes
 
     @property
@@ -489,7 +497,8 @@ class Replica:
         return self._server.status(now_us)
 
     def state(self, now_us: int) -> str:
-        """unformed, returning, ready, no-quorum, quorum-lost, total-loss, peers-too-old, outdated.
+        """The replica's state, which is one of: unformed, returning, ready, no-quorum, quorum-lost,
+        total-loss, peers-too-old, outdated.
 
         See raftudp/docs/reference/shell.md#states-of-a-server.
 

@@ -50,7 +50,7 @@ GET_OVERHEAD_BYTES: Final = {
     3: GET_RESULT_OVERHEAD_BYTES,
     4: GET_RESULT_OVERHEAD_BYTES + 2 + NUMBERS.size,
 }
-"""By the number of fields."""
+"""The most bytes of an encoded read result besides its value, by the number of its fields."""
 _SURELY_SMALL_BYTES: Final = BODY_BYTES_MINIMUM // 2
 
 T = TypeVar("T")
@@ -71,11 +71,13 @@ class ResponseBatcher:
         self._read_results: dict[tuple[Origin, int], list[GetResult | LongGetResult]] = {}
         self._refused: dict[tuple[Origin, RefusalReason], list[int]] = {}
         self._later: Final[deque[Stepwise[None]]] = deque()
-        """See `add_later`."""
+        """The jobs from `add_later` that still have answers to add."""
         self.alarm: Final = Alarm(lambda: NOW if self._later else NEVER)
         """Says when `add_some` must be called."""
         self.faults: list[FormatFault] = []
-        """For the log. `AnswerSender` empties the list."""
+        """Reports of answers that could not be encoded, for the log. `AnswerSender` empties the
+        list.
+        """
         self.has_large = False
         """Whether an answer may be too large for a datagram."""
         self.is_empty = True
@@ -132,14 +134,14 @@ class ResponseBatcher:
         self._refused.setdefault((origin, reason), []).append(request)
 
     def add_later(self, steps: Stepwise[None]) -> None:
-        """These steps add answers, perhaps too many for one iteration. To a client, a late one is
-        like a datagram that the network has delayed.
+        """Queue steps that add answers, perhaps too many for one iteration. To a client, a late
+        answer is like a datagram that the network has delayed.
         """
         self._later.append(steps)
         self.alarm.set()
 
     def add_some(self, allowance: int) -> int:
-        """Do such steps until their work reaches `allowance`. Returns it."""
+        """Run the steps from `add_later` until their work reaches `allowance`. Returns the work."""
         work = 0
         while self._later and work < allowance:
             try:
@@ -248,7 +250,7 @@ def _cut(
     item, and at most `items_maximum`.
     """
     if len(items) <= items_maximum and sum(sizes) <= room:
-        sizes = ()  # they are one group
+        sizes = ()  # all items fit into one group
     start = used = 0
     for position, size in enumerate(sizes):
         too_many = position - start == items_maximum

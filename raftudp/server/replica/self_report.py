@@ -40,7 +40,7 @@ class Identity(NamedTuple):
     """What a replica reports about itself."""
 
     process: bytes
-    """16 random bytes, chosen when the process starts."""
+    """The ID of the process: 16 random bytes, chosen when the process starts."""
     version: str
     started_us: int
 
@@ -82,7 +82,7 @@ class SelfReport:
             self._joined_at = min(self._joined_at or status.last_log_index, status.last_log_index)
 
     def state_of(self, status: ServerStatus) -> str:
-        """The state with this status. See `Replica.state`."""
+        """The replica's state that follows from the server's status. See `Replica.state`."""
         state = self._state_by_raft(status)
         may_get_floor = state == replica_states.CATCHING_UP and status.leader is not None
         if status.too_old_members and not may_get_floor:

@@ -55,7 +55,9 @@ from raftudp.server.replica.self_report import SelfReport
 from raftudp.server.replica.snapshots.backup_requests import Backups
 
 WATCH_LAG_US_MAXIMUM: Final = 1_000_000
-"""A follower that has lacked a committed entry for this long refuses watches, so that they move."""
+"""How long a follower may lack a committed entry before it refuses watches, so that their clients
+move to another replica.
+"""
 
 
 class ClientService:
@@ -343,7 +345,7 @@ class ClientService:
 
     @property
     def refusals(self) -> Counter[str]:
-        """Requests whose content is invalid, by reason. They get no answer."""
+        """The number of requests whose content is invalid, by reason. They get no answer."""
         return +Counter(malformed=self._dispatcher.malformed + self.reads.malformed)
 
     @property

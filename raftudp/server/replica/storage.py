@@ -11,7 +11,7 @@ class Storage(Protocol):
     """Stores the hard state and the log entries."""
 
     durability: str
-    """memory or disk."""
+    """Where the data is kept: "memory" or "disk"."""
 
     def write(self, outputs: Outputs) -> bool:
         """Write the cluster, hard state, snapshot, truncation and entries of a step, in this order.
@@ -30,8 +30,8 @@ class MemoryStorage:
     durability = "memory"
 
     def write(self, outputs: Outputs) -> bool:  # noqa: ARG002  # the protocol's argument
-        """Nothing to do."""
+        """Write nothing, and report the write as durable."""
         return True
 
     def set_aside(self) -> None:
-        """Nothing to do."""
+        """Do nothing, because no data outlasts an instance."""

@@ -19,8 +19,9 @@ from raftudp.server.replica.received import Transport
 from raftudp.server.replica.storage import Storage
 
 SIGNS_OF_LIFE_US: Final = range(50_000, 60_000_000)
-"""A follower gives signs of life while its oldest write has taken so long. Before, they are not
-needed. Afterwards its disk counts as broken, and the leader must not count on it.
+"""The ages of its oldest unfinished write at which a follower sends signs of life to the leader.
+Before, they are not needed. Afterwards its disk counts as broken, and the leader must not count on
+it.
 """
 
 
@@ -42,10 +43,12 @@ class WriteBarrier:
         self._transport = transport
         self._core_inputs = core_inputs
         self.unfinished_writes = 0
-        """Writes that the storage has yet to report as durable, also of earlier instances."""
+        """The number of writes that the storage has yet to report as durable, also of earlier
+        instances.
+        """
         self._awaiting_sync: deque[_AwaitingSync] = deque()
         self._votes_awaiting_sync = 0
-        """How many of these writes have the term and vote."""
+        """How many of the writes in `_awaiting_sync` have the term and vote."""
 
     def end_instance(self) -> None:
         """Set the data aside, and drop the messages that wait."""
@@ -129,7 +132,7 @@ class WriteBarrier:
         for _ in range(count):
             self.unfinished_writes -= 1
             if self.unfinished_writes >= len(self._awaiting_sync):
-                continue  # it is of an earlier instance
+                continue  # the write belongs to an earlier instance
             addressed_messages, persisted, has_term_or_vote, _ = self._awaiting_sync.popleft()
             if addressed_messages:
                 self._transport.send_messages(addressed_messages)

@@ -71,7 +71,9 @@ HEARTBEATS_PER_ELECTION_TIMEOUT: Final = 3
 heartbeats start no election.
 """
 HISTORY_BYTES_MINIMUM: Final = 16 * MIB
-"""The history must have room for the values that the largest command replaces."""
+"""The lowest limit that can be set for the history. The history must have room for the values that
+the largest command replaces.
+"""
 ELECTION_TIMEOUT_MS_LIMIT: Final = 600_000
 STOP_TIMEOUT_S_LIMIT: Final = 3_600.0
 LAST_COPY_TIMEOUT_S_LIMIT: Final = 7 * 86_400.0
@@ -127,7 +129,7 @@ class Configuration:
     If the network or the machine pauses for longer, the leader changes without need.
     """
     election_timeout_ms_maximum: int
-    """The longest such time, in milliseconds.
+    """The longest election timeout, in milliseconds.
 
     If it is close to the minimum, votes are split.
     """
@@ -185,9 +187,9 @@ class Configuration:
     Each path gets the size that it carries without IP fragments.
     """
     log_format: str
-    """auto (console on a terminal, else json), json or console."""
+    """The format of the log: auto (console on a terminal, else json), json, text or console."""
     log_level: str
-    """debug, info, warning or error.
+    """The lowest level that is logged: debug, info, warning or error.
 
     With warning or error, changes of the leader and the membership are not logged.
     """

@@ -46,9 +46,10 @@ class DiskStorage:
         self._log_cost_bytes = 0 if instance is None else _cost_bytes(instance.state.entries)
         """The cost of reading all entries that were written since the start."""
         self._cost_at_own_bytes = 0
-        """Its value when the snapshot that is being saved was begun."""
+        """The value of `_log_cost_bytes` when the snapshot that is being saved was begun."""
         self._due_cost_bytes = 0
-        """Its value at which the next snapshot is due. Slow commands lower it."""
+        """The value of `_log_cost_bytes` at which the next snapshot is due. Slow commands lower it.
+        """
         self._bytes_per_work = 0
         self.is_due = False
         """Whether the log after the latest snapshot has become so long that applying it at a start

@@ -30,8 +30,8 @@ from raftudp.system.network.udp import UdpSocket, count_datagrams
 SLEEP_US_MAXIMUM: Final = 100_000
 """The longest time between two iterations, so that a pause of the process is noticed."""
 USUAL_DELAY_US: Final = 50_000
-"""If an iteration begins later than planned, the time beyond this is a pause of the process. So
-timeouts still end if every iteration is late.
+"""The delay of an iteration that counts as normal. Only the time beyond it counts as a pause of the
+process. So timeouts still end if every iteration is late.
 """
 SHUTDOWN_CHECK_US: Final = 20_000
 """How often a replica that is stopping checks whether it may end."""
@@ -94,7 +94,7 @@ class Loop:
         # take the first answers for those of an empty server.
         transport.cluster = replica.latest_status.cluster
         self._status: ServerStatus | None = None
-        """The latest one that `_update_status` has seen."""
+        """The latest status of the server that `_update_status` has seen."""
         self._membership = replica.latest_status.membership
         for member in self._membership.members:  # read from disk; the settings have priority
             addresses.add_if_unknown(member.name, member.address, clock())
@@ -201,7 +201,7 @@ class Loop:
             replica.handle(arrivals.addressed_messages, arrivals.requests, now_us)
             if replica.latest_status is not self._status:
                 self._update_status(now_us)
-            elif publisher.state == CATCHING_UP:  # it can end without an event of the core
+            elif publisher.state == CATCHING_UP:  # this state can end without a core event
                 publisher.log_new_state(now_us)
         if self._addresses.answers:
             self._addresses.refresh(now_us)

@@ -173,7 +173,9 @@ def _periodic_tasks(
     telemetry: Telemetry,
     keys: ReplicaKeys,
 ) -> tuple[MarkerWatch, Callable[[], None]]:
-    """The function that looks after the key file and the marker file, and what it has read."""
+    """Returns the watch of the marker file, and the periodic function that checks the key file and
+    the marker file.
+    """
     files = FileWorker("files", jobs_maximum=2)
     marker = MarkerWatch(configuration.marker, monotonic_us, read_file=files.run)
     updater = _marker_updater(configuration)
@@ -270,8 +272,8 @@ def _handle_signals(
     for number in (signal.SIGTERM, signal.SIGINT):  # Python removes the handlers while it exits
         atexit.register(signal.signal, number, signal.SIG_IGN)
     signal.signal(signal.SIGHUP, lambda *_: loop.request_periodic_tasks())
-    # Elsewhere the signal has other causes. It must not end a pod that has the last copy, or end a
-    # service with the exit status 0, after which systemd does not start it again.
+    # Without a parent, `ALL_STOP_SIGNAL` has other causes. It must not end a pod that has the last
+    # copy, or end a service with the exit status 0, after which systemd does not start it again.
     if has_parent:
         signal.signal(ALL_STOP_SIGNAL, lambda *_: loop.request_stop_of_all())
 
@@ -421,8 +423,8 @@ class _ReplicaData:
         )
 
     def start_instance(self, now_us: int) -> Instance:
-        """The first instance is the one that was recovered from disk, if there is one. All others
-        start empty.
+        """Create an instance. The first is the one that was recovered from disk, if there is one.
+        All others start empty.
         """
         recovered, self._recovered = self._recovered, None
         if recovered is not None:
@@ -493,7 +495,7 @@ def _serve_http(configuration: Configuration, health: HealthState) -> None:
 
 
 def _not_bound(setting: str, where: HostPort, error: OSError) -> ConfigurationError:
-    """What failed, why, and what to do."""
+    """The error for an address that can't be bound: what failed, why, and what to do."""
     if error.errno == errno.EADDRINUSE:
         what_to_do = "stop the other process that uses this port, or choose another port"
     else:

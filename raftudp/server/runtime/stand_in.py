@@ -12,7 +12,9 @@ from collections.abc import Callable
 from typing import Final
 
 CHECK_INTERVAL_S: Final = 0.025
-"""The second thread takes over after one or two of these."""
+"""The time between two checks for a blocked call. The second thread takes over after one or two
+intervals.
+"""
 
 
 class StandIn:
@@ -25,7 +27,7 @@ class StandIn:
         self._iterate = iterate
         self._wake = wake
         self._turn = threading.Lock()
-        """Held by the thread that may run iterations."""
+        """The lock that is held by the thread that may run iterations."""
         self._turn.acquire()
         self._calls = 0
         self._is_owner_back = False

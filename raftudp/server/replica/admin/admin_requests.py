@@ -79,7 +79,7 @@ class _Challenge:
     """The server's term when the challenge was given."""
     used_for: Admin | None = None
     answer: AdminAnswer | RequestRefused | RefusalReason | None = None
-    """None until there is an answer."""
+    """The answer or refusal that the request got. None until there is one."""
 
 
 class Administration:
@@ -106,7 +106,9 @@ class Administration:
         """Challenges of membership changes that the core has not answered yet, oldest first."""
         self.stop_requested = False
         self.skip_refusal: Callable[[int, int], RefusalReason | None] = lambda *_: None
-        """`MachinePacing.skip_refusal`, if there is a user's state machine."""
+        """Returns why a command may not be skipped. It is `MachinePacing.skip_refusal`, if there is
+        a user's state machine.
+        """
 
     def challenge(
         self, origin: Origin, request: ChallengeRequest, status: ServerStatus, now_us: int
@@ -190,7 +192,8 @@ class Administration:
     def _enable(
         self, known: _Challenge, action: RaiseLevel | StartMachine, token: bytes
     ) -> list[Input]:
-        """Called when a client wants to use what not all versions and replicas have.
+        """Handle a request to raise the feature level or to use a user's state machine, which not
+        all versions and replicas have.
 
         If the log uses the state machine already, accept the request. Then the leader still tries
         to change to the version that it has itself, if that is later.

@@ -15,7 +15,7 @@ from raftudp.limits import IDENTIFIER_BYTES, MACHINE_COMPARED_BYTES_MAXIMUM
 INTERVAL_US: Final = 5_000_000
 """The shortest time between two comparisons."""
 NO_CLIENT: Final = bytes(IDENTIFIER_BYTES)
-"""In place of the client in a command of the leader itself."""
+"""The client ID in a command that the leader proposes by itself."""
 
 
 class MachineComparison:
@@ -26,8 +26,8 @@ class MachineComparison:
         self._next_us = 0
 
     def core_inputs(self, now_us: int) -> list[CommandsProposed]:
-        """A comparison, unless there was one shortly before. A server that does not lead refuses
-        it.
+        """Returns the proposal of a comparison, unless the latest one was within `INTERVAL_US`. A
+        server that does not lead refuses it.
         """
         if now_us < self._next_us:
             return []

@@ -20,7 +20,9 @@ class SkipRequests:
     def __init__(self, server: Server, state_machine: ReplicatedState) -> None:
         self._server = server
         self._check: SkipCheck | None = None
-        """None if the skip is not safe, or if the memory is not enough to find out."""
+        """The check whether the command can be skipped safely. None if the skip is not safe, or if
+        the memory is not enough to find out.
+        """
         with suppress(MemoryError):
             self._check = SkipCheck(state_machine)
         self.index = self._goal = state_machine.last_applied + 1

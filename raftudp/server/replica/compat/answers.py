@@ -87,7 +87,9 @@ def watch_answer(page: wire.WatchPage) -> old.WatchAnswer:
 
 @lru_cache(maxsize=8)
 def _changes_in(data: bytes) -> tuple[bytes, int]:
-    """The changes of a page, or else the revision that is too large. Many watches get the same."""
+    """Returns the changes of a page in the old format and 0, or else no data and the revision that
+    is too large for old clients. The result is cached, because many watches get the same page.
+    """
     changes = decode_page(data, 0, INTEGER_MAXIMUM)
     for change in reversed(changes):
         if len(change.key) > KEY_BYTES_OLD or len(change.value or b"") > VALUE_BYTES_OLD:

@@ -1,4 +1,7 @@
-"""The changes in a `WatchAnswer`: for each revision an array of it, each key and its value."""
+"""Encodes and decodes the changes in a `WatchAnswer`.
+
+Each revision is one array: the revision, followed by each changed key and its value.
+"""
 
 from __future__ import annotations
 

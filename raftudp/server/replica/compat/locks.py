@@ -23,7 +23,7 @@ OLD_CLIENT_US: Final = 10_000_000
 PROMPT_INTERVAL_US: Final = 5_000_000
 """How often a waiting client is prompted to try."""
 SPREAD_MS: Final = 200
-"""A client that believes a lock to be free asks to wait for at most this time."""
+"""The longest wait that a client asks for while it believes a lock to be free."""
 
 
 class OldWaiter:
@@ -32,10 +32,10 @@ class OldWaiter:
     def __init__(self, now_us: int) -> None:
         self._due_us = now_us + PROMPT_INTERVAL_US
         self._released_at: int | None = None
-        """The release with which the latest answer has ended."""
+        """The revision of the lock's release at which the latest answer was cut off, if it was."""
 
     def is_about_to_try(self, request: WatchRequest, now_us: int) -> bool:
-        """Whether this request must get no changes."""
+        """Whether the client is about to try the lock, so that its request must get no changes."""
         released_at, self._released_at = self._released_at, None
         if released_at is not None:
             self._due_us = now_us + PROMPT_INTERVAL_US
@@ -58,13 +58,13 @@ class OldWaiter:
 
 
 class OldLocks:
-    """The locks that such clients want, as far as one replica knows."""
+    """The locks that clients of version 0.3.0 want, as far as one replica knows."""
 
     def __init__(self) -> None:
         self._tried_us: dict[bytes, int] = {}
-        """The latest attempt by key, the oldest one first."""
+        """The time of the latest attempt to get each lock, by key, the oldest one first."""
         self._waiters: dict[tuple[bytes, bytes], OldWaiter] = {}
-        """By process and key, the oldest one first."""
+        """The clients that watch a lock, by process and key, the least recently seen first."""
 
     def note_attempt(self, key: bytes, now_us: int) -> None:
         """Called when a client that does not know queues tries to get a lock."""

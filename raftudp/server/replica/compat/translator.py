@@ -34,7 +34,9 @@ from raftudp.server.replica.response_batcher import ResponseBatcher
 TRANSLATED: Final = frozenset(
     {kind for kind, _ in old.REQUESTS.values()} - {PartsReceived} | {wire.LeaseRequest, wire.Backup}
 )
-"""A client of 0.7.0 sends their old forms too, until it knows the replica's version."""
+"""The request types that are translated for all clients. A client of 0.7.0 sends their old forms
+too, until it knows the replica's version.
+"""
 _PAGES: Final = frozenset({wire.RangePage, wire.WatchPage, wire.EventsAnswer})
 
 
@@ -49,7 +51,9 @@ class Translator:
         """Whether answers may need `translate_answers`."""
 
     def translate(self, origin: Origin, request: Any, now_us: int) -> tuple[Origin, Any]:
-        """Today's request, and the origin to give with its answers. Raises DecodeError."""
+        """Returns the origin to give with the answers, and the request in its current form. Raises
+        DecodeError.
+        """
         if type(request) in TRANSLATED:
             asked, request = request, _current(request)
             if not asked.request & old.NEW_CLIENT:
@@ -106,7 +110,7 @@ def translate_answers(taken: list[AnswerTo]) -> list[AnswerTo]:
 
 
 def with_plain_number(report: RequestReport) -> RequestReport:
-    """The report as it is logged."""
+    """Returns the report without the flag `NEW_CLIENT` in its request number, for the log."""
     return report._replace(request=report.request & ~old.NEW_CLIENT)
 
 

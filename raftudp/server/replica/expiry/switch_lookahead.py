@@ -33,18 +33,20 @@ _UNRELATED: Final = frozenset(
         *(commands.CompareMachines, commands.UseMachine),
     }
 )
-"""Behind a switch, these change no lock, no living lease, and no revision."""
+"""The operations that change no lock, living lease or revision when they follow a switch."""
 _SESSIONS_PER_KEY: Final = 4
-"""A shallow copy of so many sessions counts as the work for one key."""
+"""The number of sessions whose shallow copy counts as the work for one key."""
 _CALL_RESULTS_PER_KEY: Final = 32
-"""The same for call results. Their `dict` is faster to copy than the sessions' `OrderedDict`."""
+"""The number of call results whose copy counts as the work for one key. Their `dict` is faster to
+copy than the sessions' `OrderedDict`.
+"""
 
 
 class EarlyResult(NamedTuple):
-    """A renewal or an `OpenSession` that will be done."""
+    """The result of a renewal or an `OpenSession`, known before the command is applied."""
 
     revision: int
-    """For an `OpenSession`, the log index of the session."""
+    """The revision to report. For an `OpenSession`, it is the log index of the session."""
     receipt: keyspace.Receipt | None = None
 
 
@@ -56,7 +58,7 @@ class SwitchLookahead:
         assert restore is not None and restore.new_store is not None
         self.switch: Final = state_machine.last_applied + 1
         self.index: Index = state_machine.last_applied
-        """The entries up to here are followed."""
+        """The index of the last entry that `follow` has processed."""
         self.is_stopped = False
         """Whether the next entry is a command whose effects are not known here."""
         self.copies: Final = state_machine.store.successor(self.switch)
@@ -75,7 +77,9 @@ class SwitchLookahead:
         """The first entry that may have a later revision than `copies`; 0 if there is none."""
         self._changed_keys: set[bytes] = set()
         self._ended_leases: set[int] = set()
-        """Requests for these keys and leases must wait."""
+        """The leases that commands after the switch may have ended. Requests for them, and for
+        `_changed_keys`, must wait.
+        """
         self.work = (
             len(self._sessions) // _SESSIONS_PER_KEY
             + len(self._sessions.call_results) // _CALL_RESULTS_PER_KEY
@@ -138,7 +142,7 @@ class SwitchLookahead:
         return is_unchanged and self.inherited_index < self.switch
 
     def _follow(self, command: Command, index: Index) -> EarlyResult | None:
-        """Take one command."""
+        """Execute one command on the copies. Returns its result if it can be answered early."""
         # The session decides whether a command is executed, as in the store.
         if type(command.operation) is commands.OpenSession:
             return EarlyResult(self._sessions.open(command.client_id, index).revision)

@@ -16,7 +16,9 @@ from raftudp.server.replica.expiry.ttl_expiry import PROPOSAL, TtlExpiry, leader
 from raftudp.server.replica.scheduling.alarms import NOW, Alarm
 
 TICK_INTERVAL_US: Final = TICK_US_MAXIMUM // 2
-"""A change of leader loses at most this time. A tick can be just as late, and lose nothing."""
+"""The time between two ticks. A change of leader loses at most this time. A tick can be late by the
+same time, and lose nothing.
+"""
 
 
 class Ticks:
@@ -28,7 +30,9 @@ class Ticks:
         self._state_machine = state_machine
         self._expiries = expiries
         self._since_us: int | None = None
-        """From when the next tick measures. None while the clock stands still."""
+        """The start of the time span that the next tick adds to the log's clock. None while the
+        clock stands still.
+        """
         self._due_us = NOW
         self._proposed = Tick(0)
         """The latest tick of this term."""
@@ -48,7 +52,9 @@ class Ticks:
         self.alarm.reset()
 
     def step(self, now_us: int) -> tuple[list[Input], int]:
-        """Returns a proposal for the core, if any; and the work."""
+        """Advance the log's clock if that is needed. Returns the proposal of a tick, if any, and
+        the work.
+        """
         if work := sum(expiry.forget_ended_long() for expiry in self._expiries):
             return [], work
         if not self._is_needed():
@@ -59,7 +65,8 @@ class Ticks:
             self._since_us = now_us
             return [], 1
         reading_us = self._state_machine.store.clock.reading_us
-        # Otherwise the latest tick was refused, or is still on its way. A copy changes nothing.
+        # If the clock is behind the latest tick, that tick was refused or is still on its way, and
+        # is proposed again. A copy changes nothing.
         if reading_us >= self._proposed.reading_us:
             self._proposed = Tick(reading_us + min(now_us - self._since_us, TICK_US_MAXIMUM))
             self._since_us = now_us

@@ -33,20 +33,27 @@ PROPOSAL: Final = "expiries"
 """The token of the proposal. Its outcome does not matter: what did not expire is proposed again."""
 RETRY_US: Final = 1_000_000
 POSTPONED_US: Final = 100_000
-"""A lease with many keys waits so long if the log has other long commands."""
+"""The delay of the expiry of a lease with many keys, if the log has no room for long commands."""
 LATE_US: Final = 100_000
-"""Expiry is late if an end has been due for so long. A short burst does not make it late."""
+"""How long a key or lease must be overdue before expiry counts as late. A short burst does not make
+it late.
+"""
 MARGIN_DIVISOR: Final = 5
-"""A leader waits for a fifth longer, because its clock may be faster than the client's. Programs
-that set the clock may change its rate by up to a twelfth. If they do so on both machines, in
-opposite directions, one clock is faster by 2/11.
+"""A time to live divided by this number is the margin that is added to it. A leader waits for a
+fifth longer, because its clock may be faster than the client's. Programs that set the clock may
+change its rate by up to a twelfth. If they do so on both machines, in opposite directions, one
+clock is faster by 2/11.
 """
 LEASE_MARGIN_US: Final = 250_000
-"""etcd looks for expired leases twice a second, so it waits this much longer on average."""
+"""The time that is added to each lease, and to each window of a counter. etcd looks for expired
+leases twice a second, so it waits this much longer on average.
+"""
 TAKEOVER_US: Final = 1_000_000
-"""A new leader adds this to each lease, as etcd does: its clients had no leader."""
+"""The time that a new leader adds to each lease, as etcd does, because clients had no leader."""
 SWEEP_SLACK: Final = 256
-"""A sweep begins when the heaps have twice as many entries as there are times, and so many more."""
+"""The number of extra heap entries that is tolerated. A sweep of stale entries begins when the
+heaps have more than two entries for each time to live, plus this number.
+"""
 
 
 def leader_command(operation: Operation) -> bytes:
@@ -74,25 +81,27 @@ class TtlExpiry:
         self._queue: list[tuple[int, bytes]] = []
         """A heap of times and keys. An entry counts only if `_queued` has the same time."""
         self._lock_queue: list[tuple[int, bytes]] = []
-        """The same for locks. They come first, because the next holder waits."""
+        """A heap like `_queue`, for locks. Locks expire first, because the next holder waits."""
         self._unswept: list[list[tuple[int, bytes]]] = []
-        """During a sweep: the rest of the earlier `_lock_queue` and `_queue`. They still count."""
+        """The heaps that a sweep has yet to empty: the earlier `_lock_queue` and `_queue`. Their
+        entries still count.
+        """
         self._queued: dict[bytes, int] = {}
         self._proposed: dict[bytes, int] = {}
-        """For keys whose expiry this leader has proposed: the renewal that it named."""
+        """The log index of the renewal that each expiry proposed by this leader names, by key."""
         self._long: dict[bytes, int] = {}
         """Users' keys with a long time to live, and some that had one. The values mean nothing."""
         self.inherited_index: Index = 0
         """The end of the log when this replica became the leader."""
         self._epoch = FIRST_EPOCH
         self._leadership = 0
-        """Grows whenever this replica begins or ceases to lead."""
+        """A counter that grows whenever this replica begins or ceases to lead."""
         self._is_leading = False
         self.is_loading = False
         """Whether the keys that had a time to live at the beginning must still be read."""
         self._loaded: bytes | None = None
         self._unused: list[dict[bytes, int] | list[tuple[int, bytes]]] = []
-        """What an earlier leadership has left. It is freed in steps."""
+        """The tables and heaps that an earlier leadership has left. They are freed in steps."""
         self.alarm: Final = Alarm(self._deadline_us)
         """Says when `step` must be called."""
 
@@ -111,7 +120,7 @@ class TtlExpiry:
         return first_us
 
     def is_late(self, now_us: int) -> bool:
-        """Whether times end faster than their expiries are proposed."""
+        """Whether times to live end faster than their expiries are proposed."""
         return self._first_end_us() <= now_us - LATE_US
 
     def _is_current(self) -> bool:
@@ -169,7 +178,9 @@ class TtlExpiry:
         return bool(self._long)
 
     def forget_ended_long(self) -> int:
-        """Search for one long time that still exists. Returns the work; 0 if nothing was to do."""
+        """Drop keys from `_long` until one is found that still has a long time to live. Returns the
+        work; 0 if nothing was to do.
+        """
         work = 0
         while self._long and work < SMALL_WORK:
             ttl = self._ttls.get(next(reversed(self._long)))
@@ -363,7 +374,7 @@ class LeaseExpiry(TtlExpiry):
         return proposals, work + each_work * len(names)
 
     def begin_renewal(self, request: RenewLeases, now_us: int) -> Renewal:
-        """Move the ends already now, so that no lease expires while its renewal waits."""
+        """Extend the leases at once, so that none expires while its renewal waits."""
         joined, size = request.names, LEASE_ID_BYTES
         names = [joined[at : at + size] for at in range(0, len(joined), size)]
         if self._is_leading:
@@ -384,8 +395,8 @@ class LeaseExpiry(TtlExpiry):
     def finish_renewal(
         self, renewal: Renewal, now_us: int, unapplied: UnappliedCommands | None = None
     ) -> RenewalAnswer | None:
-        """The answer, once the read index is applied, or `unapplied` has searched up to it. None if
-        this replica has not led all the time.
+        """Returns the answer to a renewal. Call this once the read index is applied, or `unapplied`
+        has searched up to it. None if this replica has not led all the time.
         """
         if not self._is_leading or renewal.leadership != self._leadership:
             return None

@@ -33,7 +33,7 @@ from raftudp.limits import RIGHTS_PREFIXES, SYSTEM_PREFIX
 from raftudp.server.replica.expiry.switch_lookahead import SwitchLookahead
 
 LatestEntries: TypeAlias = Callable[[Index, int], tuple[Index, list[Entry]]]
-"""`Server.latest_entries`."""
+"""The type of `Server.latest_entries`, which reads entries from the log."""
 _ALWAYS_DECODED: Final = frozenset({GrantLease, Increment, RevokeLease, ExpireLease, DeletePrefix})
 _GRANT, _END, _TOKEN = range(3)
 _ANY_TOKEN: Final = (_TOKEN, b"")
@@ -49,17 +49,21 @@ class UnappliedCommands:
         self._latest_entries = latest_entries
         self._searched: Index = 0
         self._switch: Index = 0
-        """The last switch of a restore. It may make any change, unless `lookahead` knows more."""
+        """The log index of the last switch of a restore that was found. A switch may make any
+        change, unless `lookahead` knows more.
+        """
         self.lookahead: SwitchLookahead | None = None
-        """On the leader, while it applies a switch. The caller keeps it current."""
+        """The view of the entries after a switch. It is set only while the leader applies one. The
+        caller keeps it current.
+        """
         self.early_revision = 0
-        """The latest one that `lookahead` has had. The store reaches it after the switch."""
+        """The latest revision that `lookahead` has had. The store reaches it after the switch."""
         self._changes: OrderedDict[tuple[int, bytes], Index] = OrderedDict()
-        """The last command that may make each change, oldest first."""
+        """The log index of the last command that may make each change, oldest first."""
 
     @property
     def searched(self) -> Index:
-        """All entries up to here are applied or searched."""
+        """The log index up to which all entries are applied or searched."""
         return max(self._searched, self._state_machine.last_applied)
 
     @property

@@ -100,7 +100,10 @@ class Availability:
         return (self.is_behind and watch.wait_ms > 0) or (watch.for_etcd and self._must_wait())
 
     def _is_readable(self) -> bool:
-        """A new cluster may open with a restore. Until then, its empty store is not the truth."""
+        """Whether the store may serve stale reads and watches.
+
+        A new cluster may open with a restore, so its empty store must not be read before it opens.
+        """
         state, status = self._state_machine, self.status
         has_opened = status.is_open and state.last_applied >= status.opened_at
         return state.level >= SERVING_LEVEL and (has_opened or state.keys_count > 0)
@@ -113,7 +116,9 @@ class Availability:
         return RefusalReason.QUORUM_LOST if self.status.is_quorum_lost else None
 
     def refusal_of_quiet(self) -> RefusalReason | None:
-        """A replica that knows no leader may be cut off from the others, and would never learn of
+        """Why watches without changes are refused; None if they are not.
+
+        A replica that knows no leader may be cut off from the others, and would never learn of
         changes. Nor would one that is left behind, or whose state machine has stopped. So these
         refuse quiet watches, and so does a follower that `is_behind`.
         """

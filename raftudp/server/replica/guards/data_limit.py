@@ -33,13 +33,14 @@ from raftudp.limits import (
 
 UNLIMITED: Final = 2**62
 UNCHECKED_TRANSACTIONS_MAXIMUM: Final = 2_048
-"""With more pending writes, small transactions are checked too."""
+"""The number of pending writes above which small transactions are checked against the limit too."""
 _UNCHECKED_KEYS: Final = (
     PENDING_WRITES_MAXIMUM + SMALL_WRITE_PARTS_MAXIMUM * UNCHECKED_TRANSACTIONS_MAXIMUM
 )
 FAR_BYTES: Final = 2 * (UNCOMMITTED_BYTES_MAXIMUM + KEY_MEMORY_BYTES * _UNCHECKED_KEYS)
-"""While there is more room, writes of one key and small transactions are not checked. Those that
-are not applied yet take at most half of this.
+"""The distance from the data limit at which all writes begin to be checked. While there is more
+room, writes of one key and small transactions are not checked. Unchecked writes that are not
+applied yet take at most half of this distance.
 """
 _WITH_RESERVE: Final = (
     TOKEN_RECORD_PREFIX,
@@ -76,11 +77,11 @@ class DataLimit:
         self._inherited: Index = 0
         """The last index that this leader had in its log when it was elected."""
         self.pending: dict[CommandKey, int] = {}
-        """By how much each checked write that is not applied yet grows the data. Call `forget` for
-        each one that is applied.
+        """The bytes that each checked write will add to the data when it is applied. Call `forget`
+        for each one that is applied.
         """
         self._pending_bytes = 0
-        """Their sum."""
+        """The sum of the sizes in `pending`."""
         self.is_near = False
         """Whether every write must be checked in this iteration, not only large transactions."""
         self.refused = 0
@@ -138,7 +139,9 @@ class DataLimit:
 
 
 def _is_claim(txn: Txn) -> bool:
-    """Whether it deletes a key and writes one with a lease, as a worker does to take a job."""
+    """Whether a transaction deletes a key and writes one with a lease, as a worker does to take a
+    job.
+    """
     deletes = any(isinstance(step, DeleteRange) for step in txn.success)
     return deletes and any(isinstance(step, PutKey) and step.lease for step in txn.success)
 

@@ -31,11 +31,17 @@ from raftudp.server.replica.response_batcher import ResponseBatcher, encoding_wo
 from raftudp.server.replica.scheduling.alarms import NOW, Alarm
 
 KEPT_US: Final = 1_500_000
-"""By then, the client has repeated its request by itself."""
+"""How long an answer is kept after the client's next request has become late. By then, the client
+has repeated its request by itself.
+"""
 ANSWER_WORK_MAXIMUM: Final = 8
-"""A larger answer is not kept. It travels in parts, which are acknowledged."""
+"""The most encoding work of an answer that is kept for repetition. A larger answer travels in
+parts, which are acknowledged.
+"""
 CLIENTS_MAXIMUM: Final = 1_024
-"""So many have a budget. One that has been quiet for `KEPT_US` makes room for a new one."""
+"""The most clients that have a budget for repetitions. A client that has been quiet for `KEPT_US`
+makes room for a new one.
+"""
 
 _Name: TypeAlias = tuple[bytes, bytes]
 """The client's process, and the first key that it waits for."""
@@ -50,7 +56,9 @@ class _Sent:
     sent_us: int
     late_us: int
     quiet_at: int | None
-    """If it has no news: the store's latest change. Its loss matters only after the next one."""
+    """The index of the store's latest change when an answer without news was sent; None for an
+    answer with news. The loss of an answer without news matters only after the next change.
+    """
 
 
 class EarlyAnswers:
@@ -63,12 +71,16 @@ class EarlyAnswers:
         self._responses = responses
         self._sent: dict[_Name, _Sent] = {}
         self._times: list[tuple[int, int, _Name, _Sent]] = []
-        """A heap: when each is late, and then when it is forgotten."""
+        """A heap of the sent answers by deadline: first when the client's next request is late, and
+        then when the answer is forgotten.
+        """
         self._order = count()
         self.parked: OrderedDict[_Sent, None] = OrderedDict()
         """Late answers without news, until the store changes. So idle watches cost nothing."""
         self._budgets: OrderedDict[bytes, tuple[RepetitionBudget, int]] = OrderedDict()
-        """By process, with the time of its latest answer, the oldest first."""
+        """Each client's budget for repetitions and the time of its latest answer, by process, the
+        oldest first.
+        """
         self.alarm: Final = Alarm(self._deadline_us)
         """Says when `repeat_late` must be called."""
 
@@ -118,8 +130,9 @@ class EarlyAnswers:
         return budget
 
     def admit(self, origin: Origin, request: Watch | LockWait, now_us: int) -> bool:
-        """Called for each request. False if it is an early repetition of one that was answered: it
-        would take a place in a lock's queue for a client that does not wait any more.
+        """Whether to handle a request. Call this for each one. False if the request is an early
+        repetition of one that was answered: it would take a place in a lock's queue for a client
+        that does not wait any more.
         """
         sent = self._sent.get((origin.process, request.key))
         if sent is None or not request.wait_ms:  # a mirror's `sync` asks beside its watch
@@ -145,7 +158,7 @@ class EarlyAnswers:
         return sent
 
     def repeat_late(self, allowance: int, now_us: int) -> int:
-        """Returns the work."""
+        """Resend the answers whose clients have not asked again in time. Returns the work."""
         work, times = 0, self._times
         while work < allowance and self.parked and self._matters(next(iter(self.parked))):
             work += self._repeat(self.parked.popitem(last=False)[0], now_us)

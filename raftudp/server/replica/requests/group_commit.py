@@ -20,13 +20,15 @@ from raftudp.formats.wire.client_messages import Write
 from raftudp.server.replica.received import ReceivedRequest
 
 BUSY_US: Final = 12_000
-"""A client is busy if its last two rounds were at most so far apart. A number of rounds would not
-do: waits make the rounds longer, and then more clients would count as busy.
+"""The longest time between a client's last two rounds with which it counts as busy. A number of
+rounds would not do: waits make the rounds longer, and then more clients would count as busy.
 """
 MISSING_CLIENTS: Final = 2
-"""A round begins without so many of the busy clients. So it does not wait for the slowest ones."""
+"""The number of busy clients that a round may begin without, so as not to wait for the slowest."""
 FULL_WRITES: Final = 32
-"""A larger group saves little, and would leave the followers idle."""
+"""The number of writes at which a round begins without further waiting. A larger group saves
+little, and would leave the followers idle.
+"""
 WAIT_US_MAXIMUM: Final = 3_000
 
 
@@ -71,6 +73,8 @@ class GroupCommit:
 
 
 def _may_wait(received: ReceivedRequest) -> bool:
-    """False if it may hand over a lock. The next holder would wait too."""
+    """Whether a request may wait for the next round. A write that may hand over a lock must not,
+    because the next holder would wait too.
+    """
     request = received.request
     return type(request) is not Write or all(map(is_plain_write, request.commands))

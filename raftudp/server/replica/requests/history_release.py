@@ -18,11 +18,11 @@ from raftudp.server.replica.scheduling.alarms import NOW, Alarm
 
 LATEST_BYTES: Final = 8 * MIB
 LATEST_KEPT_US: Final = 5_000_000
-"""The latest changes, up to that size, stay for so long. They are for watches that this replica
-does not know to be behind, for example because an answer was lost.
+"""How long the latest changes, up to `LATEST_BYTES`, are kept after a `Compact`. They are for
+watches that this replica does not know to be behind, for example because an answer was lost.
 """
 NEXT_PAGE_US: Final = 60_000_000
-"""A list may pause for so long between two pages."""
+"""How long the history is kept for a list that pauses between two pages."""
 READERS_MAXIMUM: Final = 8_192
 INTERVAL_US: Final = 250_000
 
@@ -33,7 +33,8 @@ class _Hold(NamedTuple):
     after: int
     until_us: int
     is_shared: bool = False
-    """Whether it stands for several lists. Then a last page does not say that all have ended."""
+    """Whether the hold stands for several lists. Then a last page does not say that all have ended.
+    """
 
 
 class HistoryRelease:
@@ -42,10 +43,10 @@ class HistoryRelease:
     def __init__(self, state_machine: ReplicatedState) -> None:
         self._state_machine = state_machine
         self.now_us = 0
-        """The caller sets it before anything is read."""
+        """The current time. The caller sets it before anything is read."""
         self._readers: OrderedDict[Hashable, _Hold] = OrderedDict()
         self.given_up = 0
-        """The latest `Compact` that `note_compact` has seen."""
+        """The revision of the latest `Compact` that `note_compact` has seen."""
         self._recent = (0, 0)
         """A revision that was given up, and the time at which it becomes `_settled`."""
         self._settled = 0
@@ -54,7 +55,9 @@ class HistoryRelease:
         """Says when `step` must be called."""
 
     def note_compact(self) -> None:
-        """Call this when the history's `given_up` differs."""
+        """Begin to free history. Call this when the history's `given_up` differs from this
+        object's.
+        """
         self.given_up, self._next_step_us = self._state_machine.history.given_up, NOW
         self.alarm.set()
 

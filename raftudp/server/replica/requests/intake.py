@@ -32,9 +32,11 @@ from raftudp.server.replica.scheduling.log_work import LogWork
 from raftudp.server.replica.scheduling.turns import WorkQueues
 
 SMALL_COMMAND_BYTES: Final = 1_536
-"""A Write with one such command, such as the renewal of a lock, never waits for its turn."""
+"""The size up to which a command is small, as the renewal of a lock is. A Write with one small
+command does not wait for its turn, unless a second share of the budget is used up too.
+"""
 SMALL_GETS: Final = 8
-"""Like `SMALL_COMMAND_BYTES`, for a Read of so many keys."""
+"""The most keys of a Read that never waits for its turn."""
 
 
 class Handler(Protocol):
@@ -58,7 +60,7 @@ class Acceptor(Protocol):
     def __call__(
         self, requests: Sequence[ReceivedRequest], allowance: int, now_us: int, /
     ) -> tuple[Sequence[ReceivedRequest], int]:
-        """Returns the other requests, and the work."""
+        """Accept the small writes. Returns the other requests, and the work."""
 
 
 class Intake:
@@ -77,9 +79,9 @@ class Intake:
         self._arrived = WorkQueues(budget, WAITING_WORK_MAXIMUM)
         """Requests that an iteration had no budget for."""
         self._long_commands = WorkQueues(budget, WAITING_WORK_MAXIMUM)
-        """These wait until the log has room."""
+        """Writes with long commands, which wait until the log has room."""
         self._new: Sequence[ReceivedRequest] = ()
-        """Those of this iteration, until `take_in`."""
+        """The requests that have arrived in this iteration, until `take_in` handles them."""
         self._has_backlog = False
         """Whether requests wait that could be handled now."""
         self._left = 0
@@ -132,7 +134,7 @@ class Intake:
     def _admit(self, requests: Sequence[ReceivedRequest], now_us: int) -> None:
         """Handle new requests, or let them wait."""
         requests = self._group.admit(requests, now_us)
-        if not self._has_backlog:  # otherwise they would overtake those that wait
+        if not self._has_backlog:  # otherwise new writes would overtake those that wait
             requests, work = self._accept_small_writes(requests, self._left, now_us)
             self._left -= work
         for origin, request, cluster in requests:

@@ -82,7 +82,7 @@ class KeyspaceRequests:
         self._advance_us = 0
         """When an advance may be proposed again."""
         self._confirmed: dict[int, int] = {}
-        """`AdvanceEpoch.confirmed` by epoch, if this replica is the survivor."""
+        """`AdvanceEpoch.confirmed` for each recovery epoch that began with this replica's data."""
 
     def note_status(self, status: ServerStatus) -> None:
         """Called when the server's status has changed."""
@@ -116,7 +116,9 @@ class KeyspaceRequests:
         return is_behind
 
     def core_inputs(self, now_us: int) -> list[CommandsProposed]:
-        """The input for the core, if `is_advance_wanted`. Only a leader's core accepts it."""
+        """Returns the proposal that advances the revisions. Call this if `is_advance_wanted`. Only
+        a leader's core accepts it.
+        """
         self.is_advance_wanted = False
         if now_us < self._advance_us:
             return []

@@ -32,15 +32,17 @@ from raftudp.server.replica.scheduling.alarms import Alarm
 from raftudp.server.replica.scheduling.budget import WorkBudget
 
 ANSWERED_US: Final = 1_000_000
-"""For so long after a large answer has arrived, the same request gets no second one. The client has
-probably repeated the request while the answer was on its way.
+"""The time after the arrival of a large answer in which the same request gets no second one. The
+client has probably repeated the request while the answer was on its way.
 """
 RUN_WORK: Final = 12
-"""To send or receive a run of parts, or a single one, without its datagrams."""
+"""The fixed work to send or receive a run of parts or a single part, without its datagrams."""
 DATAGRAM_WORK: Final = 1
-"""For each of its datagrams, without the bytes."""
+"""The work for each datagram of a run, without its bytes."""
 LISTS_PER_CLIENT_MAXIMUM: Final = 64
-"""Lists whose pages are being sent. Further ones wait until the client asks again."""
+"""The most lists whose pages are sent to one client at a time. Further ones wait until the client
+asks again.
+"""
 
 
 def parts_work(parts: Part | Run) -> int:
@@ -67,11 +69,12 @@ class _Client:
         self.origin = origin
         self.sender = PartSender(body_bytes)
         self.lists: OrderedDict[int, Series] = OrderedDict()
-        """By request: the pages that were not read from the store yet."""
+        """The pages of each list that were not read from the store yet, by request number."""
         self.requests_of: dict[int, Sequence[int]] = {}
-        """By transfer: the requests that it answers."""
+        """The numbers of the requests that each transfer answers, by transfer number."""
         self.latest_transfer: dict[int, int] = {}
-        """By request that must not be answered again: its latest transfer."""
+        """The latest transfer of each request that must not be answered again, by request number.
+        """
         self.answered: deque[tuple[int, Sequence[int], int]] = deque()
         """The time, the requests and the transfer of answers that have ended."""
         self.due_us = NEVER
@@ -117,11 +120,11 @@ class LargeMessages:
         self._unacknowledged: Unacknowledged[Origin] = unacknowledged or Unacknowledged()
         self._first_transfer = first_transfer
         self._clients: OrderedDict[bytes, _Client] = OrderedDict()
-        """By process. The one that was used last comes last."""
+        """The state of each client, by process, the least recently used first."""
         self._timers: list[tuple[int, bytes]] = []
         """A heap of `due_us` and process. Entries with another time than the client's are stale."""
         self.alarm: Final = Alarm(self._deadline_us)
-        """For `acknowledge` and `take_parts`."""
+        """Says when `acknowledge` and `take_parts` must be called."""
         self._uplink = SharedUplink()
         self._transfer = 0
         self._outgoing_count = 0
@@ -140,7 +143,7 @@ class LargeMessages:
     def receive_part(self, origin: Origin, parts: Part | Run, now_us: int) -> bytes | None:
         """Handle a part or a run. Returns the whole message when it is complete, once.
 
-        Raises DecodeError if they contradict the others.
+        Raises DecodeError if the parts contradict earlier ones.
         """
         body, part = self._receiver.receive(origin.process, parts, now_us), first_part(parts)
         self._unacknowledged.add(origin, part.transfer, len(part.data), now_us)
@@ -252,7 +255,7 @@ class LargeMessages:
         return taken, allowance - room
 
     def _resize(self, client: _Client, now_us: int) -> None:
-        """Follow the size of the client's path."""
+        """Adapt the size of the parts to the current datagram size of the client's path."""
         body_bytes = self._body_bytes(client.origin)
         if body_bytes != client.sender.body_bytes:
             renumbered = client.sender.resize(body_bytes, lambda: self._number(now_us), now_us)

@@ -63,7 +63,7 @@ class _Queue:
     """The clients that wait for one lock."""
 
     waiting: dict[tuple[bytes, int], _Waiting] = field(default_factory=dict)
-    """By the client's process and the number of the request."""
+    """The requests that wait, by the client's process and the number of the request."""
     turns: OrderedDict[tuple[bytes, int], _Turn] = field(default_factory=OrderedDict)
     """The requests that have recently had their turn, the oldest first."""
     next_us: int = 0
@@ -84,9 +84,9 @@ class LockQueues:
         self._responses = responses
         self.early: Final = EarlyAnswers(state_machine, responses)
         self.by_key: dict[bytes, _Queue] = {}
-        """By the key of the lock."""
+        """The queue of each lock, by its key."""
         self._failed_us: OrderedDict[bytes, int] = OrderedDict()
-        """The latest failed attempt by key, the oldest one first."""
+        """The time of the latest failed attempt to get each lock, by key, the oldest one first."""
         self._count = 0
         """How many requests wait."""
         self._due: OrderedDict[bytes, bool] = OrderedDict()
@@ -94,11 +94,12 @@ class LockQueues:
         self._searched = 0
         """The revision up to which changes were compared with the keys."""
         self._ticks: dict[int, dict[bytes, None]] = {}
-        """By time: the keys of queues that must be looked at then."""
+        """The keys of the queues that must be looked at later, by the time at which they are due.
+        """
         self._rejoined_us = 0
         """When the clients of the previous leader have had their time to ask again."""
         self._work = 0
-        """What `answer` has not returned yet."""
+        """The work that was done and that `answer` has not reported yet."""
         self.alarm: Final = Alarm(self._deadline_us)
         """Says when `answer` must be called."""
 

@@ -23,7 +23,7 @@ from raftudp.server.replica.requests.history_release import HistoryRelease
 
 _NO_PAGE: Final = Page(0, (), ())
 Series: TypeAlias = Iterator[int | RangePage | RequestRefused]
-"""Pages, and before each the work of the steps that read it."""
+"""An iterator over the pages of a list. Before each page, it yields the work of reading it."""
 
 
 def one_page(
@@ -32,7 +32,7 @@ def one_page(
     wanted: RangePages,
     release: HistoryRelease | None = None,
 ) -> Stepwise[RangePage]:
-    """The answer, in steps of which the first is an estimate (`WorkQueues`)."""
+    """Read one page of a range, in steps of which the first is an estimate (`WorkQueues`)."""
     view = _view(origin, wanted)
     _, revision, offset = _numbers(state, wanted)
     yield estimate_page(state.store, wanted.fetch, Place(revision - offset), view)

@@ -91,19 +91,21 @@ from raftudp.server.replica.snapshots.backup_requests import Backups
 ReadItem: TypeAlias = (
     GetRequest | RangePages | Ask | LifetimeRequest | Backup | KeyspaceRead | Renewal
 )
-"""What is answered from the store at a read index. Of a backup, this is its start."""
+"""A read that is answered from the store at a read index. A backup needs one only to start."""
 _BOUND_BYTES: Final = 256
-"""The beginning of a key is a lower bound too, and it fits into one datagram."""
+"""The length to which the key in `LifetimeAnswer.no_ttl_before` is cut. The beginning of a key is a
+lower bound too, and it fits into one datagram.
+"""
 GET_WORK: Final = 2
-"""To answer a read of one key, without its bytes."""
+"""The work to answer a read of one key, without its bytes."""
 SMALL_VALUE_BYTES: Final = 32 * KIB
-"""A read of a larger value takes turns."""
+"""The size of the largest record that is read at once. A read of a larger one takes turns."""
 _KINDS: Final[dict[type, str]] = {
     GetRequest: "read",
     RangePages: "list",
     LeaseCheck: "leaserequest",
 }
-"""For log lines. All other requests have the name of their class."""
+"""The names of requests in log lines. All other requests have the name of their class."""
 
 
 @dataclass(slots=True)
@@ -114,9 +116,9 @@ class _Batch:
     wanted: list[tuple[Origin, ReadItem]] = field(default_factory=list)
     urgent: deque[tuple[Origin, ReadItem]] = field(default_factory=deque)
     read_index: int | None = None
-    """None until the core grants it."""
+    """The log index that the store must apply before these reads. None until the core grants it."""
     tried_early: int = 0
-    """So many of `wanted` must wait for the end of a switch."""
+    """The number of reads at the start of `wanted` that must wait for the end of a switch."""
 
 
 class Reads:
@@ -149,7 +151,7 @@ class Reads:
         self._ttl_expiry = ttl_expiry
         self._responses = responses
         self.batches: dict[int, _Batch] = {}
-        """By token: those that wait for their read index, or until it is applied."""
+        """The batches that wait for their read index, or until it is applied, by token."""
         self._next_token = 0
         self._gathering: _Batch | None = None
         self._next_round_us = 0
@@ -157,8 +159,8 @@ class Reads:
         self._due: deque[tuple[Origin, ReadItem]] = deque()
         """Reads that can be answered from the store as it is now, or at any later time."""
         self._with_urgent: deque[_Batch] = deque()
-        """Granted batches whose urgent reads are not all answered. These have an allowance of their
-        own, so neither kind can stop the other.
+        """Granted batches whose urgent reads are not all answered. Urgent reads have an allowance
+        of their own, so they and ordinary reads can't block each other.
         """
         self._pending = 0
         """The number of reads that wait in batches."""
@@ -166,11 +168,11 @@ class Reads:
         self.served = 0
         """The number of answered gets and lists since the start."""
         self.malformed = 0
-        """Reads whose content turned out to be invalid. They get no answer."""
+        """The number of reads whose content turned out to be invalid. They get no answer."""
         self.durations = Durations()
-        """From the arrival of a linearizable read to its answer."""
+        """The times from the arrival of a linearizable read to its answer."""
         self.round_alarm: Final = Alarm(self._round_deadline_us)
-        """For `start_round`. It is never early."""
+        """Says when `start_round` must be called. This alarm is never early."""
         self.alarm: Final = Alarm(self._deadline_us)
         """Says when `answer_due` must be called."""
 
@@ -314,7 +316,7 @@ class Reads:
 
     def _note_wait(self, reads: Sequence[tuple[Origin, ReadItem]], duration_us: int) -> None:
         self.durations.note(duration_us, len(reads))
-        if duration_us > SLOW_US:  # they have the same cause, so one line is enough
+        if duration_us > SLOW_US:  # the reads have the same cause, so one line is enough
             self._report(*reads[0], "done", duration_us)
 
     def _refuse_batch(self, batch: _Batch, reason: RefusalReason, now_us: int) -> Stepwise[None]:

@@ -33,7 +33,7 @@ class SwitchRenewals:
         self._reads = reads
         self._writes = writes
         self.followed: Index = 0
-        """The last entry that was looked at in advance. 0 once it is applied."""
+        """The index of the last entry that was looked at in advance. 0 once it is applied."""
 
     def advance(self, committed: Index, allowance: int, now_us: int, *, leads: bool) -> int:
         """Follow the log. Call this after commands were applied, while a restore is pending or

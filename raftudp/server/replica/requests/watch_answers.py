@@ -32,24 +32,24 @@ class Search(NamedTuple):
 
     intervals: tuple[Interval, ...]
     place: Place
-    """With a log index."""
+    """The place after which changes are wanted, with a log index instead of a revision."""
     with_previous: bool
     form: type[ChangesAnswer]
     revisions: Revisions
     wants_whole_revisions: bool
     kept: KeptChanges | None = None
-    """Set if it searches the changes before the switch of a restore."""
+    """The changes from before the switch of a restore, if the search is in those; else None."""
 
 
 class WatchResult(NamedTuple):
     """The result of a search."""
 
     answer: ChangesAnswer
-    """Without the number of the request."""
+    """The answer to send. The number of the request is not filled in yet."""
     quiet_until: int | None = None
-    """If the answer has no news: the log index up to which there are none."""
+    """The log index up to which there are no changes, if the answer has no news; else None."""
     has_more: bool = False
-    """Whether further changes did not fit into it."""
+    """Whether further changes did not fit into the answer."""
 
 
 def index_after(request: Watch, revisions: Revisions) -> int:
@@ -110,8 +110,8 @@ def failure_of(machine: ReplicatedState, request: Watch, search: Search) -> Watc
 
 
 def find(machine: ReplicatedState, search: Search, asked: Place) -> Stepwise[WatchResult]:
-    """The next changes. `asked` is the place in the request. Only an answer without news depends
-    on it.
+    """Read the next changes of a search from the history. `asked` is the place in the request. Only
+    an answer without news depends on it.
     """
     intervals, place, with_previous, form, revisions, is_whole, kept = search
     store, offset = kept.store if kept else machine.store, machine.store.revisions.offset

@@ -53,7 +53,7 @@ class _Watch:
     origin: Origin
     request: Watch
     prefix: bytes
-    """One that its whole range has."""
+    """A prefix that all keys in the watched range share."""
     after: int = 0
     """The client lacks no changes up to this log index, as far as was searched."""
     until_us: int = 0
@@ -87,17 +87,19 @@ class Watches:
         self._turns = turns
         self._budget = budget
         self.pending: dict[tuple[bytes, int], _Watch] = {}
-        """By the client's process and the number of the request."""
+        """The unanswered watches, by the client's process and the number of the request."""
         self._without_changes: dict[bytes, dict[_Watch, None]] = {}
-        """By prefix: watches without changes up to `_searched`."""
+        """The watches without changes up to `_searched`, by prefix."""
         self._lengths: dict[int, int] = {}
-        """The lengths of these prefixes, and how many prefixes have each."""
+        """The number of prefixes in `_without_changes` that have each length."""
         self._searched = 0
         """The revision up to which changes were compared with the prefixes."""
         self._woken: deque[tuple[int, dict[bytes, dict[_Watch, None]]]] = deque()
-        """Watches that wait for a turn, by prefix. They have no changes up to this revision."""
+        """Groups of watches that wait for a turn. Each group has the log index up to which its
+        watches have no changes, and the watches by prefix.
+        """
         self._ends: dict[int, list[_Watch]] = {}
-        """By time: watches whose waiting ends then."""
+        """The watches, by the time at which their wait ends."""
         self._shared: dict[Search, WatchResult] = {}
         """The latest results with changes. They are dropped when the store changes."""
         self._refusal = refusal
@@ -206,7 +208,9 @@ class Watches:
         return work + len(woken) // 2
 
     def _end_waiting(self, tick_us: int, now_us: int) -> int:
-        """The watches of this time get a turn, like those with changes. Returns the work."""
+        """Give a turn to the watches whose wait ends at `tick_us`, like those with changes. Returns
+        the work.
+        """
         watches = self._ends.pop(tick_us)
         ended: dict[bytes, dict[_Watch, None]] = {}
         for watch in watches:

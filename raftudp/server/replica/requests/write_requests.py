@@ -101,7 +101,7 @@ from raftudp.server.replica.scheduling.log_work import LogWork
 from raftudp.server.replica.scheduling.turns import WorkQueues
 
 SLOW_US: Final = 100_000
-"""A request that takes longer is logged."""
+"""The duration above which a request is logged as slow."""
 _ALWAYS_SLOW: Final = (RestoreBlock, SwitchRestore)
 _NOT_REPORTED: Final = frozenset(
     {RefusalReason.NOT_LEADER, RefusalReason.STORE_FULL, RefusalReason.RESTORING}
@@ -116,16 +116,16 @@ FAILURES: Final = frozenset(Outcome) - {
 }
 
 RENEWALS_RESERVE: Final = 4_096
-"""So many renewals can still wait when other requests are refused."""
+"""The number of renewals that may wait beyond the limit at which other requests are refused."""
 _RENEWALS: Final = (RenewTtl, KeepLease)
 _WITH_TTL: Final = (PutWithTtl, Increment, GrantLease)
 _PUTS: Final = (Put, PlainPut)
 _BYTES_PER_WORK: Final = 384
-"""So many bytes of a command count as one unit of work. They cost more than other bytes, because
-they go to each follower and to the disk.
+"""The number of bytes of a command that count as one unit of work. They cost more than other bytes,
+because they go to each follower and to the disk.
 """
 _OF_MANY_KEYS: Final = (Transaction, Txn, BeginRestore, RestoreBlock)
-"""`receive` checks the data limit for these, also while it is not near."""
+"""The operations for which `receive` checks the data limit even while the limit is not near."""
 PROPOSAL: Final = "writes"
 """The token of the proposal with the writes of an iteration."""
 
@@ -138,7 +138,7 @@ class ProposedWrite:
     attempt: int
     received_us: int
     proposal: int
-    """The number of the proposal that has them."""
+    """The number of the proposal that has the commands."""
     keys: list[CommandKey]
 
 
@@ -204,7 +204,7 @@ class WriteRequests:
         self.served = 0
         """The number of commands answered with their result, since the start."""
         self.durations = Durations()
-        """From the arrival of a command to its result."""
+        """The times from the arrival of a command to its result."""
 
     def __len__(self) -> int:
         return len(self.pending)
@@ -244,7 +244,8 @@ class WriteRequests:
         if work > allowance or not (small := self._state_machine.new_small_writes(commands)):
             return 0
         keys, parts = small
-        # Python may have to apply them, and the log must not grow faster than it is applied.
+        # Python may have to apply the transactions, and the log must not grow faster than it is
+        # applied.
         work += COMMAND_WORK * len(parts) + (BRANCH_PART_WORK + CHANGE_WORK) * sum(parts)
         # The last room goes to all kinds of writes, in the order of their arrival.
         room = UNCHECKED_TRANSACTIONS_MAXIMUM if parts else PENDING_WRITES_MAXIMUM // 2
@@ -301,7 +302,8 @@ class WriteRequests:
                 if pending[key].proposal == self._proposal:
                     keys.append(key)
             elif (result := state_machine.result_of(*key)) is not None:
-                # At such a level, its revision is not known yet. The client asks again.
+                # Below `SERVING_LEVEL`, the revision of the result is not known yet. The client
+                # asks again.
                 if not is_level_too_low or type(operation) is OpenSession:
                     work += self._answer(origin, key, result, now_us, operation)
             elif key in self.early_results:
@@ -392,7 +394,7 @@ class WriteRequests:
             type(operation) is RestoreMachine and not self._is_portable(operation.name)
         ):
             return RefusalReason.INVALID
-        # The store would refuse it too. But in the log it would delay the restore.
+        # The store would refuse the command too. But in the log it would delay the restore.
         if self._state_machine.restore is not None and self._keyspace.is_current_leader:
             if self._state_machine.refuses(operation or decode_command(data).operation):
                 return RefusalReason.RESTORING
@@ -591,7 +593,7 @@ class WriteRequests:
                 self._responses.add_called(
                     origin, Called(client_id, sequence, revision, CallStatus.DONE, data)
                 )
-            else:  # if there is no room for it, the client repeats the command
+            else:  # if the queues have no room for the job, the client repeats the command
                 called = Called(client_id, sequence, revision, CallStatus.DONE, b"")
                 steps = self._answer_later(origin, called, data)
                 self._turns.add((origin.process, Called), (origin, key), steps, now_us)

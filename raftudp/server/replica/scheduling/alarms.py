@@ -13,7 +13,7 @@ from raftudp.core.consensus.state import NEVER
 NOW: Final = 0
 """A time that has always passed."""
 Work: TypeAlias = Callable[[int, int], int]
-"""Gets an allowance and the time, and returns how much work it has done."""
+"""A function that gets an allowance and the time, and returns how much work it has done."""
 
 
 class Alarm:
@@ -26,7 +26,7 @@ class Alarm:
         """Computes the exact time from the state of the component."""
         self.due_us = NEVER
         self.armed: set[Alarm] = set()
-        """Those alarms of its schedule that have a time. Usually there are few."""
+        """The alarms of the same schedule that are set. Usually there are few."""
 
     def set(self, due_us: int = NOW) -> None:
         """Announce that the component has new work at this time. An earlier time stays."""
@@ -76,19 +76,19 @@ class Schedule:
         self.alarms: Final[list[Alarm]] = []
         self._armed: Final[set[Alarm]] = set()
         self.loading: Final = WorkStage(self._register)
-        """Loads the snapshot that a leader sends."""
+        """The stage that loads the snapshot that a leader sends."""
         self.requests: Final = WorkStage(self._register)
-        """Turns requests into inputs for the core. Its step follows."""
+        """The stage that turns requests into inputs for the core. The core's step follows."""
         self.expiry: Final = WorkStage(self._register)
-        """Proposes the ends of keys and leases, and ticks."""
+        """The stage that proposes the ends of keys and leases, and ticks."""
         self.housekeeping: Final = WorkStage(self._register)
-        """Makes snapshots, and frees memory."""
+        """The stage that makes snapshots, and frees memory."""
         self.answers: Final = WorkStage(self._register)
-        """Makes short answers."""
+        """The stage that makes short answers."""
         self.reads: Final = WorkStage(self._register)
-        """Reads ranges and changes from the store."""
+        """The stage that reads ranges and changes from the store."""
         self.sending: Final = WorkStage(self._register)
-        """Sends and acknowledges the parts of large messages."""
+        """The stage that sends and acknowledges the parts of large messages."""
 
     def _register(self, alarm: Alarm) -> None:
         self.alarms.append(alarm)

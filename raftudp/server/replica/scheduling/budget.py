@@ -21,11 +21,11 @@ class Load(NamedTuple):
     """How busy a replica is. Maxima are those of the last 10 to 20 seconds."""
 
     waiting: int
-    """Requests that wait for their turn."""
+    """The number of requests that wait for their turn."""
     wait_us: int
-    """The longest such wait."""
+    """The longest time that a request has waited for its turn."""
     dropped: int
-    """Requests that were dropped or refused because of overload, since the start."""
+    """The number of requests dropped or refused because of overload, since the start."""
     work: int
     """The most work of one iteration, in keys."""
 
@@ -54,21 +54,23 @@ class WorkBudget:
     def __init__(self, now_us: int, share: int = ITERATION_SHARE_WORK) -> None:
         self.share = share
         self.requests = share
-        """To take requests in, and to propose their commands."""
+        """The work that is left to take requests in, and to propose their commands."""
         self.expiry = 0
         """The work of expiry in this iteration. The next one has that much less for requests, so
         that the log does not grow faster than it is applied.
         """
         self.commands = share
-        """To apply committed commands, or to load a snapshot."""
+        """The work that is left to apply committed commands, or to load a snapshot."""
         self.loading = 0
         """The work that a snapshot has taken from `commands` in this iteration."""
         self.answers = share
-        """To answer reads of single keys, and to send large answers."""
+        """The work that is left to answer reads of single keys, and to send large answers."""
         self.reads = 0
-        """For all other reads, and for watches. See `grant_background`."""
+        """The work that is left for watches, and for reads that `answers` does not cover. See
+        `grant_background`.
+        """
         self.housekeeping = 0
-        """For the replica's own work: snapshots, and freeing memory."""
+        """The work that is left for snapshots, and for freeing memory."""
         self._granted = 3 * share
         self.dropped = 0
         self.longest_wait = RecentMaximum(now_us)
@@ -77,7 +79,7 @@ class WorkBudget:
         """The most work of an iteration since the latest call of `load`."""
 
     def begin_iteration(self) -> None:
-        """Fill the first three shares again. The others keep what they owe."""
+        """Refill `requests`, `commands` and `answers`. The other shares keep only their debts."""
         share, self._peak = self.share, max(self._peak, self.work)
         self.requests = self.commands = self.answers = share
         if self.expiry:
@@ -93,7 +95,7 @@ class WorkBudget:
         self.commands = min(self.commands, 0)
 
     def grant_background(self, *, is_idle: bool) -> None:
-        """Give the last two shares their part, after requests and commands were handled.
+        """Grant work to `reads` and `housekeeping`, after requests and commands were handled.
 
         A write takes several iterations, and waits for the background work of each. So that work is
         small beside little other work, and grows with it. It then neither delays a single client

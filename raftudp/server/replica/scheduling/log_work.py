@@ -20,9 +20,10 @@ class LogWork:
         self._reserve = share
         self.work = 0
         self._proposed = 0
-        """The part that the core has not seen yet."""
+        """The part of `work` whose commands the core has not seen yet."""
         self._appended: deque[tuple[Index, int]] = deque()
-        """The rest: an index at which a part is done, and its work."""
+        """The parts of `work` that are in the log: the index at which each is done, and its work.
+        """
 
     @property
     def has_room(self) -> bool:
@@ -31,7 +32,9 @@ class LogWork:
 
     @property
     def has_room_for_expiry(self) -> bool:
-        """Expiry has a reserve, because waiting writes take all other room at once."""
+        """Whether a long expiry may be proposed. Expiry has a reserve, because waiting writes take
+        all other room at once.
+        """
         return self.work < self._work_maximum + self._reserve
 
     def add(self, work: int) -> None:
@@ -40,7 +43,9 @@ class LogWork:
         self._proposed += work
 
     def update(self, last_log_index: Index, last_applied: Index) -> None:
-        """Call this after each step of the core, while there is `work`."""
+        """Subtract the work of the applied commands. Call this after each step of the core, while
+        there is `work`.
+        """
         if self._proposed:
             self._appended.append((last_log_index, self._proposed))
             self._proposed = 0

@@ -63,13 +63,14 @@ class WorkQueues:
         self._size_maximum = size_maximum
         self._size = 0
         self.jobs: dict[Hashable, _Job] = {}
-        """By name."""
+        """All unfinished jobs, by name."""
         self._queues: dict[tuple[Hashable, bool], _Queue] = {}
-        """By caller, and whether it is for long work."""
+        """The queues, by caller and by whether the queue is for long work."""
         self._order: list[tuple[int, int, tuple[Hashable, bool]]] = []
         """A heap of the queues, by the work that was done for them."""
         self._done = 0
-        """That work for the queue that had the latest turn. New queues begin there."""
+        """The work count in `_order` of the queue that had the latest turn. New queues begin there.
+        """
         self._numbers = count()
         self.now_us = 0
         """The time of the current step."""
@@ -123,7 +124,7 @@ class WorkQueues:
         return True
 
     def run(self, allowance: int, now_us: int) -> int:
-        """Do steps until their work reaches `allowance`. Returns it."""
+        """Do steps until their work reaches `allowance`. Returns the work."""
         done, order, self.now_us = 0, self._order, now_us
         while order and done < allowance:
             self._done, _, key = heappop(order)
@@ -176,8 +177,9 @@ class WorkQueues:
         return max(work, 1)
 
     def _enqueue(self, key: tuple[Hashable, bool], job: _Job, work: int) -> None:
-        """Put a queue in line. `work`: a new queue waits until the others have had so much.
-        Otherwise callers who ask for one thing after the other would always be first.
+        """Add a job to its queue. A new queue waits until the others have done `work` units of
+        work, or one share if that is less. Otherwise callers who ask for one thing after the other
+        would always be first.
         """
         queue = self._queues.get(key)
         if queue is None:

@@ -27,7 +27,7 @@ from raftudp.limits import BACKUP_BLOCK_BYTES, BACKUP_BLOCKS_AHEAD, BACKUP_TIMEO
 from raftudp.server.replica.snapshots.snapshot_steps import SnapshotSource
 
 SILENCE_US: Final = 2_000_000
-"""A download that has stood still for so long gives way to a restore."""
+"""How long a download must have stood still before it gives way to a restore."""
 
 
 def backup_source(state: ReplicatedState, head: SnapshotHead) -> SnapshotSource:
@@ -54,15 +54,17 @@ class Backups:
         self._restore_lock: bytes | None = None
         """The record of the lock of restores when the backup began."""
         self._head: SnapshotHead | None = None
-        """None until the store is frozen for this backup."""
+        """The head of the backup's snapshot. None until the store is frozen for this backup."""
         self._source: SnapshotSource | None = None
-        """None when everything is read."""
+        """The reader of the frozen store. None before the freeze, and when everything is read."""
         self.with_log = False
-        """Whether it is a `MemberBackup`."""
+        """Whether the backup is a `MemberBackup`, which also has the unapplied log entries."""
         self._tail: Iterator[bytes] | None = None
         """The encoded entries that come before `_source`. None when all are read."""
         self._blocks: list[bytes] = []
-        """Blocks that the client has received are replaced by empty ones."""
+        """The blocks that were produced so far. Blocks that the client has received are replaced by
+        empty ones.
+        """
         self._sent: set[int] = set()
         """The blocks that were asked for and sent."""
         self._rest = bytearray()

@@ -27,10 +27,10 @@ class _Digest:
     """The digest at one index."""
 
     asked_us: int
-    """When a client asked for it last."""
+    """When a client asked for this digest last."""
     has_begun: bool = False
     value: bytes = b""
-    """Empty until it is computed."""
+    """The bytes of the digest; empty until it is computed."""
     keys_count: int = 0
 
 
@@ -50,7 +50,9 @@ class Digests:
         self._digests: dict[Index, _Digest] = {}
         self._current: _Current | None = None
         self.next_index: Index | None = None
-        """When the store has applied this index, `begin` must be called before it applies more."""
+        """The lowest index at which a digest has yet to begin. When the store has applied this
+        index, `begin` must be called before it applies more.
+        """
 
     def answer(self, request: DigestRequest, now_us: int) -> DigestAnswer:
         """The digest, or whether the client can wait for it."""

@@ -42,7 +42,9 @@ from raftudp.server.replica.received import FormatFault
 from raftudp.server.replica.snapshots.snapshot_saving import SnapshotFiles, SnapshotStream
 
 ENCODED_SLICES_KEPT: Final = 8
-"""Of a snapshot that is encoded when it is sent: one for each follower, and one for repetitions."""
+"""The number of encoded slices that are cached for a snapshot that is encoded while it is sent: one
+for each follower, and one for repetitions.
+"""
 
 
 class SnapshotSource:
@@ -109,11 +111,11 @@ class OutgoingSnapshots:
         """The number of the latest snapshot."""
         self._head: SnapshotHead | None = None
         self._source: SnapshotSource | None = None
-        """None when everything is read."""
+        """The reader of the frozen store. None without a snapshot, and when everything is read."""
         self._blocks: list[bytes | Slice] = []
         """The bytes of each `produce`, or their slice."""
         self._encoded: dict[int, bytes] = {}
-        """The bytes of the slices that were sent last, by their place."""
+        """The bytes of the slices that were sent last, by their position in `_blocks`."""
         self._offsets = [0]
         """Where each block begins in the snapshot, and where the last one ends."""
         self.work = 0
@@ -317,7 +319,9 @@ class IncomingSnapshots:
         present: ReplicatedState | None = None,
         report: Callable[[FormatFault], None] = lambda _: None,
     ) -> None:
-        """`files` stores the snapshot, if there is a disk. It will replace `present`."""
+        """`files` stores the snapshot, if there is a disk. `present` is the store that the snapshot
+        will replace.
+        """
         self._present = present
         self._make_state_machine = make_state_machine
         self._files = files

@@ -1,7 +1,7 @@
 """Does the work for snapshots and for log compaction, in steps.
 
-The core decides which snapshot is needed and who gets it. The module `snapshots` produces and loads
-the bytes. This module connects the two, and reports the results to the core.
+The core decides which snapshot is needed and who gets it. The module `snapshot_steps` produces and
+loads the bytes. This module connects the two, and reports the results to the core.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ from raftudp.server.replica.snapshots.snapshot_steps import (
 )
 
 DISK_WAIT_US: Final = 2_000
-"""Saving a snapshot pauses for so long when the disk is behind."""
+"""How long the saving of a snapshot pauses when the disk is behind."""
 RETRY_US: Final = 60_000_000
-"""After a snapshot could not be encoded, none is saved or sent for so long."""
+"""How long no snapshot is saved or sent after one could not be encoded."""
 
 
 class SnapshotWork:
@@ -70,7 +70,7 @@ class SnapshotWork:
         self.backups = Backups(state_machine, self._wake)
         """The backup that a client downloads."""
         self.digests = Digests(state_machine)
-        """With which a client compares the replicas."""
+        """The digests of the store, with which a client compares the replicas."""
         self._compaction = compaction
         self._files = files
         self._restore = state_machine.restore
@@ -78,13 +78,15 @@ class SnapshotWork:
         self._source: SnapshotSource | None = None
         """The snapshot that is being saved."""
         self._stream: SnapshotStream | None = None
-        """The file of that snapshot."""
+        """The file of the snapshot that is being saved."""
         self._save_us = NOW
-        """When more of it may be written."""
+        """When the next part of the snapshot may be written to its file."""
         self.is_log_long = True
         """Whether `compact` must be called although the log has not grown."""
         self._is_wanted = False
-        """A follower needs a snapshot, but none can begin now, as in the middle of a command."""
+        """Whether a follower needs a snapshot, but none can begin now, as in the middle of a
+        command.
+        """
         self.is_transferring = False
         """Whether a snapshot is being sent or received."""
         self.alarm: Final = Alarm(self._deadline_us)

@@ -45,8 +45,8 @@ def fill_secret(place: str, api: KubernetesApi | None = None, replicas: Iterable
 
 
 def _was_deleted(place: str, namespace: str, name: str, running: list[str]) -> str:
-    """Whether the key is gone, and replicas still have it in the file that was mounted at their
-    start.
+    """The error text for a key that was deleted while replicas still have it in the file that was
+    mounted at their start.
     """
     read = kubectl_command(namespace, "exec", running[0], "--", "cat", "/etc/raftudp/key/key")
     create = kubectl_command(

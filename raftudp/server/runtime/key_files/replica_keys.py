@@ -18,7 +18,7 @@ class ReplicaKeys:
     """The shared keys. While their file can't be used, the last ones stay."""
 
     def __init__(self, path: Path | None) -> None:
-        """Raises KeyFileError."""
+        """Read the key file, if there is one. Raises KeyFileError."""
         self._stamp = self._latest_stamp = None if path is None else stamp_of(path)
         self.ring: KeyRing | None = None if path is None else read_keys(path)
         self._path = None if self._stamp is None else path  # a pipe can be read only once
@@ -38,7 +38,7 @@ class ReplicaKeys:
         if self._path is None or (self._stamp == before and not self.problem and before):
             return
         if self._stamp is None:
-            if before is None:  # an editor removes it for a moment
+            if before is None:  # an editor may remove the file for a moment
                 self._refuse(f"key file {self._path} is missing or can't be reached", telemetry)
             return
         try:

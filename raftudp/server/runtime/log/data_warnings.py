@@ -7,11 +7,11 @@ from typing import Final
 
 NEARLY_FULL_PERCENT: Final = 80
 NO_LONGER_PERCENT: Final = 75
-"""Below this, the store is no longer nearly full. It is less, so that not every write is a
-change.
+"""The percentage of the data limit below which the store is no longer nearly full. It is less than
+`NEARLY_FULL_PERCENT`, so that the state does not change with every write.
 """
 ROOM_AGAIN_PERCENT: Final = 95
-"""The store is no longer full if the data has shrunk to this part of its size."""
+"""The percentage of its size when full to which the data must shrink to count as full no more."""
 
 
 class Fullness(IntEnum):

@@ -54,15 +54,16 @@ EVENTS: Final[Mapping[Action, str]] = {
     Action.TRANSFER_ENDED: "{other} did not take over leadership in time.",
     Action.MEMBER_STOPPING: "Planned stop: {other} was told to stop, and is expected back.",
 }
-"""`{server}` has the event, `{other}` is the server that it is about, and `{detail}` its detail.
-`{up_to}` names the index if it is known: the live page gets events without it.
+"""The log message for each event of the core. `{server}` has the event, `{other}` is the server
+that it is about, and `{detail}` its detail. `{up_to}` names the index if it is known: the live page
+gets events without it.
 """
 HANDOVER_EVENTS: Final[Mapping[Action, str]] = {
     Action.TIMEOUT: "Planned handover: {other} hands leadership to {server}, which starts the"
     " election for term {term}.",
     Action.GRANT_VOTE: "Planned handover: {server} votes for {other} in term {term}.",
 }
-"""They replace those of `EVENTS` if the leader has asked for the election."""
+"""The messages that replace those of `EVENTS` if the leader has asked for the election."""
 DISK_HANDOVER: Final = (
     "The disk of {server} has lacked a committed entry for 10 s, so {server} hands leadership to"
     " {other}. Check that disk: it hangs, or is too slow for these writes."

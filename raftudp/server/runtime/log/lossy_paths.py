@@ -12,9 +12,11 @@ from raftudp.server.runtime.log.member_news import NewsLine
 
 PERIOD_US: Final = 2_000_000
 PERIODS: Final = 5
-"""The share is that of so many periods."""
+"""The number of periods over which the loss of a path is averaged."""
 LOSSY_PERIODS: Final = 3
-"""So many in a row must have losses. A restart or one outage has all its losses at once."""
+"""The number of consecutive periods that must have losses before a path is reported. A restart or
+one outage has all its losses at once.
+"""
 LOST_MINIMUM: Final = 10
 BEGINS_PERCENT: Final = 5
 ENDS_PERCENT: Final = 1
@@ -26,12 +28,12 @@ class LossyPaths:
         self._silent_us = silent_us
         self._term = self._due_us = 0
         self._samples: dict[str, deque[FollowerStatus]] = {}
-        """By name: each follower at the ends of the latest periods."""
+        """The status of each follower at the ends of the latest periods, by name."""
         self.percents: dict[str, int] = {}
-        """The loss of the paths that were reported."""
+        """The loss in percent of each path that was reported as lossy, by the follower's name."""
 
     def update(self, status: ServerStatus, now_us: int) -> list[NewsLine]:
-        """What has changed."""
+        """Sample the followers. Returns log lines for the paths whose state has changed."""
         heard = {
             one.name: one
             for one in status.followers

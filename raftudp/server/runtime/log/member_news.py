@@ -10,10 +10,12 @@ from raftudp.core.consensus.outputs import FollowerStatus, ServerStatus
 from raftudp.core.consensus.vocabulary import NO_MEMBERSHIP, Role, ServerId
 
 PLANNED_ABSENCE_US: Final = 60_000_000
-"""A member that has announced its stop is reported after this time. A new pod needs less."""
+"""How long a member may be absent after an announced stop before that is reported. A new pod needs
+less.
+"""
 WHOLE_UPDATES: Final = 2
-"""The cluster must look whole so often in a row. A leader that has handed over still answers for a
-moment before it announces its stop.
+"""The number of consecutive updates in which the cluster must look whole before that is logged. A
+leader that has handed over still answers for a moment before it announces its stop.
 """
 
 
@@ -47,7 +49,8 @@ class MemberNews:
         contact_us: Mapping[str, int],
         restarted: Collection[ServerId] = (),
     ) -> list[NewsLine]:
-        """What has changed. `contact_us` says how long ago each member answered.
+        """Returns log lines for the changes of the members since the previous call. `contact_us`
+        says how long ago each member answered.
 
         A member that was replaced by a new, empty instance has no line: the core tells about it.
         """

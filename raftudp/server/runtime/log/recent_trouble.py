@@ -23,7 +23,7 @@ class RecentTrouble:
 
     def __init__(self) -> None:
         self._pauses: deque[tuple[int, int]] = deque(maxlen=KEPT_MAXIMUM)
-        """When each one ended, and how long it was."""
+        """When each pause ended, and how long it was."""
         self._elections_us: deque[int] = deque(maxlen=KEPT_MAXIMUM)
         self._led_term = 0
         """The latest term whose leader this instance knew."""
@@ -43,7 +43,9 @@ class RecentTrouble:
             self._led_term = event.term
 
     def figures(self, now_us: int) -> dict[str, int]:
-        """Elections come last: if they do not fit into the answer, other replicas tell them."""
+        """Returns the figures about recent pauses and elections, for a diagnosis. Elections come
+        last: if they do not fit into the answer, other replicas tell them.
+        """
         figures: dict[str, int] = {}
         since_us = now_us - RECENT_US
         if pauses_us := [pause_us for end_us, pause_us in self._pauses if end_us > since_us]:

@@ -13,7 +13,9 @@ from raftudp.diagnosis.restore_report import RestoreReport
 from raftudp.server.runtime.log.telemetry import Telemetry
 
 PLACEHOLDER_UPDATES: Final = 25
-"""About 5 s. A command that has created the cluster can take its lock only after that creation."""
+"""The number of updates, about 5 s, for which the placeholder of a restore is not logged. A command
+that has created the cluster can take its lock only after that creation.
+"""
 
 
 def report_of(state: ReplicatedState) -> RestoreReport | None:
@@ -34,7 +36,7 @@ class RestoreLog:
         self._subject = telemetry.subject
         self._site = site
         self._pending: tuple[int, bool] | None = None
-        """Where the restore began, and whether it was interrupted."""
+        """The log index at which the pending restore began, and whether it was interrupted."""
         self._switched_at: int | None = None
         self._before_advance = 0
         self._placeholder_updates = 0

@@ -9,7 +9,7 @@ from raftudp.core.consensus.vocabulary import Role
 from raftudp.diagnosis.judgement import tolerated_failures
 
 SILENT_US: Final = 2_000_000
-"""A member that does not answer for so long is reported. Heartbeats are much more frequent."""
+"""How long a member may not answer before it is reported. Heartbeats are much more frequent."""
 
 
 class SilentMembers:

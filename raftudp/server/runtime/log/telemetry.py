@@ -39,13 +39,13 @@ from raftudp.system.network.paths import PathChange
 from raftudp.system.network.udp import GsoRefusal
 
 LINES_PER_SECOND: Final = 20
-"""The limit for each event that others can cause. The next line of the event has the number of
-lines that were left out.
+"""The most lines per second for each event that others can cause. The next line of the event has
+the number of lines that were left out.
 """
 LOG_LINES_WAITING_MAXIMUM: Final = 4_096
-"""Lines that a replica keeps while its log is blocked. Further ones are lost."""
+"""The most lines that a replica keeps while its log is blocked. Further ones are lost."""
 LAST_COPY_INTERVAL_US: Final = 60_000_000
-"""Between two warnings that a replica with the only copy of the data is going to stop."""
+"""The time between two warnings that a replica with the only copy of the data is going to stop."""
 SLOW_DISK_INTERVAL_US: Final = 60_000_000
 """The shortest time between two warnings about a slow disk."""
 LEVELS: Final[Mapping[Action, int]] = {
@@ -88,7 +88,7 @@ LEVELS: Final[Mapping[Action, int]] = {
 }
 """The log level of each event of the core."""
 FIRST_FIELDS: Final = ("timestamp", "event", "level", "server", "message")
-"""Each line begins with these, in this order."""
+"""The fields with which each JSON line begins, in this order."""
 MAKE_ROOM: Final = (
     "delete keys that are not needed, or give all replicas more memory"
     " (or a higher --data-bytes-maximum, if they have enough); `raftudp du` shows the largest"
@@ -114,7 +114,9 @@ COMMIT_INTERVAL_US: Final = 1_000_000
 NO_QUORUM: Final = "no-quorum"
 ERROR_STATES: Final = frozenset({"quorum-lost", "total-loss", "peers-too-old", "outdated"})
 ROUTINE_REFUSALS: Final = frozenset({"not_leader", "transferring", "other_process", "not_ready"})
-"""Planned work causes these, and the client asks again. Trouble behind them has its own event."""
+"""The refusals that are logged only at the level `debug`. Planned work causes them, and the client
+asks again. Trouble behind them has its own event.
+"""
 REMOVED: Final = "it is no longer a member"
 """The detail of `Action.OVER` after a removal."""
 
@@ -158,7 +160,8 @@ def configure_logging(log_format: str, log_level: str, worker: FileWorker | None
 def new_logger(
     log_format: str, log_level: str, descriptor: int | None = None, output: Any = None
 ) -> structlog.typing.FilteringBoundLogger:
-    """A logger with the same lines that changes no global setting. It may write to another file.
+    """A logger with the lines of `configure_logging` that changes no global setting. It may write
+    to another file.
 
     `output` replaces the `LogOutput` for that file.
     """
@@ -239,7 +242,7 @@ class RateLimit:
 
     def __init__(self) -> None:
         self._windows: dict[str, tuple[int, int]] = {}
-        """By event: the second in which it happened last, and how often it happened in that second.
+        """The second in which each event happened last, and how often it happened in that second.
         """
         self._suppressed: dict[str, int] = {}
 
@@ -270,22 +273,27 @@ class Telemetry:
         election_timeout_ms: int = ELECTION_TIMEOUT_MS_MINIMUM,
     ) -> None:
         """`silent_us`: how long a member may not answer before that is logged.
-        `election_timeout_ms`: the shortest one.
+        `election_timeout_ms`: the shortest election timeout.
         """
         self._election_timeout_ms = election_timeout_ms
         self.recent_trouble: Final = RecentTrouble()
         self._log = structlog.get_logger().bind(server=name)
         self.subject: Final = name or "This replica"
-        """What sentences call this replica. It has no name only if its settings are wrong."""
+        """The name of this replica in log messages. It has no name only if its settings are wrong.
+        """
         self._limit = RateLimit()
         self._last_copy_logged_us = -LAST_COPY_INTERVAL_US
         self._slow_disk_logged_us = -SLOW_DISK_INTERVAL_US
         self.is_leaving = False
-        """This replica leaves the cluster for good, so the end of its instance is no warning."""
+        """Whether this replica leaves the cluster for good, so the end of its instance is no
+        warning.
+        """
         self._was_removed_while_running = False
-        """Why the previous instance ended. A removal that is found at the start is a surprise."""
+        """Whether the previous instance ended because it was removed while it ran. A removal that
+        is found at the start is a surprise.
+        """
         self._is_handing_over = False
-        """Whether its latest leadership ends, or has ended, with a planned handover."""
+        """Whether this replica's latest leadership ends, or has ended, with a planned handover."""
         self._logged_state = ("", "", False)
         self._logged_membership = self._logged_past = NO_MEMBERSHIP
         self.silent_members = SilentMembers(silent_us)
@@ -454,7 +462,7 @@ class Telemetry:
 
     @property
     def is_store_full(self) -> bool:
-        """Whether the latest line about the size of the data said so."""
+        """Whether the latest line about the size of the data said that the store is full."""
         return self._data_warnings.fullness is Fullness.FULL
 
     def handle_data(self, memory_bytes: int, limit: DataLimit) -> None:
@@ -491,7 +499,8 @@ class Telemetry:
             report.outcome == "pending_lost" and self._is_handing_over
         )
         counted_as = "routine client_request" if is_routine else "client_request"
-        # Under overload there are thousands in a second, so nothing is formatted before this.
+        # Under overload there are thousands of reports a second, so the limit is checked before
+        # anything is formatted.
         if not self._limit.allows(counted_as, now_us):
             return
         client = report.client_id or report.origin.process

@@ -9,7 +9,7 @@ from typing import Any, Final
 from raftudp.formats.wire import replica_states
 
 GATEWAY: Final = "gateway"
-"""Stands in for the name of a server: the lines of gateways have none."""
+"""The name that is shown in place of a server for the lines of gateways, which have none."""
 WARNINGS: Final = ("warning", "error", "critical")
 TEXT_LINE: Final = re.compile(r"(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3})  (\S+)  (.*)")
 """The time, the server and the sentence of a line that `text_line` has made."""
@@ -18,7 +18,9 @@ ROUTINE: Final = frozenset(
     {"incarnation", "membership", "membership_in_force"}
     | {"path_measured", "segmentation_offload_refused"}
 )
-"""Events that add nothing to the story. The leader tells each change of the members."""
+"""Routine events, which are hidden from a person by default. The leader tells each change of the
+members.
+"""
 _NO_DETAILS: Final = frozenset(
     {"timestamp", "event", "level", "server", "incarnation", "message"}
     | {"term", "index", "other", "other_incarnation", "detail", "state"}
@@ -37,7 +39,8 @@ def without_routine(fields: Mapping[str, Any]) -> Mapping[str, Any] | None:
     """The fields that a person needs. None if the whole line is routine."""
     if fields["event"] in ROUTINE or fields.get("level") == "debug":
         return None
-    # Such advice is about a normal state that ends by itself. Only a new cluster needs a person.
+    # Advice at the level `info` is about a normal state that ends by itself. Only a new cluster
+    # needs a person.
     if fields.get("level") == "info" and fields.get("state") != replica_states.NOT_INITIALISED:
         return {name: value for name, value in fields.items() if name != "what_to_do"}
     return fields
@@ -67,7 +70,7 @@ def sentence_lines(fields: Mapping[str, Any]) -> list[str]:
 
 
 def text_line(fields: Mapping[str, Any]) -> str:
-    """The time in UTC, the server and the sentence."""
+    """Format a log line as text: the time in UTC, the server and the message."""
     at = fields["timestamp"].removesuffix("Z").replace("T", " ")
     seconds, _, fraction = at.partition(".")
     server = fields.get("server", GATEWAY) or "replica"

@@ -22,7 +22,7 @@ RETRY_US: Final = 10_000_000
 
 
 class MarkerUpdater:
-    """Reads and writes on another thread, and only after something has changed."""
+    """Updates the marker file on another thread, and only after something has changed."""
 
     def __init__(
         self,
@@ -37,9 +37,9 @@ class MarkerUpdater:
         self._start = start
         self._is_own = is_own
         self._tried: object = None
-        """What was known at the latest attempt."""
+        """The cluster, term, membership and marker content at the latest attempt to write."""
         self._retry_us: int | None = None
-        """When to repeat that attempt. None if it has succeeded."""
+        """When to repeat the latest attempt to write. None if it has succeeded."""
         self._is_busy = False
         self._logged = ""
         self.problem = ""
@@ -58,7 +58,7 @@ class MarkerUpdater:
             self.problem = ""
         if marker is None or self._is_busy or not is_settled or not is_writer:
             return
-        # The term is part of it, because another leader may have written the file in between.
+        # The term is compared too, because another leader may have written the file in between.
         known = (status.cluster, status.term, status.membership, seen)
         if known != self._tried or (self._retry_us is not None and self._clock() >= self._retry_us):
             self._tried, self._is_busy = known, True

@@ -15,9 +15,11 @@ from raftudp.server.runtime.log.telemetry import Telemetry
 
 INTERVAL_US: Final = 2_000_000
 SAMPLES: Final = 16
-"""They span 30 s."""
+"""The number of samples that are kept for each control group. They span 30 s."""
 PERIODS_MINIMUM: Final = 20
-"""Fewer throttled periods are a short burst. A period usually lasts 0.1 s."""
+"""The number of throttled periods from which throttling is reported. Fewer are a short burst. A
+period usually lasts 0.1 s.
+"""
 PERCENT_MINIMUM: Final = 20
 LOG_INTERVAL_US: Final = 60_000_000
 
@@ -32,7 +34,9 @@ class CpuThrottling:
             self._samples = {file: deque(maxlen=SAMPLES) for file in _files(root) if file.exists()}
         self._next_sample_us = self._next_log_us = 0
         self.figures: dict[str, int] = {}
-        """For a diagnosis. Empty unless the process is throttled."""
+        """The percentage of throttled periods, as a figure for a diagnosis. Empty unless the
+        process is throttled.
+        """
 
     def update(self, now_us: int) -> None:
         if now_us < self._next_sample_us:

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from raftudp.common.histogram import Histogram
 
 LIVE_WITHIN_US: Final = 5_000_000
-"""An event loop without an iteration for this long is stuck."""
+"""The time without an iteration after which the event loop counts as stuck."""
 ROLES: Final = ("leader", "candidate", "follower", "learner", "blank")
 STATES: Final = (
     "ready",
@@ -31,7 +31,7 @@ class StatusSnapshot(NamedTuple):
     what_to_do: str
     """What is wrong and what to do; empty if nothing is wrong."""
     gauges: Mapping[str, float]
-    """By metric name without prefix."""
+    """The values of the gauges, by metric name without prefix."""
     counters: Mapping[str, int]
     durations: Mapping[str, Histogram]
     """How long successful requests took, by kind."""
@@ -134,7 +134,7 @@ class HealthState:
 
     def __init__(self) -> None:
         self.snapshot: StatusSnapshot | None = None
-        """None until the first iteration."""
+        """The status that was published last. None until the first iteration."""
 
     def is_live(self, now_us: int) -> bool:
         """Whether the event loop had an iteration recently."""

@@ -135,7 +135,7 @@ class _Server(ThreadingHTTPServer):
         ProcessCollector(registry=self.registry)
         self._free = threading.BoundedSemaphore(REQUESTS_AT_A_TIME_MAXIMUM)
         super().__init__(where, _Handler, bind_and_activate=False)
-        self.socket.close()  # it may have the wrong address family
+        self.socket.close()  # the default socket may have the wrong address family
         self.socket = bind(*where, socket.SOCK_STREAM)
         self.address_family = self.socket.family
         self.server_address = self.socket.getsockname()
@@ -162,7 +162,7 @@ class _Server(ThreadingHTTPServer):
 
 
 class _Handler(BaseHTTPRequestHandler):
-    """Serves the three pages."""
+    """Serves /livez, /readyz and /metrics."""
 
     server: _Server
     timeout = REQUEST_TIMEOUT_S
@@ -170,7 +170,7 @@ class _Handler(BaseHTTPRequestHandler):
     sys_version = ""
 
     def do_GET(self) -> None:  # http.server calls this name
-        """Answer one of the three pages."""
+        """Answer a request for /livez, /readyz or /metrics."""
         health, now_us = self.server.health, self.server.clock()
         match self.path.partition("?")[0]:
             case "/livez":

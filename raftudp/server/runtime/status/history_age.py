@@ -6,7 +6,7 @@ from collections import deque
 from typing import Final
 
 SAMPLES: Final = 100
-"""The time between two samples is this part of the age, so there are never many."""
+"""The history's age divided by this number is the time between two samples, so they stay few."""
 
 
 class HistoryAge:

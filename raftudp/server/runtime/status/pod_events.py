@@ -32,7 +32,8 @@ REASONS_OF_STATES: Final = {
 }
 """States in which only an administrator can help, and the reasons of their Events."""
 MESSAGE_LENGTH_MAXIMUM: Final = 1_024
-"""In characters. Kubernetes refuses longer messages."""
+"""The length of the longest message of an Event, in characters. Kubernetes refuses longer messages.
+"""
 
 
 class PodEvents:

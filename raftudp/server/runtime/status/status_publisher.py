@@ -44,19 +44,19 @@ from raftudp.server.runtime.transport.peer_versions import too_old_finding
 from raftudp.system.network.udp import UdpSocket
 
 QUIET_WAIT_US: Final = 5_000_000
-"""Most replicas end within this time after a stop request. A replica that takes longer reports what
-it waits for.
+"""The time after a stop request from which a replica reports what it waits for. Most replicas end
+sooner.
 """
 REFUSALS_INTERVAL_US: Final = 10_000_000
 """The shortest time between two log lines about refused datagrams, so that a flood of datagrams
 does not fill the log.
 """
 QUIET_ELECTION_US: Final = 1_000_000
-"""The state `no-quorum` is logged when it has lasted this long. Every replica passes through it in
+"""How long the state `no-quorum` must last before it is logged. Every replica passes through it in
 each election, also in a planned handover, and the election has log lines of its own.
 """
 DROPS_TOLD_US: Final = 10_000_000
-"""For so long after a request was dropped, a diagnosis tells of it."""
+"""How long a diagnosis mentions a dropped request."""
 
 
 class StatusPublisher:
@@ -96,7 +96,7 @@ class StatusPublisher:
         self._leader_waits = LeaderWaits()
         self._throttling = CpuThrottling(telemetry)
         self._dropped, self._dropped_us = 0, now_us - DROPS_TOLD_US
-        """The requests that were dropped so far, and when that number last rose."""
+        """The number of requests that were dropped so far, and when that number last rose."""
         self._report_event = report_event
         self._refused_logged: Counter[str] = Counter()
         self._refusals_logged_us = now_us - REFUSALS_INTERVAL_US
@@ -104,9 +104,9 @@ class StatusPublisher:
         self._longest_iteration = RecentMaximum(now_us)
         self._longest_cpu = RecentMaximum(now_us)
         self.delay_us = 0
-        """By how much the loop woke up too late, at most, since the last `publish`."""
+        """The longest delay with which the loop woke up, since the last `publish`."""
         self.iteration_us = self.cpu_us = 0
-        """The longest iteration since then, and the most CPU time of one."""
+        """The longest iteration since the last `publish`, and the most CPU time of one."""
         self.state = ""
         """The replica's state at the latest check."""
         self._leader_lost_us = now_us
@@ -196,7 +196,7 @@ class StatusPublisher:
         return found
 
     def _figures(self, status: ServerStatus, now_us: int) -> dict[str, int]:
-        """What clients are told that ask for a diagnosis."""
+        """The figures for clients that ask for a diagnosis."""
         replica, service = self._replica, self._replica.service
         self._longest_delay.note(self.delay_us, now_us)
         self._longest_iteration.note(self.iteration_us, now_us)

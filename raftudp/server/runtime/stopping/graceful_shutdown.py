@@ -96,7 +96,7 @@ class GracefulShutdown:
         """Whether the process may end now: the other replicas can continue without this one."""
         keeps_data = status.cluster is None or self._last_copy_until_us == self.began_us
         if status.too_old_members and status.leader is None and keeps_data:
-            return True  # they do so already, and no leader of theirs can permit the stop
+            return True  # the others run without it already, and can't permit the stop
         if status.cluster is None or not status.membership.is_filled_by(status.identity):
             return not self._may_be_listed(status)
         membership = status.membership

@@ -25,7 +25,7 @@ PARENT_VARIABLE = "RAFTUDP_PARENT_PROCESS"
 
 _CHECK_INTERVAL_S = 0.2
 _PR_SET_PDEATHSIG = 1
-"""`<linux/prctl.h>`"""
+"""The option of `prctl` that sets the parent-death signal, from `<linux/prctl.h>`."""
 
 
 def kill_with_parent() -> bool:

@@ -34,7 +34,8 @@ RETRY_US: Final = (500_000, 1_000_000, 2_000_000, 5_000_000, 10_000_000, 30_000_
 WATCH_RETRY_S: Final = (1.0, 2.0, 5.0, 15.0, 60.0)
 """Like `RETRY_US`, for the watch of the StatefulSet, which runs as long as the replica."""
 ALL_STOP_SIGNAL: Final = signal.SIGUSR1
-"""Tells a replica that all replicas stop now, so that a handover would be useless."""
+"""The signal that tells a replica that all replicas stop now, so that a handover would be useless.
+"""
 
 _ORPHAN: Final = "orphan"
 """The finalizer of an object that is deleted without the objects that it owns."""
@@ -89,7 +90,7 @@ class ApiAnswer(NamedTuple):
     """A valid answer of the API server about a StatefulSet."""
 
     stateful_set: Object | None
-    """None if it does not exist."""
+    """The StatefulSet as the API server returned it; None if it does not exist."""
 
 
 class StatefulSetWatch:
@@ -107,13 +108,13 @@ class StatefulSetWatch:
         self._name = name
         self._wait_s = wait_s
         self.latest: ApiAnswer | None = None
-        """None until there was a valid answer."""
+        """The latest valid answer of the API server; None until there is one."""
         self.is_removed = False
-        """The StatefulSet was deleted with its pods, including this one. A new StatefulSet may have
-        the same name, but this pod belongs to the old one.
+        """Whether the StatefulSet was deleted with its pods, including this one. A new StatefulSet
+        may have the same name, but this pod belongs to the old one.
         """
         self.keeps_pods = False
-        """The StatefulSet was deleted without its pods. Another one may adopt them."""
+        """Whether the StatefulSet was deleted without its pods. Another one may adopt them."""
 
     def follow(self) -> None:
         """Follow the StatefulSet until the server ends the request; raises KubernetesError."""
@@ -216,7 +217,7 @@ class StopIntent:
     """
 
     def __init__(self, ask: Callable[[], Intent], start: Starter = start_thread) -> None:
-        """`ask` may raise KubernetesError."""
+        """`ask` returns the purpose of the stop, and may raise KubernetesError."""
         self._ask = ask
         self._start = start
         self._began_us: int | None = None
@@ -224,7 +225,7 @@ class StopIntent:
         """When to ask next. While a request is running: when it was started."""
         self._is_asking = False
         self._answers: deque[Intent | KubernetesError] = deque()
-        """Written by the other thread."""
+        """The results of `ask` that are not handled yet. The asking thread appends them."""
         self._intent: Intent | None = None
         self._failures = 0
         self._problem = "it does not answer"

@@ -32,7 +32,9 @@ class ApplicationDatagrams:
         self._process = process
         self._decryptor = DatagramDecryptor(None)
         self._encryptors: dict[bytes, DatagramEncryptor] = {}
-        """By key ID. None is removed: if its key returns, its counter must continue."""
+        """The encryptor of each application key, by key ID. Encryptors are never removed: if a key
+        returns, its counter must continue.
+        """
         self.key_ids: frozenset[bytes] = frozenset()
         """The IDs of the keys that are valid now."""
         if cluster_keys is not None:
@@ -48,7 +50,9 @@ class ApplicationDatagrams:
             self._encryptors.setdefault(key_id, DatagramEncryptor(ring, self._process))
 
     def split(self, datagrams: Sequence[Datagrams]) -> tuple[list[Datagrams], list[Datagrams]]:
-        """Those that name an application key, and the others. For segments, the first decides."""
+        """Returns the datagrams that name an application key, and the others. For segments, the
+        first decides.
+        """
         own: list[Datagrams] = []
         others: list[Datagrams] = []
         for one in datagrams:

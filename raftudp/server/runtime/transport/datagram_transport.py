@@ -67,7 +67,8 @@ from raftudp.system.network.udp import Datagram, Datagrams, SocketAddress, UdpSo
 HEARD_WITHIN_US: Final = 5_000_000
 """A diagnosis tells the size of datagrams only for peers that were heard within this time."""
 NOTE_INTERVAL_US: Final = 10_000
-"""A peer counts as heard once in this time, unless its process or its address changes."""
+"""The interval in which a peer is noted as heard only once, unless its process or address changes.
+"""
 _RECEIVER_NAME: Final = attrgetter("receiver.name")
 _ABOUT_TRANSPORT: Final = frozenset({AddressRequest, DiagnosisRequest, Part, PartsArrived})
 
@@ -100,7 +101,7 @@ class DatagramTransport:
         )
         self.versions: Final = PeerVersions(self._send_request)
         self._noted: dict[str, object] = {}
-        """By a peer's name: the source and the time of the latest `_note_heard`."""
+        """The source and the time of each peer's latest `_note_heard`, by the peer's name."""
         self.paths_deadline_us = NEVER
         """When `measure_paths` must be called."""
         self._logged_bytes: dict[str, int] = {}
@@ -112,7 +113,7 @@ class DatagramTransport:
         self._socket = socket
         self._addresses = addresses
         self.cluster: Cluster | None = None
-        """The cluster that answers to clients name. The event loop keeps it current."""
+        """The cluster that is named in answers to clients. The event loop keeps it current."""
         self.received: Counter[type] = Counter()
         """Received messages by class, since the start."""
         self.sent: Counter[type] = Counter()
@@ -124,17 +125,17 @@ class DatagramTransport:
         current.
         """
         self.timed_figures: Callable[[int], dict[str, int]] = lambda _: {}
-        """Returns further values, which depend on the time of the request."""
+        """Returns further figures for a diagnosis, which depend on the time of the request."""
         self._unknown_key_us: int | None = None
         """When the latest datagram with an unknown key arrived."""
         self.duplicate_processes = DuplicateProcessWatch()
         self.for_earlier_instances = 0
-        """Messages of other servers that do not know yet that this replica restarted empty. They
-        are a part of the refused ones.
+        """The number of messages from other servers that do not know yet that this replica
+        restarted empty. They are a part of the refused ones.
         """
         self._fault: FormatFault | None = None
         self.without_address = 0
-        """Messages that were not sent because the address of the receiver is unknown."""
+        """The number of messages not sent because the address of the receiver is unknown."""
 
     def take_identity(self, identity: ServerId) -> None:
         """Called when this replica now runs as another instance, which belongs to no cluster."""
@@ -209,7 +210,8 @@ class DatagramTransport:
             if isinstance(message, DiscoveryMessage):
                 self._addresses.add_if_unknown(sender.name, message.address, now_us)
             self._addresses.heard(sender, address, now_us)
-            # The size must be known before it is needed, also by a follower that may soon lead.
+            # The path's size must be known before it is needed, also by a follower that may soon
+            # lead.
             self._peer_paths.note_sent(sender.name, WORTHWHILE_BYTES)
 
     def _take_requests(
@@ -415,7 +417,7 @@ class DatagramTransport:
 
     def _probe_for_peer(self, name: str, probe: Part) -> Datagram | None:
         """A probe of the path to another replica."""
-        # It is a client's request, because every version of a replica acknowledges that.
+        # The probe is a client's request, because every version of a replica acknowledges that.
         address = self._addresses.address_of(ServerId(name, ANY_INSTANCE))
         return None if address is None else (self._encrypt_request(name, probe), address)
 
@@ -429,13 +431,15 @@ class DatagramTransport:
         return self._encryptor.encrypt(Kind.REQUEST, me, receiver, None, encode_request(request))
 
     def _take_answer(self, opened: DecryptedDatagram, now_us: int) -> Sequence[AddressedMessage]:
-        """Returns the messages that have waited for this answer."""
+        """Handle a peer's answer to a probe or to the question for its version. Returns the peer's
+        messages that have waited for this answer.
+        """
         answer = opened.message
         if answer is None:
             self.refused["malformed"] += 1
         elif isinstance(answer, PartsArrived):
             self._peer_paths.acknowledge(opened.sender.name, answer, now_us)
-            self.paths_deadline_us = 0  # its size may have changed
+            self.paths_deadline_us = 0  # the path's datagram size may have changed
         else:
             return self.versions.handle_answer(opened.process, answer, now_us)
         return ()

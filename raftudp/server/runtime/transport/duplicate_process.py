@@ -14,7 +14,7 @@ from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.limits import SENDING_PROCESSES_MAXIMUM
 
 OVERLAP_US: Final = 5_000_000
-"""Messages of a process that has ended arrive within this time."""
+"""The time within which the last messages of a process arrive after it has ended."""
 
 
 class _Processes:

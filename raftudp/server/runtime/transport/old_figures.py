@@ -13,7 +13,7 @@ _LEVELS: Final = "levels"
 _BASE: Final = 1_000
 _LOSSES: Final = "follower_losses"
 _BITS: Final = 10
-"""For each follower: its loss in thousandths, plus 1."""
+"""The bits per follower in the packed figure. They hold its loss in thousandths, plus 1."""
 
 
 def packed_figures(answer: DiagnosisAnswer) -> DiagnosisAnswer:

@@ -26,17 +26,21 @@ from raftudp.formats.wire.replica_states import PEERS_TOO_OLD
 from raftudp.system.network.udp import SocketAddress
 
 ASK_INTERVAL_US: Final = 40_000
-"""The shortest time between two questions. The next heartbeat repeats a lost one."""
+"""The shortest time between two questions for a peer's version. The next heartbeat repeats a lost
+one.
+"""
 WATCH_INTERVAL_US: Final = 500_000
 """How often a process that is too old, or has not answered, is asked again."""
 WATCH_US: Final = 600_000_000
-"""For so long after it was heard, unless another process replaces it."""
+"""How long a process that is not accepted is still asked for its version after it was last heard,
+unless another process replaces it.
+"""
 RUNNING_US: Final = 3_000_000
-"""For so long after it was heard, it counts as running."""
+"""How long a process counts as running after it was last heard."""
 PROCESSES_MAXIMUM: Final = 128
-"""A process that was forgotten is asked again."""
+"""The most processes whose versions are remembered. A process that was forgotten is asked again."""
 HELD_MAXIMUM: Final = 8
-"""The messages of a process that wait for its version. Earlier ones are lost."""
+"""The most messages of one process that wait until its version is known. Earlier ones are lost."""
 
 
 @dataclass(slots=True)
@@ -59,7 +63,7 @@ class PeerVersions:
         self._parts = PartReceiver()
         self._numbers = count(1)
         self.accepted: Final[set[bytes]] = set()
-        """The processes whose messages count."""
+        """The processes whose version is recent enough, so that the core gets their messages."""
         self.too_old: frozenset[str] = frozenset()
         """The names of the running replicas whose messages are ignored."""
 
@@ -126,7 +130,8 @@ class PeerVersions:
             if process in self.accepted:
                 continue
             if known.is_too_old and known.heard_us >= known.asked_us:
-                # It owes no answer. So if it was silent for longer, this process was paused.
+                # The peer owes no answer. So if it seems silent for longer than
+                # `WATCH_INTERVAL_US`, this replica was paused.
                 known.heard_us = max(known.heard_us, now_us - WATCH_INTERVAL_US)
             if known.is_too_old and now_us - known.heard_us < RUNNING_US:
                 running.add(known.name)
