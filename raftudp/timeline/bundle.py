@@ -20,7 +20,7 @@ class Bundle(NamedTuple):
 
     html: str
     policy: str
-    """Its Content-Security-Policy, which permits only its own script."""
+    """The page's Content-Security-Policy, which permits only its own script."""
 
 
 def bundle(package: str, names: Sequence[str], **markup: str) -> Bundle:

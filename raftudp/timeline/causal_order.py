@@ -10,9 +10,10 @@ from typing import Final
 from raftudp.timeline.events import Event
 
 MESSAGE_US: Final = 50
-"""An event is drawn at least so long after the event on another server that caused it."""
+"""Minimum time on the chart between an event and its cause on another server."""
 _LINKS: Final = 3
-"""An election is a chain: the request, a vote, the win, and the news of it."""
+"""Number of causal links in an election: from the request to a vote, the win, and the news of it.
+"""
 
 
 def in_causal_order(events: Sequence[Event], servers: int, tolerance_us: int) -> list[Event]:

@@ -12,9 +12,9 @@ from raftudp.timeline.lanes import ROLES
 STARTING: Final = {"incarnation", "recovered", "resume", "data_damaged", "data_mended"}
 """Events that a process of an earlier version logs before `started`."""
 SILENT_US: Final = 2_000_000
-"""A leader logs `member_silent` after this time without an answer."""
+"""Time without an answer after which a leader logs `member_silent`."""
 ELECTION_US: Final = 300_000
-"""A follower campaigns after at least this time without a leader."""
+"""Minimum time without a leader before a follower campaigns."""
 _ENDED: Final = {"stopped", "crashed"}
 _NEVER: Final = 1 << 62
 
@@ -45,9 +45,9 @@ class _End(NamedTuple):
     """The end of a process that did not say that it stopped."""
 
     last: Event
-    """Its last log line."""
+    """The last log line of the process."""
     term: int
-    """The term that it knew."""
+    """The latest term that the process knew."""
     start_us: int
     """When the next process started. `_NEVER` if there is none."""
     next_term: int
@@ -60,7 +60,7 @@ def _ends(own: Sequence[Event]) -> Iterator[_End]:
     follows = _latest_terms(
         event.term if event.name == "follow" else NOTHING for event in reversed(own)
     )[::-1]
-    """The term in which it next followed a leader, from each event on."""
+    """The term in which the server next followed a leader, from each event on."""
 
     def end(begin: int) -> _End:
         """The end of the process before the event with this number."""
@@ -98,7 +98,7 @@ class _Leaders:
     def __init__(self, events: Sequence[Event]) -> None:
         self.elected_us: dict[int, int] = {}
         self.last_seen_us: dict[int, int] = {}
-        """When it logged something, or another server showed that it heard it."""
+        """When the leader of each term last logged something, or was heard by another server."""
         leading: dict[str, int] = {}
         for event in events:
             if event.name == "become_leader":

@@ -14,7 +14,7 @@ class Arrow(NamedTuple):
 
     sent_us: int
     ended_us: int
-    """When it arrived, or was lost."""
+    """When the message arrived, or was lost."""
     sender: str
     receiver: str
     kind: MessageKind
@@ -22,7 +22,7 @@ class Arrow(NamedTuple):
     label: str
     """A few words for the picture."""
     text: str
-    """Its fields and its fate, in sentences."""
+    """The message's fields and what happened to it, in sentences."""
 
 
 class Ramp(NamedTuple):

@@ -25,7 +25,7 @@ class Event(NamedTuple):
     other: str = ""
     """The other server concerned."""
     state: str = ""
-    """For the event `state`: the new state."""
+    """The server's new state in the event `state`, or its role in an `OBSERVED` event."""
     is_warning: bool = False
 
 

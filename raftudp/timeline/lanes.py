@@ -10,10 +10,10 @@ from raftudp.timeline.events import NOTHING, OBSERVED, Event
 LEADER: Final = "leader"
 CANDIDATE: Final = "candidate"
 PRE_CANDIDATE: Final = "pre-candidate"
-"""It asks for pre-votes, and is still in its old term."""
+"""The role of a server that asks for pre-votes, and is still in its old term."""
 FOLLOWER: Final = "follower"
 JOINING: Final = "joining"
-"""It has no data yet, and can't vote."""
+"""The role of a server that has no data yet, and can't vote."""
 DOWN: Final = "down"
 
 ROLES: Final[Mapping[str, str]] = {

@@ -29,9 +29,9 @@ DAMAGE: Final = (EOFError, zlib.error, gzip.BadGzipFile)
 """The errors of a compressed file that is damaged."""
 GZIP: Final = b"\x1f\x8b"
 _OBJECTS_MAXIMUM: Final = 8
-"""In a line, this many opening braces are tried: text before the object may have some too."""
+"""Maximum number of opening braces tried in a line. Text before the object may have some too."""
 _DEPTH_MAXIMUM: Final = 3
-"""Of objects around a log line."""
+"""Maximum number of JSON objects that may be wrapped around a log line."""
 _CONSOLE_LEVEL: Final = re.compile(
     r"(?:debug {4}|info {5}|warning {2}|error {4}|critical )(?:\x1b\[0m)?\] "
 )
@@ -43,9 +43,9 @@ class LogEvents(NamedTuple):
 
     events: list[Event]
     lines: int
-    """Lines that are not empty."""
+    """Number of lines that are not empty."""
     left_out: int
-    """Those of them that are no JSON log lines of a replica."""
+    """Number of non-empty lines that are not JSON log lines of a replica."""
     damage: str = ""
     """Why the rest of the file could not be read."""
 

@@ -13,8 +13,8 @@ from raftudp.timeline.details import Details, details_data
 from raftudp.timeline.events import Event
 
 EVENTS_MAXIMUM: Final = 100_000
-"""A browser can still handle a page with so many events. If there are more, commits are left out,
-and then the oldest events. The same limit holds for messages.
+"""Maximum number of events on a page, which a browser can still handle. If there are more, commits
+are left out, and then the oldest events. The same limit holds for messages.
 """
 
 
@@ -24,11 +24,11 @@ class Note(NamedTuple):
     at_us: int
     text: str
     subject: str = ""
-    """What the log entry says that this step is about."""
+    """The text of the log entry that this step is about."""
     verdict: str = ""
     """A sentence in red before the text."""
     continues: bool = False
-    """This step adds to the picture of the step before it."""
+    """Whether this step adds to the picture of the step before it."""
 
 
 class Timeline(NamedTuple):
@@ -36,12 +36,14 @@ class Timeline(NamedTuple):
 
     title: str
     events: Sequence[Event]
-    """In order of time."""
+    """The events of all servers, in order of time."""
     start_us: int | None = None
-    """The time of the first event since the epoch. None: the time starts at zero."""
+    """The Unix time, in microseconds, at which `at_us` is 0. With None, the page's time starts at
+    zero.
+    """
     notes: Sequence[Note] = ()
     unit: str = "time"
-    """`step` if a thousand microseconds stand for one step of a script."""
+    """The unit of the axis: `time`, or `step` if 1,000 microseconds are one step of a script."""
     remark: str = ""
     details: Details = Details()
     end_us: int = 0

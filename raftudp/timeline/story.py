@@ -52,7 +52,7 @@ _LOSSES: Final[Mapping[str, str]] = {
     "total-loss": "Total loss: all servers lost their data",
 }
 FIRST_ELECTION_US: Final = 2_000_000
-"""A cluster that starts needs some time for its election. This much is no outage."""
+"""Time without a leader that is not an outage at a cluster's start, handover or shutdown."""
 
 
 class Sentence(NamedTuple):
@@ -68,7 +68,7 @@ class Outage(NamedTuple):
     """A time in which a server did not take part, or the cluster had no leader."""
 
     server: str | None
-    """None for the cluster."""
+    """The server that did not take part. None if the cluster had no leader."""
     from_us: int
     to_us: int
 
@@ -170,7 +170,7 @@ class _Gap:
 
     from_us: int
     is_certain: bool
-    """False: the leader is silent, but the other servers may still hear it."""
+    """Whether the leader is certainly gone. False if it is silent, but others may still hear it."""
     failures: dict[str, str] = field(default_factory=dict)
     """The first failure of each server in this time."""
 
@@ -184,7 +184,9 @@ class _Leadership:
         self._names = {event.server for event in events}
         self._elected = {(e.server, e.term) for e in events if e.name == "become_leader"}
         self._votes: dict[tuple[str, int], list[Event]] = defaultdict(list)
-        """By candidate and term. Clocks differ, so a vote may follow the end of its election."""
+        """The granted votes, by candidate and term. Clocks differ, so a vote may follow the end of
+        its election.
+        """
         for event in events:
             if event.name == "grant_vote" and event.other != event.server:
                 self._votes[event.other, event.term].append(event)

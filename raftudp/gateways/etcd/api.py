@@ -1,6 +1,4 @@
-"""What happens around every call: its token, its errors, metrics and log lines. And the paths of
-etcd's JSON API.
-"""
+"""Handles the token, errors, metrics and log lines of each call, and routes etcd's JSON API."""
 
 from __future__ import annotations
 
@@ -68,7 +66,7 @@ class EtcdApi(Application):
         super().__init__(gateway, routes, gauges)
 
     def is_urgent(self, scope: Scope) -> bool:
-        """Renewals and etcd's checks are urgent too."""
+        """Whether a request goes before new work, as lease renewals and health checks do."""
         path = scope["path"]
         return path.endswith("/lease/keepalive") or path in CHECK_PATHS or super().is_urgent(scope)
 

@@ -29,9 +29,11 @@ from raftudp.system.network.addresses import HostPort
 _HTTP2_START: Final = b"PRI "
 _HOST: Final = re.compile(r"([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}")
 _KEEP_ALIVE: Final = (("TCP_KEEPIDLE", 60), ("TCP_KEEPINTVL", 10), ("TCP_KEEPCNT", 6))
-"""A watch may be silent for ever. With these options, the system finds callers that have gone."""
+"""TCP keep-alive options. They detect callers that have gone, as a watch may be silent for ever."""
 UNSENT_BYTES_MAXIMUM: Final = 128 * KIB
-"""In the kernel. Otherwise megabytes of one answer would wait there before all other answers."""
+"""Limit of a connection's unsent data in the kernel. Otherwise megabytes of one answer would wait
+there before all other answers.
+"""
 
 
 class EtcdConnections(Connections):
@@ -59,7 +61,7 @@ class _EtcdConnection(Connection):
         """The first bytes, until there are enough to know the protocol."""
         self._http2: Http2Socket | None = None
         self._latest: tuple[Head, CallOrigin] | None = None
-        """Of the latest call in gRPC. The next one often has the same headers."""
+        """Headers and origin of the latest gRPC call. The next one often has the same headers."""
         self.certificate_name: str | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -89,7 +91,7 @@ class _EtcdConnection(Connection):
 
     def _begin_http2(self) -> None:
         self.keep_while_idle()
-        with suppress(AttributeError, OSError, ValueError):  # not every system has it; or closed
+        with suppress(AttributeError, OSError, ValueError):  # no such option, or a closed socket
             tcp = self.transport.get_extra_info("socket")
             tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_BYTES_MAXIMUM)
         self._body_memory = self._api.gateway.body_memory.part_of(self.common_scope["client"])

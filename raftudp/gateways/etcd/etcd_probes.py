@@ -23,7 +23,9 @@ CHECK_PATHS: Final = (
     "/readyz/data_corruption",
     "/readyz/non_learner",
 )
-"""The last two always pass: there is no alarm CORRUPT, and a gateway is never a learner."""
+"""The paths of etcd's individual health checks. The last two always pass: there is no alarm
+CORRUPT, and a gateway is never a learner.
+"""
 
 
 def probe_routes(gateway: Gateway) -> list[Route]:

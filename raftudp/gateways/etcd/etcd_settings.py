@@ -16,13 +16,14 @@ from raftudp.system.network.addresses import HostPort
 
 PORT: Final = 2379
 ANSWER_BYTES_MINIMUM: Final = 8 * MIB
-"""The largest key fits in all formats."""
+"""Smallest allowed memory for answers. It holds the largest key in every format."""
 _URL: Final = re.compile(r"https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}")
 
 
 def default_answer_bytes(memory_bytes: int | None = None) -> int:
-    """Half of the memory that the program and large requests leave. The other half is for watches,
-    small answers, unread events, and freed memory that can't be used again.
+    """The default memory for large answers: half of what the program and large requests leave. The
+    other half is for watches, small answers, unread events, and freed memory that can't be used
+    again.
     """
     half = ((memory_bytes or memory_maximum()) - RESERVED_BYTES) // 2
     return min(max(half, ANSWER_BYTES_MINIMUM), ETCD_ANSWER_BYTES_MAXIMUM)
@@ -35,18 +36,20 @@ class EtcdSettings:
     anonymous_token: str | None = None
     """The name of the token whose rights callers without credentials have."""
     advertise_urls: tuple[str, ...] = ()
-    """For the list of members, in place of the addresses that the gateways announce."""
+    """URLs for the list of members, in place of the addresses that the gateways announce."""
     answer_bytes_maximum: int = field(default_factory=default_answer_bytes)
-    """For all large answers that are being built or sent."""
+    """Memory limit for all large answers that are being built or sent."""
     listen: HostPort | None = None
     """Where the gateway listens, if it is to announce that to the others."""
     client_cert_auth: bool = False
     """Whether each call needs a client certificate."""
     operations_maximum: int = ETCD_OPERATIONS_MAXIMUM
-    """In one list of a transaction."""
+    """Maximum length of each list in a transaction: `compare`, `success` and `failure`."""
 
     def default_name(self, *, has_users_file: bool) -> str | None:
-        """Whose rights a caller gets that has no others. None if each caller needs its own."""
+        """The user or token whose rights a caller gets if it has none of its own. None if such
+        callers are refused.
+        """
         has_all = self.client_cert_auth and not has_users_file
         return self.anonymous_token or (ADMINISTRATOR if has_all else None)
 

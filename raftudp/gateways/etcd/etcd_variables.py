@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 SETTINGS_OF_ETCD: Final = ("etc/default/etcd", "etc/etcd/etcd.conf")
-"""Where the packages of Debian and Red Hat have them."""
+"""The files in which the packages of Debian and Red Hat keep etcd's variables."""
 _VARIABLE: Final = re.compile(r"""^[ \t]*(?:export )?(\w+) *= *["']?([^"'\s]*)""", re.MULTILINE)
 _REPLACEMENTS: Final = {
     "ETCD_CERT_FILE": "TLS_CERTIFICATE_FILE",

@@ -47,7 +47,7 @@ class PageWanted(NamedTuple):
     after: bytes | None
     limit: int
     revision: int | None
-    """None: the current one."""
+    """The revision at which to read. None means the current one."""
 
 
 class ConditionFailed(HttpError):
@@ -302,7 +302,7 @@ class Caller(KnownCaller):
                     await keys.check_lease(lease, readable.prefixes)
             except LeaseForbidden:
                 raise self._lease_refusal("read") from None
-            if not all(key in readable for key in info.keys):  # it may have left the lease since
+            if not all(key in readable for key in info.keys):  # a key may have left the lease since
                 raise self._lease_refusal("read")
             work = work_of(sum(map(len, info.keys)), len(info.keys))
             await self._connection.share.take(MESSAGE_WORK * work)
@@ -324,7 +324,7 @@ class Caller(KnownCaller):
 
     def _lease_refusal(self, right: str) -> HttpError:
         """The error for a lease that the token may not use."""
-        # It names no key, because the token may not see them.
+        # The error names no key, because the token may not see the lease's keys.
         name, (kind, remedy) = self.identity.name, self._kind_and_remedy()
         return HttpError(
             403,
@@ -397,7 +397,7 @@ class Caller(KnownCaller):
             tried = None
             for _ in range(RENEWAL_ATTEMPTS_MAXIMUM):
                 found = await self._held(lock)
-                if found == tried:  # no other renewal came in between, so it has no time to live
+                if found == tried:  # no other renewal came in between: the key has no time to live
                     raise _not_held(lock)
                 if await self._keys.extend(found, ttl_s):
                     return

@@ -40,7 +40,7 @@ class RequestArrival(NamedTuple):
     request: str
     """A hash of all that the request asks for."""
     claim: bytes
-    """The record while this attempt runs."""
+    """The value of the record while this attempt runs."""
 
 
 def new_attempt(token_name: str, idempotency_key: bytes, *request: bytes) -> RequestArrival:
@@ -111,7 +111,8 @@ class RequestRecords:
                 key, None, claim, ttl=HTTP_REQUEST_RECORD_S
             )
         except (OutcomeUnknown, asyncio.CancelledError):
-            self._start_task(self._replace(attempt, None))  # or it would block all retries
+            # A leftover claim would block all retries.
+            self._start_task(self._replace(attempt, None))
             raise
         return bool(swapped)
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from raftudp.gateways.shared.gateway import Gateway
 
 CODE_S: Final = 7 * 24 * 3_600
-"""The link that `raftudp up` prints may be needed much later."""
+"""How long a sign-in code is valid. The link that `raftudp up` prints may be needed much later."""
 
 
 class LocalGateway(GatewayThread):

@@ -35,7 +35,9 @@ class Query:
     """The parameters of a request. Values are bytes, because keys need not be text."""
 
     def __init__(self, request: Request, *known: str) -> None:
-        """Unknown parameters are refused: a misspelt `ttl` must not store a key for ever."""
+        """Parse the query. Unknown parameters are refused: a misspelt `ttl` must not store a key
+        for ever.
+        """
         self._values: dict[str, bytes] = {}
         if given := request.scope["query_string"]:
             text = given.decode("latin-1")
@@ -108,7 +110,7 @@ def lease_in(text: str) -> int:
 
 
 async def query_without_body(request: Request, *known: str) -> Query:
-    """The parameters. A `ttl` in the body must not be ignored."""
+    """The parameters of a request. A body is refused, so that a `ttl` in it is not ignored."""
     if await read_body(request, HTTP_SMALL_BYTES) not in (b"", b"{}"):
         advice = f"put {', '.join(known)} into the URL" if known else "leave it out"
         raise HttpError(400, f"this request has no body: {advice}")

@@ -22,7 +22,7 @@ from raftudp.limits import (
 )
 
 LISTS_MAXIMUM: Final = 32
-"""So many pages of lists are read at a time. Each may have a MiB."""
+"""Maximum number of list pages that are read at a time. Each may have a MiB."""
 
 
 class HttpState:

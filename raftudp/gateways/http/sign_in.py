@@ -22,11 +22,14 @@ from raftudp.limits import CODE_PREFIX, HTTP_CODES_MAXIMUM
 CODE_S: Final = 300
 SESSION_S: Final = 12 * 3_600
 SESSION_LEAD_S: Final = 300
-"""A session may last so much longer, so that it gets an end time of its own."""
+"""Longest extension of a session that gives it a unique end time, which serves as its ID."""
 SIGN_OUT_AGE_S: Final = 1.0
-"""A request waits for the list of sign-outs if this gateway's copy is older."""
+"""Maximum age of this gateway's copy of the sign-outs. Beyond it, a request waits for a new copy.
+"""
 STORE_TIMEOUT_S: Final = 2.0
-"""If the cluster does not store a code within this time, the gateway keeps one in its memory."""
+"""Timeout for codes and sign-outs at the cluster. If the cluster does not store a code within this
+time, the gateway keeps one in its memory.
+"""
 _SIGNED: Final = re.compile(r"([A-Za-z0-9._~%-]+):([0-9]{1,12}):[0-9a-f]{64}")
 _COOKIE: Final = "cookie"
 _CODE_INVALID: Final = (
@@ -40,7 +43,7 @@ class _Issued(NamedTuple):
     name: str
     expires_s: float
     signed: str | None
-    """Whom it signs in. None if the cluster stores that."""
+    """The signed name of the caller that the code signs in. None if the cluster stores it."""
 
 
 class SignIn:
@@ -50,9 +53,9 @@ class SignIn:
         self._client = client
         self._authenticator = authenticator
         self._issued: dict[bytes, _Issued] = {}
-        """By the key of the code."""
+        """The codes that this gateway has made, by their keys in the store."""
         self._latest_session: dict[str, int] = {}
-        """By name, as long as a new session could get the same ID."""
+        """The latest session ID of each name, kept while a new session could get the same ID."""
 
     async def new_code(self, identity: ValidToken) -> str:
         """A code for all gateways. Without a quorum, it works only at this one."""

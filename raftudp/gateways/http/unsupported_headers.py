@@ -34,7 +34,9 @@ _HARMLESS: Final = {
     (b"content-encoding", b"utf-8"),  # a common mistake of callers, which means the same
 }
 _IGNORED_BY_READS: Final = {b"if-none-match", b"if-modified-since", b"if-range", b"range"}
-"""Caches and browsers send these. The whole, current answer is correct for them (RFC 9110)."""
+"""Headers of caches and browsers that reads ignore. The whole, current answer is correct for them
+(RFC 9110).
+"""
 _OF_ETAGS: Final = {b"if-match", b"if-none-match"}
 
 

@@ -27,11 +27,11 @@ from raftudp.limits import KEY_BYTES_MAXIMUM, LIST_BYTES_MAXIMUM, TTL_MS_MAXIMUM
 from raftudp.server.replica.expiry.ttl_expiry import MARGIN_DIVISOR
 
 Expectation: TypeAlias = bytes | int | Position | None
-"""A value, a revision, a version, or None: the key is absent."""
+"""What a condition expects of a key: a value, a revision, a version, or None for its absence."""
 _Read: TypeAlias = tuple[bytes, int | None, bool]
 """A key, a revision, and whether the value may be stale."""
 _LAST_KEY: Final = b"\xff" * KEY_BYTES_MAXIMUM
-"""No key is above it."""
+"""The highest possible key."""
 
 
 class Versioned(NamedTuple):
@@ -47,7 +47,7 @@ class VersionedPage(NamedTuple):
     items: list[Item]
     more: bool
     position: Position
-    """The keys are those of this moment."""
+    """The position at which the keys were read."""
 
 
 class Lifetime(NamedTuple):

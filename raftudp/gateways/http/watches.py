@@ -35,18 +35,21 @@ from raftudp.limits import HTTP_BUFFER_BYTES_MAXIMUM, HTTP_SMALL_BYTES, KIB
 
 UNSENT_BYTES_PER_WATCHER: Final = 64 * KIB
 UNSENT_BATCHES_MAXIMUM: Final = 64
-"""A watcher leaves its feed at one of these limits. The first is multiplied by the number of the
-feed's watchers, because they share the batches.
+"""Number of unsent batches at which a watcher leaves its feed. It also leaves beyond
+`UNSENT_BYTES_PER_WATCHER` times the number of the feed's watchers, which share the batches.
 """
 PAUSE_S_PER_WATCHER: Final = 0.002
 PAUSE_S_MAXIMUM: Final = 2.0
-"""After a batch, a feed pauses. So 1,000 watchers get about 500 batches per second at most, however
-fast keys change. A change after a quiet time is sent at once.
+"""Longest pause of a feed after a batch. The pause grows with the number of watchers. So 1,000
+watchers get about 500 batches per second at most, however fast keys change. A change after a quiet
+time is sent at once.
 """
 EMPTY_PAUSE_S_MAXIMUM: Final = 0.01
-"""After an empty batch. Keys between the prefixes of a token may change all the time."""
+"""Longest pause of a feed after an empty batch. Keys between the prefixes of a token may change all
+the time.
+"""
 HEARTBEAT_S: Final = 10.0
-"""A quiet stream gets its position this often. That also keeps proxies from closing it."""
+"""Interval at which a quiet stream gets its position. That also keeps proxies from closing it."""
 STARTS_MAXIMUM: Final = 4
 """How many watchers read their contents at the same time."""
 INCOMPLETE: Final = "incomplete"
@@ -173,8 +176,8 @@ class SharedWatches:
         self._client = client
         self._turns = turns
         self._feeds: WeakValueDictionary[tuple[KeySet, Cluster], ChangeFeed] = WeakValueDictionary()
-        """One for each set of keys. With a feed of all keys, the replicas would send every write,
-        also if the watchers want only a setting.
+        """The feeds, one for each set of keys and cluster. With a feed of all keys, the replicas
+        would send every write, also if the watchers want only a setting.
         """
         self._watchers = 0
         self._starts = asyncio.Semaphore(STARTS_MAXIMUM)

@@ -26,7 +26,7 @@ DEFAULT_HEADERS: Final = {
     b"cross-origin-resource-policy": b"same-origin",
     b"cache-control": b"no-store",
 }
-"""Every answer gets those that it does not set itself."""
+"""Headers that every answer gets, unless it sets them itself."""
 _DEFAULT_PAIRS: Final = tuple(DEFAULT_HEADERS.items())
 _METHODS: Final = ("GET", "HEAD", "PUT", "POST", "DELETE")
 SendWhole: TypeAlias = Callable[[int, list[tuple[bytes, bytes]], bytes], None]

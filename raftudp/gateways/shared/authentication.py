@@ -34,13 +34,15 @@ from raftudp.gateways.shared.settings import GatewaySettings
 from raftudp.gateways.shared.users import LoginKeys, Users, name_in_login
 
 RECORD_AGE_US_MAXIMUM: Final = 500_000
-"""A check uses a record that was asked for at most this long before the check began."""
+"""Maximum age of the token record that a check uses, from its request to the start of the check."""
 CHECK_AGE_US_MAXIMUM: Final = 50_000
-"""A request does not repeat a check that ended so recently. In a slow cluster it needs a read."""
+"""Time after a token check in which a request does not repeat it. In a slow cluster, each
+repetition would need a read.
+"""
 CHECK_INTERVAL_S: Final = 0.4
-"""How often a waiting request checks its token. With both ages, this is under 1 s."""
+"""How often a waiting request checks its token. The sum with the two ages above is under 1 s."""
 READS_MAXIMUM: Final = 65_536
-"""So many reads of records are remembered."""
+"""Maximum number of cached reads of token records, and of cached accepted tokens."""
 SESSION_ENDED: Final = "the session has ended. To sign in again, run: raftudp access sign-in"
 _UNCHECKED: Final = (
     "the token can't be checked, because the cluster does not answer. Try again. Only the"
@@ -60,9 +62,9 @@ class CallerNames(NamedTuple):
     """What gives rights to a caller that sends no token."""
 
     common_name: str
-    """Of its verified certificate, or ''."""
+    """The common name of the caller's verified certificate, or ''."""
     default: str | None
-    """Whose rights it gets if nobody has that name. None: it is refused."""
+    """The user or token whose rights apply if `common_name` is unknown. None refuses the caller."""
 
 
 class ValidToken(NamedTuple):
@@ -71,11 +73,11 @@ class ValidToken(NamedTuple):
     name: str
     rights: Rights
     sha256: bytes
-    """Of the token, or of the slow hash of a user's password."""
+    """The SHA-256 of the token, or of the slow hash of a user's password."""
     names: CallerNames | None = None
-    """How it was found, if the caller has sent no token."""
+    """The names by which the caller was identified, if it has sent no token."""
     session: int = 0
-    """The ID of its browser session, if it has sent a cookie."""
+    """The ID of the caller's browser session, if it has sent a cookie."""
 
 
 class _Read(NamedTuple):
@@ -116,9 +118,11 @@ class Authenticator:
         self.users: Final = Users(settings.users_file, keys, self.login_records)
         self.read_users_file()
         self._latest: OrderedDict[str, _Read] = OrderedDict()
-        """By name. Invented names take no memory: each had a record or has a certificate."""
+        """The latest read of each token's record, by name. Invented names take no memory: each had
+        a record or has a certificate.
+        """
         self._accepted: dict[bytes, _Accepted] = {}
-        """By hash."""
+        """The tokens that were accepted, by their hashes."""
         self._reading: dict[str, asyncio.Task[_Read | ClientError]] = {}
         self._administrator = TokenRecord(ADMINISTRATOR, ALL_RIGHTS, ())
 
@@ -252,7 +256,7 @@ class Authenticator:
         return ValidToken(names.common_name or name, found.rights, b"", names)
 
     async def has_lost_password(self, name: str) -> bool:
-        """For a name without one: whether it or its user was removed. Raises HttpError."""
+        """Whether a name without a password has lost it, or is a removed user. Raises HttpError."""
         if name in self.users.by_name:
             return await self.users.had_password(name)
         await self._load_marks(name)
@@ -310,7 +314,7 @@ class Authenticator:
         return present
 
     def require_session(self, identity: ValidToken) -> None:
-        """Raises HttpError if its browser has signed out."""
+        """Raise HttpError if the caller's browser has signed out."""
         self.login_records.refresh_later(identity.name, CHECK_INTERVAL_S)
         if self.login_records[identity.name].is_signed_out(identity.session):
             raise HttpError(401, SESSION_ENDED)

@@ -37,16 +37,18 @@ class Expiry(NamedTuple):
 
     expires_s: float
     warning_s: float
-    """The start of the last tenth of its life. Programs that renew certificates act earlier."""
+    """When warnings begin: in the last tenth of the certificate's life, but at most
+    `WARNING_TIME_MAXIMUM` before its end. Programs that renew certificates act earlier.
+    """
     subject: str
     path: Path
 
 
 class _Context(ssl.SSLContext):
-    """The contents of the files at one time."""
+    """A TLS context with the contents of the files at one time."""
 
     authorities: frozenset[bytes] = frozenset()
-    """In DER."""
+    """The certificates of the trusted authorities, in DER."""
 
 
 class Certificate:
@@ -59,15 +61,17 @@ class Certificate:
         paths = certificate_file, settings.tls_key_file, settings.tls_client_ca_file
         self.paths = [*filter(None, paths)]
         self.context = _Context(ssl.PROTOCOL_TLS_SERVER)
-        """For new connections. Each has its own sessions, so none outlasts an authority."""
+        """The TLS context for new connections. Each context has its own sessions, so no session
+        outlasts an authority.
+        """
         self.has_rules = bool(settings.client_crl_file or settings.client_hostnames)
         """Whether clients of a trusted authority can be refused."""
         self.loads = 0
-        """When this rises, open connections must be checked again."""
+        """Number of successful loads. When it rises, open connections must be checked again."""
         self._revoked: Revoked = {}
         self._parsed_authorities: list[x509.Certificate] = []
         self.expiries: dict[str, Expiry] = {}
-        """The first to expire in the files `certificate` and `authority`."""
+        """The earliest expiry in each of the files `certificate` and `authority`."""
 
     def load(self) -> None:
         """Read the files. After a ConfigurationError, the last ones stay in use."""
@@ -88,7 +92,7 @@ class Certificate:
 
     def load_revoked(self, path: Path) -> None:
         """Read the revocation lists."""
-        # Apart from `load`, so that a faulty certificate does not hold back a revocation.
+        # This is separate from `load`, so that a faulty certificate can't hold back a revocation.
         is_shared = any(is_same_file(path, other) for other in self.paths)
         self._revoked = read_revoked(path, is_shared=is_shared)
         self.loads += 1
@@ -110,7 +114,7 @@ class Certificate:
         return self.check_open(connection)
 
     def check_open(self, connection: ssl.SSLObject) -> TlsRefusal | None:
-        """Whether the caller's certificate was revoked, or its authority may have been removed."""
+        """Refuse a caller whose certificate is revoked, or whose authority may be gone."""
         context, authorities = connection.context, self.context.authorities
         assert isinstance(context, _Context), "only those are used"
         if (certificate := connection.getpeercert(binary_form=True)) is None:
@@ -213,7 +217,7 @@ def _chain(connection: ssl.SSLObject, method: str) -> list[bytes]:
 def _parsed(certificates: Iterable[bytes]) -> list[x509.Certificate]:
     """Parse certificates, and leave out those that only OpenSSL accepts."""
     found = []
-    with warnings.catch_warnings(action="ignore"):  # they would not be lines of the log
+    with warnings.catch_warnings(action="ignore"):  # warnings would break the log's format
         for certificate in certificates:
             with suppress(ValueError, x509.InvalidVersion):
                 parsed = x509.load_der_x509_certificate(certificate)

@@ -23,15 +23,16 @@ from raftudp.gateways.shared.turns import PIECE_WORK, Share, pieces
 
 LATE_BATCHES_MAXIMUM: Final = 64
 READERS_PER_LATE_BATCH: Final = 4
-"""A feed that has not caught up after so many batches sends its readers away. Each then needs one
-request to skip the changes of other keys, so a feed with many readers goes on for longer.
+"""Number of readers for which a feed may be late for one batch more than `LATE_BATCHES_MAXIMUM`. A
+feed that has not caught up by then sends its readers away. Each then needs one request to skip the
+changes of other keys, so a feed with many readers goes on for longer.
 """
 FAR_REVISIONS: Final = STEP // 2
-"""When the feature level rises, the changes of a prefix may get numbers that are higher by `STEP`
-or more. So a reader is never ahead of its feed across such a distance.
+"""Distance in revisions at which a reader is too far ahead to be in its feed. When the feature
+level rises, the changes of a prefix may get numbers that are higher by `STEP` or more.
 """
 OVERHEAD_BYTES: Final = 128
-"""What a change or a message counts beside its key and values."""
+"""The memory that is counted for a change or a message besides its key and values."""
 
 Encodings: TypeAlias = dict[Hashable, bytes]
 """One change as it is sent, by its form."""
@@ -57,7 +58,7 @@ class Reading:
 
     has_more: bool
     size_bytes: int = 0
-    """Of the changes that are in any batch."""
+    """Total size of the answer's changes that are in any batch."""
 
 
 class Batch:
@@ -65,11 +66,13 @@ class Batch:
 
     def __init__(self, revision: int, reading: Reading) -> None:
         self.revision: Final = revision
-        """There are no other changes up to this one."""
+        """The revision up to which the batch has all changes of its range."""
         self.reading: Final = reading
         self.changes: Final[list[KeyChange]] = []
         self.encodings: Final[list[Encodings]] = []
-        """For each change. The batches of other ranges that have this change share them."""
+        """The encodings of each change. The batches of other ranges that have this change share
+        them.
+        """
         self.size_bytes = 0
         """About how much memory the changes take."""
         self._encoded: dict[Hashable, Any] = {}
@@ -109,13 +112,15 @@ class FeedReader(ABC):
     __slots__ = ("feed", "is_in_feed", "is_stopped", "key_range", "revision")
 
     may_change_numbers = True
-    """See `FAR_REVISIONS`."""
+    """Whether the revisions of the reader's changes can jump. See `FAR_REVISIONS`."""
 
     def __init__(self, feed: ChangeFeed, key_range: KeyRange, revision: int) -> None:
         self.feed: Final = feed
         self.key_range: Final = key_range
         self.revision = revision
-        """The changes up to here were posted. In the feed, so were those up to its revision."""
+        """The revision up to which changes were posted. While the reader is in the feed, those up
+        to the feed's revision were posted too.
+        """
         self.is_in_feed = self.is_stopped = False
 
     @abstractmethod
@@ -128,18 +133,16 @@ class FeedReader(ABC):
 
     @abstractmethod
     def catch_up(self) -> None:
-        """Called when it has left the feed. Read its changes for `take_own`, until it has joined
-        again.
-        """
+        """Read changes for `take_own` after the reader has left the feed, until it joins again."""
 
     @property
     def is_current(self) -> bool:
-        """Whether it has posted exactly the changes up to the feed's revision."""
+        """Whether the reader has posted exactly the changes up to the feed's revision."""
         return self.is_in_feed and self.revision <= self.feed.revision
 
     def join(self, current: int | None) -> bool:
-        """Join the feed, unless that is further. `current` is a recent revision of the cluster.
-        Without one, a feed does not start.
+        """Join the feed, unless the feed is ahead of this reader. `current` is a recent revision of
+        the cluster. Without one, a feed does not start.
         """
         self.is_in_feed = self.feed.add(self, current)
         return self.is_in_feed
@@ -200,7 +203,9 @@ class ChangeFeed:
         self.revision = 0
         """The readers have all changes up to this revision."""
         self._read_up_to: float = 0
-        """Higher than `revision` while a batch is given out. A new reader would miss some of it."""
+        """The revision up to which the feed has read. It is above `revision` while a batch is given
+        out, of which a new reader would miss a part.
+        """
         self.advanced = asyncio.Event()
         """Wakes those who wait for a revision, or for a reader to join."""
         self._readers: dict[KeyRange, dict[FeedReader, None]] = {}

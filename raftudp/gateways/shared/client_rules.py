@@ -23,14 +23,14 @@ Revoked: TypeAlias = dict[x509.Name, set[int]]
 
 
 def read_revoked(path: Path, *, is_shared: bool = False) -> Revoked:
-    """One list in DER format, or several in PEM format. Raises ConfigurationError.
+    """Read one revocation list in DER format, or several in PEM format. Raises ConfigurationError.
 
-    As in etcd, signatures and dates are not checked: a list can only take rights away.
-    `is_shared` says that another option names the file too, and uses its other blocks.
+    As in etcd, signatures and dates are not checked: a list can only take rights away. `is_shared`
+    says that another option names the file too, and uses its other blocks.
     """
     revoked: Revoked = {}
     try:
-        with warnings.catch_warnings(action="ignore"):  # they would not be lines of the log
+        with warnings.catch_warnings(action="ignore"):  # warnings would break the log's format
             for each in _lists(read_file(path), ALL_LABELS if is_shared else [pem.REVOCATION_LIST]):
                 revoked.setdefault(each.issuer, set()).update(one.serial_number for one in each)
     except (OSError, ValueError, x509.InvalidVersion) as error:
@@ -44,7 +44,7 @@ def read_revoked(path: Path, *, is_shared: bool = False) -> Revoked:
 
 
 def _lists(data: bytes, labels: Collection[str]) -> list[x509.CertificateRevocationList]:
-    with suppress(ValueError):  # also if anything follows the list
+    with suppress(ValueError):  # the DER parser also fails if anything follows the list
         return [x509.load_der_x509_crl(data)]
     lists = [der for label, der in pem.parse(data, labels) if label == pem.REVOCATION_LIST]
     if not lists:
@@ -60,7 +60,7 @@ def first_revoked(
     As in etcd, only the serial number counts for the certificates that the client has sent. It can
     leave out an intermediate one that is among the gateway's authorities, so those are checked too.
     """
-    with warnings.catch_warnings(action="ignore"):  # about serial numbers below 1
+    with warnings.catch_warnings(action="ignore"):  # ignore warnings about serial numbers below 1
         found = [one for one in sent if any(one.serial_number in each for each in revoked.values())]
         issuers, seen = [each.issuer for each in sent], set()
         while issuers and not found:

@@ -26,7 +26,7 @@ class ClosedConnections(Collector):
         self._next_line_s: dict[CloseReason, float] = {}
 
     def report(self, reason: CloseReason, address: str, error: str) -> None:
-        """Count one, and log it."""
+        """Count a closed connection, and log it."""
         self._counts[reason] += 1
         now_s = asyncio.get_running_loop().time()
         if now_s >= self._next_line_s.get(reason, now_s):

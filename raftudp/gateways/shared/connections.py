@@ -55,7 +55,7 @@ _STATUS_LINES: Final = {
     status.value: f"HTTP/1.1 {status.value} {status.phrase}\r\n".encode() for status in HTTPStatus
 }
 _FRAMING_BYTES_MAXIMUM: Final = 2 * HTTP_HEAD_BYTES_MAXIMUM
-"""A head with its spaces and line ends, or what lies between two chunks."""
+"""Maximum size of a head with its spaces and line ends, or of what lies between two chunks."""
 _TCP_INFO: Final = struct.Struct("120xQ16xI")
 """`tcpi_bytes_acked` and `tcpi_notsent_bytes` in Linux's `tcp_info`."""
 
@@ -89,7 +89,7 @@ class Connections:
         await asyncio.gather(*self.tasks, *closed, return_exceptions=True)
 
     async def close_untrusted(self, certificate: Certificate) -> None:
-        """Close those whose client certificate was revoked, or whose authority was removed."""
+        """Close the connections whose client certificate was revoked or lost its authority."""
         gateway, count = self.application.gateway, 0
         share = Share(gateway.urgent_turns)
         for connection in [*self.open]:
@@ -115,7 +115,7 @@ class Connections:
         return bool(idle)
 
     def limit_unread_answers(self) -> None:
-        """If they take too much memory, close the connections that have waited longest."""
+        """If unread answers take too much memory, close the connections that waited longest."""
         waiting = [each for each in self.open if each.unread_bytes]
         size = 0
         for each in sorted(waiting, key=lambda each: each.last_read_s, reverse=True):
@@ -136,14 +136,18 @@ class Connection(asyncio.Protocol):
         self.share = Share(connections.application.gateway.turns)
         self.urgent_share = Share(connections.application.gateway.urgent_turns)
         self._parser: httptools.HttpRequestParser | None = self._new_parser()
-        """None if no further request is accepted. Then all that arrives is discarded."""
+        """The request parser. None if no further request is accepted. Then all that arrives is
+        discarded.
+        """
         self._arrived = bytearray()
-        """What the parser has not got yet. A request waits here while an earlier one is running."""
+        """Received bytes that the parser has not got yet. A request waits here while an earlier one
+        is running.
+        """
         self._follows_cr = False
         self._url = b""
         self._headers: list[tuple[bytes, bytes]] = []
         self._framing_bytes = 0
-        """What the parser has got since it completed a head or a part of a body."""
+        """Number of bytes parsed since the last complete head or part of a body."""
         self._body_bytes_left = 0
         """The bytes that have yet to arrive, if the body is not chunked."""
         self._discarded_bytes = 0
@@ -152,7 +156,7 @@ class Connection(asyncio.Protocol):
         """The running request, while its body is arriving."""
         self._is_reading = True
         self.task_to_cancel: asyncio.Task[Any] | None = None
-        """It is cancelled if the connection ends."""
+        """The task that is cancelled if the connection ends."""
         self.writable = asyncio.Event()
         self.writable.set()
         self.last_read_s = self.idle_since_s = self._loop.time()
@@ -191,7 +195,7 @@ class Connection(asyncio.Protocol):
             self._refuse(HttpError(429, text))
 
     def connection_lost(self, _error: Exception | None) -> None:
-        """Tell the running request. Those behind it never start."""
+        """Tell the running request that the connection has ended. Queued requests never start."""
         self._connections.open.discard(self)
         if self._timer is not None:
             self._timer.cancel()
@@ -230,7 +234,7 @@ class Connection(asyncio.Protocol):
 
     def _new_parser(self) -> httptools.HttpRequestParser:
         parser = httptools.HttpRequestParser(self)
-        parser.set_dangerous_leniencies(lenient_version=True)  # `version_of` checks it
+        parser.set_dangerous_leniencies(lenient_version=True)  # `version_of` checks the version
         return parser
 
     def _parse_arrived(self) -> None:
@@ -507,7 +511,7 @@ class _Exchange:
         self.is_answered = False
         self._was_asked_for_body = False
         self.is_body_begun = False
-        """Whether the application has read a part of it."""
+        """Whether the application has read a part of the body."""
         self._is_body_read = False
         self._changed: asyncio.Event | None = None
         self._start: Message | None = None
@@ -605,7 +609,7 @@ def _progress_of(tcp: socket.socket) -> tuple[int, int]:
     """The bytes that the caller's system has acknowledged, and those that wait to be sent."""
     info = b""
     if IS_LINUX:
-        with suppress(OSError, ValueError):  # it has just been closed; uvloop raises the second
+        with suppress(OSError, ValueError):  # the socket was just closed; uvloop raises ValueError
             info = tcp.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
     return _TCP_INFO.unpack(info.ljust(_TCP_INFO.size, b"\0"))
 

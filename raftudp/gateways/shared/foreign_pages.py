@@ -64,7 +64,7 @@ def _is_known(host: str, allowed_hosts: frozenset[str]) -> bool:
 
 
 def _site_of(origin: str) -> str:
-    """Host and port. Browsers leave out the ports 80 and 443."""
+    """The host and port of an origin. Browsers leave out the ports 80 and 443."""
     return origin.lower().partition("://")[2]
 
 

@@ -39,7 +39,7 @@ class Gateway:
     """One running gateway. It is an ordinary client of the cluster."""
 
     def __init__(self, settings: GatewaySettings, client: AsyncClient, log: GatewayLog) -> None:
-        """Raises ConfigurationError."""
+        """Read the gateway's files and start its background tasks. Raises ConfigurationError."""
         self.settings = settings
         self.client = client
         self.keyspace = keyspace_of(self.client)
@@ -67,7 +67,7 @@ class Gateway:
         self.body_memory = Memory(HTTP_BUFFER_BYTES_MAXIMUM)
         """The memory for the bodies of large requests."""
         self.written_bytes: Counter[str] = Counter()
-        """By the name of the token, since the start. It shows who has filled the store."""
+        """Bytes written since the start, by token name. They show who has filled the store."""
         self.stopping = asyncio.Event()
         self.is_ready = False
         """Whether any replica answers, and there is no `version_problem`. Without a quorum, the
@@ -77,9 +77,11 @@ class Gateway:
         """What to do, if the replicas are too old for this gateway."""
         self.readiness_changed = asyncio.Event()
         self.statuses: dict[str, StatusAnswer] = {}
-        """Of the replicas that have answered the latest check, by address."""
+        """The status of each replica that has answered the latest check, by address."""
         self.cluster: Cluster | None = None
-        """As the latest leader has named it. When it changes, data may have been lost."""
+        """The cluster's identity, as the latest leader has reported it. When it changes, data may
+        have been lost.
+        """
         self._tasks: set[asyncio.Task[None]] = set()
         self._is_closed = False
         self._log_timeouts: set[asyncio.Timeout] = set()
@@ -118,7 +120,7 @@ class Gateway:
                 timeout.reschedule(asyncio.get_running_loop().time())
 
     def start_task(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        """Run this in the background, until the gateway ends at the latest."""
+        """Run `work` in the background, until the gateway ends at the latest."""
         task = asyncio.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._task_ended)

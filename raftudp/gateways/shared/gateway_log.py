@@ -17,7 +17,7 @@ from raftudp.limits import KIB
 from raftudp.server.runtime.log.telemetry import is_console, new_logger, standard_output
 
 OTHER_BYTES_MAXIMUM: Final = 128 * KIB
-"""If so much waits for the log's reader, only audit lines are added."""
+"""Size of the log's backlog from which all lines but audit lines are dropped."""
 URGENT_BYTES_MAXIMUM: Final = 512 * KIB
 STALLED: Final = "this gateway can't write its audit log: check the reader of its standard output"
 
@@ -38,7 +38,7 @@ class GatewayLog:
     """A logger with the methods of structlog's, which also writes audit lines."""
 
     def __init__(self, log_format: str, log_level: str, descriptor: int | None = None) -> None:
-        """Without a `descriptor`, it writes to standard output."""
+        """Log to `descriptor`, or by default to standard output."""
         descriptor = standard_output() if descriptor is None else descriptor
         self._backlog = backlog = LogBacklog(descriptor)
         self.drain, self.finish = backlog.drain, backlog.finish
@@ -84,9 +84,9 @@ class GatewayLog:
     def audit_change(
         self, change: tuple[str, str, str, str], keys: Sequence[bytes], size_bytes: int
     ) -> None:
-        """Like `audit`, line with `keys` and `bytes`. `change` has the first arguments of `audit`.
+        """Write an audit line with `keys` and `bytes`. `change` has `audit`'s first arguments.
 
-        structlog would take four times as long for it.
+        A JSON line is formatted here, because structlog would take four times as long.
         """
         if self._json is None:
             self.audit(*change, keys=[*map(text_or_base64, keys)], bytes=size_bytes)
@@ -118,7 +118,7 @@ def _audit_fields(token_name: str, address: str, operation: str, outcome: str) -
 
 @lru_cache(maxsize=1_024)
 def _audit_json(change: tuple[str, str, str, str]) -> str:
-    """These fields without the braces."""
+    """The audit fields of a change as JSON, without the braces."""
     return json.dumps(_audit_fields(*change))[1:-1]
 
 

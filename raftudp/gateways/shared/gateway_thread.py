@@ -60,7 +60,7 @@ class GatewayThread:
         self._thread.join(STOP_TIMEOUT_S)
 
     def _call(self, action: Callable[[Gateway], None]) -> None:
-        """Run this in the gateway's event loop, as soon as there is one."""
+        """Run `action` in the gateway's event loop, as soon as there is one."""
         with self._lock, suppress(RuntimeError):  # the loop has ended
             self._schedule(action)
 

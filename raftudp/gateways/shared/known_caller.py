@@ -22,7 +22,9 @@ from raftudp.gateways.shared.responses import DONE, NOT_DONE, UNKNOWN, HttpError
 from raftudp.gateways.shared.turns import MESSAGE_WORK
 
 WRITERS_MAXIMUM: Final = 4_096
-"""The written bytes of so many names are counted. Then the half that wrote least is dropped."""
+"""Maximum number of names whose written bytes are counted. At the limit, the half that wrote least
+is dropped.
+"""
 
 
 class KnownCaller:
@@ -31,7 +33,9 @@ class KnownCaller:
     def __init__(
         self, gateway: Gateway, identity: ValidToken, address: str, connection: Connection
     ) -> None:
-        """The token was checked just now. No change begins after `connection` has ended."""
+        """`identity` must have been checked just now. No change begins after `connection` has
+        ended.
+        """
         self._gateway = gateway
         self.identity = identity
         self.address = address
@@ -45,7 +49,7 @@ class KnownCaller:
         """Whether a change that has begun goes on after the connection has ended."""
 
     async def wait_for_end(self) -> None:
-        """Raise HttpError when a waiting request must end: its token has, or the gateway stops."""
+        """Raise HttpError as soon as the request's token ends or the gateway stops."""
         clock = asyncio.get_running_loop().time
         while not self._gateway.stopping.is_set():
             await self._connection.urgent_share.take(MESSAGE_WORK)

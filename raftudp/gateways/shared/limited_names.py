@@ -30,16 +30,16 @@ class LimitedNames:
             self.is_loaded = True
 
     def add_users(self, names: Iterable[str]) -> None:
-        """Called when the users file has these names."""
+        """Mark the names that the users file declares."""
         for name in names:
             self._add(_user_mark(name))
 
     def was_user(self, name: str) -> bool:
-        """Whether this gateway has had such a user, or another one before this one started."""
+        """Whether the name was a user at this gateway, or at another before this one started."""
         return _user_mark(name) in self._marks
 
     def add_hidden(self, record: TokenRecord) -> None:
-        """Called when a user has the name of this token."""
+        """Mark the tokens of a record as hidden by a user with the same name."""
         for token in record.hashes:
             self._add(_hidden_mark(token.sha256))
 
@@ -48,7 +48,7 @@ class LimitedNames:
         return _hidden_mark(sha256) in self._marks
 
     def add_token(self, name: str) -> None:
-        """There is a token with this name. `raftudp access` of version 0.6.0 writes no mark."""
+        """Mark a name as that of a token. `raftudp access` of version 0.6.0 writes no mark."""
         self._add(TOKEN_MARK_PREFIX + name.encode())
 
     async def had_token(self, name: str) -> bool:

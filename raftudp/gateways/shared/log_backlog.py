@@ -44,7 +44,7 @@ class LogBacklog:
         self._is_finishing = False
         self._writer: threading.Thread | None = None
         self.size_bytes = 0
-        """Of the lines that wait."""
+        """Total size of the log lines that are not written yet."""
 
     def write(self, text: str) -> None:
         data = text.encode("utf-8", "backslashreplace")
@@ -59,7 +59,7 @@ class LogBacklog:
                     self._writer.start()
 
     def flush(self) -> None:
-        """structlog calls this after each line. It must not wait."""
+        """Do nothing: structlog calls this after each line, and must not wait."""
 
     def delay_s(self) -> float:
         """How long the oldest line has waited; 0 if none waits."""
@@ -78,7 +78,9 @@ class LogBacklog:
         await written.wait()
 
     def _write_some(self, data: bytes) -> bytes:
-        """Returns the rest. A pipe with any room takes PIPE_BUF bytes without blocking."""
+        """Write the start of `data`, and return the rest. A pipe with any room takes PIPE_BUF bytes
+        without blocking.
+        """
         try:
             return data[os.write(self._descriptor, data[: select.PIPE_BUF]) :]
         except BlockingIOError:

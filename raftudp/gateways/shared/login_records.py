@@ -21,11 +21,11 @@ from raftudp.limits import LOGIN_RECORD_PREFIX
 
 StartTask: TypeAlias = Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]]
 PATIENCE_S: Final = 1.0
-"""Requests wait for so long for one exchange with the cluster."""
+"""How long a request waits for one exchange of a login record with the cluster."""
 OUTAGE_S: Final = 5.0
-"""After an exchange has failed, they don't wait for so long."""
+"""Time after a failed exchange in which requests don't wait for further exchanges."""
 IDLE_S: Final = 60.0
-"""An empty copy is dropped after so long without an exchange."""
+"""Time without an exchange after which an empty copy of a record is dropped."""
 
 
 @dataclass(slots=True)

@@ -28,16 +28,16 @@ from raftudp.gateways.shared.responses import HttpError
 
 FREE_FAILURES: Final = 5
 PAUSE_S: Final = 0.5
-"""After the free failures, an address has one attempt for a user in this time."""
+"""Time between the attempts of one address for one user, once its free failures are used up."""
 REMEMBERED_S: Final = 60.0
-"""For so long, a right password needs no new hash, and a connection counts as having failed."""
+"""How long a right password needs no new hash, and a connection counts as having failed."""
 WAITING_MAXIMUM: Final = 4
-"""Attempts of a connection that has failed. Further ones are refused."""
+"""Maximum number of queued attempts of a connection that has failed. Further ones are refused."""
 WAIT_S_MAXIMUM: Final = 10.0
-"""An attempt that has waited so long behind wrong passwords is refused."""
+"""Time after which an attempt that waits behind wrong passwords is refused."""
 THREADS_MAXIMUM: Final = 2
 _NOBODY: Final = Password(b"", b"", is_plain=False)
-"""Nothing matches it. Unknown users take as long as known ones."""
+"""A password that nothing matches. With it, unknown users take as long to check as known ones."""
 
 
 class AttemptSource(NamedTuple):
@@ -45,7 +45,7 @@ class AttemptSource(NamedTuple):
 
     address: str
     peer: Hashable
-    """The host and port of its connection."""
+    """The host and port of the attempt's connection."""
     is_connected: Callable[[], bool]
 
 
@@ -53,7 +53,7 @@ class _Waiter(NamedTuple):
     number: int
     since_s: float
     turn: asyncio.Future[bool]
-    """False if it has waited for too long."""
+    """Becomes True when the attempt has its turn, or False if it has waited for too long."""
 
 
 class _Queue:
@@ -61,9 +61,9 @@ class _Queue:
 
     def __init__(self) -> None:
         self.length = 0
-        """With the attempt that has its turn."""
+        """Number of attempts in the queue, including the one that has its turn."""
         self.wrong: deque[bytes] = deque(maxlen=8)
-        """Its latest failures. Many programs with one outdated password are one guess."""
+        """The latest wrong passwords. Many programs with one outdated password are one guess."""
         self._is_taken = False
         self._waiters: deque[_Waiter] = deque()
         self._numbers = count()
@@ -103,7 +103,7 @@ class _Queue:
 
 
 class PasswordChecks:
-    """All attempts at one gateway."""
+    """Checks and limits all password attempts at one gateway."""
 
     def __init__(self) -> None:
         self._queues: dict[Hashable, _Queue] = {}
@@ -112,7 +112,7 @@ class PasswordChecks:
         """When an address has all its free failures for a user again. The oldest change first."""
         self._failed: dict[Hashable, asyncio.TimerHandle] = {}
         self._recent: dict[Password, bytes] = {}
-        """Texts that were right a short time ago."""
+        """The text that has recently matched each password."""
         self._digests: dict[Password, bytes] = {}
         """The slow hashes of plain passwords."""
 

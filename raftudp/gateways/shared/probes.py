@@ -170,7 +170,7 @@ class Probes:
             Gauge(f"raftudp_http_{name}", text, registry=registry).set_function(read)
 
     def routes(self) -> list[Route]:
-        """The three paths."""
+        """The routes for `/livez`, `/readyz` and `/metrics`."""
         return [
             open_route("/livez", GET=self._live),
             open_route("/readyz", GET=self._ready),
@@ -185,7 +185,7 @@ class Probes:
             return PlainTextResponse(f"{STALLED}\n", 503)
         if self._gateway.is_ready:
             return PlainTextResponse("ready\n")
-        if self._gateway.version_problem:  # its text names replicas
+        if self._gateway.version_problem:  # its text names replicas, so it is not sent
             return PlainTextResponse(
                 "the replicas are too old: the log says what to install\n", 503
             )

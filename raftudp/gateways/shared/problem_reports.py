@@ -26,13 +26,15 @@ class ProblemReports:
     """The reports of one gateway. While it has no problem, it writes nothing."""
 
     def __init__(self, name: str, gateway: Gateway) -> None:
-        """`name` is this one's among all gateways of the cluster."""
+        """`name` identifies this gateway among all gateways of the cluster."""
         self._name = name
         self._gateway = gateway
         self._prefix = CERTIFICATE_REPORT_PREFIX + f"{name}/".encode()
         self._expiring: dict[str, CertificateReport] = {}
         self._written: dict[bytes, bytes | None] | None = None
-        """Its keys in the store, once they were listed. A key with None is written again."""
+        """This gateway's reports in the store, once they were listed. A key with None is written
+        again.
+        """
         self._logged_s = self._renewed_s = 0.0
 
     async def follow(self) -> None:

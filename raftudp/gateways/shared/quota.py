@@ -14,7 +14,7 @@ from raftudp.gateways.shared.settings import NO_LIMITS, TokenLimits
 
 
 class Quota:
-    """A number of watches, requests or bytes. Further ones are refused."""
+    """A limit on watches, requests or bytes. Use beyond the limit is refused."""
 
     def __init__(
         self,
@@ -45,8 +45,8 @@ class Quota:
             self.give_back(amount, token_name)
 
     def take(self, amount: int, token_name: str) -> None:
-        """Raises HttpError if nothing is left. The last request may exceed the maximum, so that a
-        large one is possible at all.
+        """Count `amount` as used by a token. Raises HttpError if nothing is left. The last request
+        may exceed the maximum, so that a large one is possible at all.
         """
         if not amount:
             return
@@ -79,10 +79,10 @@ class Quota:
 
 
 class Memory:
-    """Bytes for large requests or answers. If too few are free, callers wait in order.
+    """A pool of bytes for large requests or answers. If too few are free, callers wait in order.
 
-    Nobody waits while it has any, so callers can't block each other for ever. A small one may pass
-    those that wait, but only with bytes that the first of them will not need.
+    No caller waits while it holds bytes, so callers can't block each other for ever. A small claim
+    may pass those that wait, but only with bytes that the first of them will not need.
     """
 
     def __init__(self, maximum: int, connection_bytes: int = 0) -> None:
@@ -90,7 +90,7 @@ class Memory:
         self.maximum = maximum
         self._connection_bytes = connection_bytes
         self._parts_bytes = 0
-        """What all parts have given to their calls."""
+        """Total bytes that the parts of all connections have given to their calls."""
         self._blocked: OrderedDict[_Part, None] = OrderedDict()
         """The parts in which calls wait."""
         self._parts: WeakValueDictionary[Hashable, Memory] = WeakValueDictionary()
@@ -100,7 +100,7 @@ class Memory:
         self._arrivals = count()
 
     def part_of(self, connection: Hashable) -> Memory:
-        """What the calls of one connection reserve from."""
+        """The part of the memory from which the calls of one connection reserve."""
         if (part := self._parts.get(connection)) is None:
             part = self._parts[connection] = _Part(self)
         return part
@@ -196,16 +196,18 @@ class Reservation:
         self.whole = memory.whole if isinstance(memory, _Part) else memory
         self._claim = _Claim(self.whole, token_name)
         self._of_part = None if memory is self.whole else _Claim(memory, token_name)
-        """It is taken first, so the calls of one connection can't fill the queue of all."""
+        """The claim in the connection's part of the memory. It is taken first, so the calls of one
+        connection can't fill the queue of all.
+        """
         self._part_bytes = memory.maximum
 
     @property
     def size(self) -> int:
-        """What it has now."""
+        """Number of bytes that are reserved now."""
         return self._claim.size
 
     def resize(self, size: int) -> bool:
-        """Have this many bytes from now on, if that is possible without waiting."""
+        """Change the reservation to `size` bytes. Returns False if that needs a wait."""
         part = self._of_part
         if part is not None and not part.resize(min(size, self._part_bytes)):
             return False
@@ -218,7 +220,7 @@ class Reservation:
         self.resize(0)
 
     async def wait_for(self, size: int) -> None:
-        """Give all bytes back, and wait for this many. More than the maximum means all."""
+        """Give all bytes back, and wait for `size` bytes, or the whole memory if that is less."""
         self.release()
         if self._of_part is not None:
             await self._of_part.wait_for(size)

@@ -54,7 +54,7 @@ def check_head(
         if name == b"host":
             hosts.append(value)
         elif name == b"content-length":
-            # The parser limits the number, but not its leading zeros. `int` refuses so many digits.
+            # The parser limits the number, but not its leading zeros. `int` limits the digits.
             body_bytes = int(value.lstrip(b"0") or 0)
         elif name == b"transfer-encoding" and (value.lower(), version) != (b"chunked", "1.1"):
             raise HttpError(

@@ -21,7 +21,7 @@ MAY_STILL_CHANGE: Final = (
     " See raftudp/docs/guides/python/timeouts.md"
 )
 TEMPORARY: Final = frozenset({429, 503})
-"""After these statuses, the same request may succeed later."""
+"""The statuses after which the same request may succeed later."""
 
 
 class HttpError(RaftudpError):
@@ -32,7 +32,7 @@ class HttpError(RaftudpError):
         self.status = status
         self.fields = {"error": message, "outcome": NOT_DONE, **fields}
         self.log_fields: dict[str, object] = {}
-        """For the gateway's log. The caller must not learn them."""
+        """Additional fields for the gateway's log. The caller must not learn them."""
 
     @property
     def is_unknown(self) -> bool:
@@ -56,7 +56,7 @@ class HttpError(RaftudpError):
 
 
 class LogStalled(HttpError):
-    """Unlike other errors with the status 503, it says nothing about the cluster."""
+    """The audit log can't be written. Unlike other 503 errors, this is not about the cluster."""
 
 
 class BytesResponse(Response):

@@ -29,7 +29,7 @@ Api: TypeAlias = Callable[[Gateway], Connections]
 """Creates the handler of connections for a gateway: that for HTTP, or that for etcd."""
 _BACKLOG: Final = 2_048
 YOUNG_OBJECTS_MAXIMUM: Final = 10_000
-"""The garbage collector runs after so many new objects."""
+"""Number of new objects after which the garbage collector runs."""
 
 
 def run(serving: Coroutine[Any, Any, None]) -> None:

@@ -28,7 +28,7 @@ class TokenLimits(NamedTuple):
     """How much each token may use of something."""
 
     default: int | None
-    """For all tokens that are not named, except the administrator's. None: no limit."""
+    """The limit of tokens that are not in `by_name`, except the administrator's. None: no limit."""
     by_name: Mapping[str, int]
 
     def of(self, token_name: str) -> int | None:
@@ -56,18 +56,18 @@ class GatewaySettings:
     tls_certificate_file: Path | None = None
     tls_key_file: Path | None = None
     trusted_proxies: tuple[IpNetwork, ...] = ()
-    """Their header `X-Forwarded-For` has the address of the caller."""
+    """The proxies whose header `X-Forwarded-For` is trusted to have the caller's address."""
     watches_per_token: TokenLimits = NO_LIMITS
     tls_client_ca_file: Path | None = None
-    """Callers may show a certificate that one of these authorities has signed."""
+    """The file with the authorities whose client certificates are accepted."""
     has_http2: bool = False
     users_file: Path | None = None
     client_crl_file: Path | None = None
     client_hostnames: tuple[str, ...] = ()
-    """If there are any, a client's certificate must be valid for one of them."""
+    """Host names of which a client's certificate must match one. Empty allows all names."""
     needs_tls_1_3: bool = False
     warnings: tuple[str, ...] = ()
-    """About doubtful settings, for the log."""
+    """Warnings about doubtful settings, which are logged at the start."""
 
 
 def parse_token_limits(option: str, text: str) -> TokenLimits:

@@ -9,7 +9,7 @@ from typing import Generic, TypeAlias, TypeVar
 RequestT = TypeVar("RequestT", bound=Hashable)
 ResultT = TypeVar("ResultT")
 _Callers: TypeAlias = dict[asyncio.Future[ResultT], None]
-"""Those that still wait, in the order of their arrival."""
+"""The futures of the callers that still wait for a read, in the order of their arrival."""
 
 
 class SharedReads(Generic[RequestT, ResultT]):
@@ -80,4 +80,4 @@ class SharedReads(Generic[RequestT, ResultT]):
             if self._sent.get(request) is task:
                 del self._sent[request]
             for each in callers:
-                each.cancel()  # only if this task was cancelled, it is not done yet
+                each.cancel()  # a future is still pending only if this task was cancelled

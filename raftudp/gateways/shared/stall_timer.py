@@ -9,7 +9,9 @@ from typing import Any, Final
 
 CHECKS_PER_TIMEOUT: Final = 6
 PAUSE_S: Final = 2.0
-"""A check that is so late shows a pause. What the caller has sent meanwhile is not read yet."""
+"""Lateness of a check from which the gateway counts as having been paused. What the caller has sent
+meanwhile is not read yet.
+"""
 
 
 class StallTimer:

@@ -73,7 +73,7 @@ class AlertWriter:
             return b""
         name, _, key_bits = cipher
         key = self._expand(b"tls13 key", key_bits // 8)
-        nonce = self._expand(b"tls13 iv", _NONCE_BYTES)  # of the record with the number 0
+        nonce = self._expand(b"tls13 iv", _NONCE_BYTES)  # the nonce of record number 0
         encryptor = ChaCha20Poly1305(key) if "CHACHA20" in name else AESGCM(key)
         return _ENCRYPTED_HEADER + encryptor.encrypt(nonce, alert + _ALERT, _ENCRYPTED_HEADER)
 

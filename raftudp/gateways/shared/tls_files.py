@@ -19,12 +19,14 @@ ALL_LABELS: Final = (*pem.CERTIFICATES, *pem.KEYS, *pem.KEY_DETAILS, pem.REVOCAT
 
 
 def read_file(path: Path) -> bytes:
-    """Raises OSError. Each file may have the revocation lists too, so their limit applies."""
+    """Read a file for TLS. Raises OSError. Each file may have the revocation lists too, so their
+    limit applies.
+    """
     return read_limited(path, REVOCATION_LIST_BYTES_MAXIMUM)
 
 
 def read_blocks(path: Path) -> list[pem.PemBlock]:
-    """Raises OSError or PemError."""
+    """Read the PEM blocks of a file. Raises OSError or PemError."""
     return pem.parse(read_file(path), ALL_LABELS)
 
 

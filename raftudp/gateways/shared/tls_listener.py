@@ -22,17 +22,23 @@ from raftudp.gateways.shared.tls_alerts import AlertWriter
 from raftudp.gateways.shared.tls_refusals import WITHOUT_TLS, TlsRefusal, TlsRefusals, refusal_of
 
 LINGER_S: Final = 1.0
-"""A refused client may still be sending. A close would cause a reset, which discards the alert."""
+"""How long the connection of a refused client stays open. The client may still be sending. A close
+would cause a reset, which discards the alert.
+"""
 ACCEPT_PAUSE_S: Final = 1.0
 _SHUTDOWN_TIMEOUT_S: Final = 86_400
-"""The default of 30 s would cut off the last answer to a slow reader. `Connection` ends stalls."""
+"""Timeout for the shutdown of TLS. The default of 30 s would cut off the last answer to a slow
+reader. `Connection` ends stalls.
+"""
 _USE_TLS: Final = b"This port needs TLS: use a URL with https://\n"
 _PLAIN_ANSWER: Final = (
     b"HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-type: text/plain\r\n"
     b"content-length: %d\r\n\r\n%b" % (len(_USE_TLS), _USE_TLS)
 )
 _ON_REFUSAL: Final[ContextVar[Callable[[TlsRefusal], None]]] = ContextVar("on_refusal")
-"""The event loop passes nothing else from a connection to its `wrap_bio`."""
+"""The callback for a refused handshake. Only a context variable can pass it through the event loop
+from a connection to its `wrap_bio`.
+"""
 
 
 class _Handshake:
@@ -55,7 +61,7 @@ class _Handshake:
 
     def step(self) -> None:
         """Do one step of the handshake."""
-        # For the event loop, a refused handshake never ends. So it sends the alert.
+        # The event loop sees a refused handshake as unfinished, so it still sends the alert.
         if self._incoming.pending and not self._is_refused:
             if (refusal := self._continue()) is None:
                 del vars(self._tls)["do_handshake"]
@@ -97,7 +103,7 @@ class _LatestContext(ssl.SSLContext):
     def wrap_bio(
         self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, *_others: Any, **_options: Any
     ) -> ssl.SSLObject:
-        """The event loop calls this for each connection."""
+        """Create the TLS object of a new connection. The event loop calls this."""
         tls = self.certificate.context.wrap_bio(incoming, outgoing, server_side=True)
         vars(tls)["do_handshake"] = _Handshake(self.certificate, tls, incoming, outgoing).step
         return tls
@@ -131,14 +137,14 @@ class TlsListener:
         self._loop.remove_reader(self._listener)
         self._listener.close()
         for task in self._handshakes:
-            self._loop.call_soon(task.cancel)  # it must start first, to close its socket
+            self._loop.call_soon(task.cancel)  # the task must start first, to close its socket
 
     def _listen_after(self, pause_s: float) -> None:
         loop = self._loop
         self._start = loop.call_later(pause_s, loop.add_reader, self._listener, self._accept)
 
     def _accept(self) -> None:
-        """One in each event-loop iteration, so that handshakes don't delay running requests."""
+        """Accept one connection per event-loop iteration, so handshakes don't delay requests."""
         try:
             tcp, address = self._listener.accept()
         except (BlockingIOError, ConnectionError):
@@ -159,7 +165,8 @@ class TlsListener:
             timeout.reschedule(self._loop.time() + LINGER_S)
 
         _ON_REFUSAL.set(on_refusal)
-        with suppress(OSError):  # it was refused or has gone, as the check of a load balancer does
+        # The client was refused, or has gone as a load balancer's check does.
+        with suppress(OSError):
             async with asyncio.timeout(None) as timeout:
                 await self._loop.connect_accepted_socket(
                     self._new_protocol,

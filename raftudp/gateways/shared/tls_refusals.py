@@ -11,14 +11,16 @@ from raftudp.gateways.shared.gateway_log import GatewayLog
 
 LOG_INTERVAL_S: Final = 60
 LOGGED_ADDRESSES_MAXIMUM: Final = 10
-"""For each reason and interval. Anybody who reaches the port can cause these lines."""
+"""Maximum number of addresses that are logged for each reason and interval. Anybody who reaches the
+port can cause these lines.
+"""
 _TIME_ERRORS: Final = (9, 10)
 _ISSUER_ERRORS: Final = (2, 7, 18, 19, 20, 21)
 """OpenSSL's `X509_V_ERR_` numbers."""
 
 
 class TlsReason(StrEnum):
-    """The label of the metric."""
+    """Why TLS has refused a client. The value is the metric's label `reason`."""
 
     EXPIRED = auto()
     UNKNOWN_AUTHORITY = auto()

@@ -17,27 +17,29 @@ from typing import Final, TypeVar
 from raftudp.limits import KIB
 
 ITERATION_WORK: Final = 3_072
-"""Each budget. A key takes about 2 µs."""
+"""The work that each budget allows per event-loop iteration. The unit is a key, about 2 µs."""
 _RENEWED_BELOW: Final = ITERATION_WORK * 3 // 4
-"""A budget with more left is carried into the next iteration, which saves a callback."""
+"""Remaining work below which a budget is renewed. A budget with more left is carried into the next
+iteration, which saves a callback.
+"""
 PIECE_WORK: Final = 1_024
 CALL_WORK: Final = 96
-"""The start of a request, and again its answer."""
+"""The work that is counted for the start of a request, and again for its answer."""
 SMALL_CALL_WORK: Final = 16
 """Like `CALL_WORK`, for a call in gRPC that needs no task."""
 CREDIT_WORK: Final = 4 * CALL_WORK
-"""With so much, a caller that has been quiet goes before all that are busy."""
+"""The head start, in units of work, with which a quiet caller goes before all busy ones."""
 MESSAGE_WORK: Final = 8
-"""A message of a stream, or a key in JSON."""
+"""The work that is counted for a message of a stream, or for a key in JSON."""
 BYTES_PER_WORK: Final = KIB
 JSON_BYTES_PER_WORK: Final = 16
-"""For a request that is not parsed yet."""
+"""Bytes of an unparsed JSON request that count as one unit of work."""
 
 T = TypeVar("T")
 
 
 class Turns:
-    """One budget, and the pieces that wait for it."""
+    """One budget of work per event-loop iteration, and the pieces of work that wait for it."""
 
     def __init__(self) -> None:
         self._left = ITERATION_WORK
@@ -46,7 +48,7 @@ class Turns:
         self._arrivals = count()
         self._is_renewing = False
         self.place = 0
-        """The highest one of the pieces that had to wait and got their turn."""
+        """The highest place in the queue among the pieces that waited and got their turn."""
 
     def __len__(self) -> int:
         return len(self._waiting)
@@ -80,7 +82,7 @@ class Turns:
             if not turn.cancelled():
                 self._left -= work
                 turn.set_result(None)
-        if self._left < _RENEWED_BELOW:  # also if some still wait
+        if self._left < _RENEWED_BELOW:  # always true if pieces still wait
             self._renew_soon()
 
 
@@ -105,7 +107,7 @@ class Share:
 
 
 def work_of(size_bytes: int, keys: int = 1) -> int:
-    """The work for keys of this size together."""
+    """The work for `keys` keys with a total size of `size_bytes`."""
     return keys + size_bytes // BYTES_PER_WORK
 
 

@@ -81,7 +81,7 @@ class Users:
     """The declared users. Without a file, there are none."""
 
     def __init__(self, path: Path | None, keys: LoginKeys, records: LoginRecords) -> None:
-        """There are none before `read`."""
+        """Start without users, until `read` is called."""
         self._path = path
         self.by_name: dict[str, User] = {}
         self.files: Final[list[Path]] = []

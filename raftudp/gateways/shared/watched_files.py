@@ -12,9 +12,13 @@ from raftudp.gateways.shared.gateway_log import GatewayLog
 from raftudp.limits import MIB
 
 CHECK_INTERVAL_S: Final = 0.4
-"""A change is used at the second check that sees it, so within a second."""
+"""Interval between checks of the files. A change is used at the second check that sees it, so
+within a second.
+"""
 HASHED_BYTES_MAXIMUM: Final = MIB
-"""To read a larger file at each check would delay requests."""
+"""Size up to which a file is compared by its hash. To read a larger file at each check would delay
+requests.
+"""
 
 
 class InvalidContents(ConfigurationError):

@@ -62,7 +62,9 @@ class _FollowedFile(io.RawIOBase):
         return len(data)
 
     def _next(self, size: int) -> bytes:
-        """What is new. Each new start begins with a line end, since the last line may be cut."""
+        """Read new bytes. After a truncation or rotation, return a line end first, since the last
+        line may be cut.
+        """
         start = self._file.tell() - len(self._last)
         if os.pread(self._file.fileno(), len(self._last), start) != self._last:
             self._file.seek(0)

@@ -19,7 +19,7 @@ from raftudp.server.runtime.log.text_lines import printable
 
 POLL_S: Final = 0.25
 _OWN_LOG_LINE: Final = re.compile(r"[IWE]\d{4} \d\d:")
-"""In such lines, kubectl repeats its error for each attempt."""
+"""Matches kubectl's own log lines, in which it repeats its error for each attempt."""
 
 
 class KubectlError(RaftudpError):
@@ -31,7 +31,9 @@ class KubectlError(RaftudpError):
 
 
 class Kubectl:
-    """Several threads can use it. Without a namespace or a context, kubectl uses its own."""
+    """Runs kubectl commands, also from several threads. Without a namespace or a context, kubectl
+    uses its own.
+    """
 
     def __init__(self, namespace: str | None, context: str | None) -> None:
         if shutil.which("kubectl") is None:
@@ -51,7 +53,7 @@ class Kubectl:
             with self._lock:
                 if self._is_closed:
                     raise KubectlError("interrupted")
-                # It inherits standard input, from which a login plugin may read.
+                # kubectl inherits standard input, from which a login plugin may read.
                 process = subprocess.Popen(  # noqa: S603  # no shell
                     [*self._command, *words],
                     stdout=subprocess.PIPE,
@@ -84,7 +86,7 @@ class Kubectl:
                 raise KubectlError(f"`kubectl {words[0]}` failed: {why}")
 
     def _tell_once(self, lines: list[str]) -> None:
-        """A command that fails is repeated every few seconds."""
+        """Show each error line once, because a failed command is repeated every few seconds."""
         with self._lock:
             for line in lines:
                 if line not in self._told and not _OWN_LOG_LINE.match(line):
@@ -100,9 +102,10 @@ class Kubectl:
 
 
 class _ErrorRelay:
-    """Shows the standard error of a kubectl that goes on running: it may be a prompt for a login.
+    """Shows the standard error of a running kubectl, which may be a prompt for a login.
 
-    It is a file, because a pipe would stay open in a browser that the login has started.
+    Standard error goes to a file, because a pipe would stay open in a browser that the login has
+    started.
     """
 
     def __init__(self, descriptor: int) -> None:
@@ -113,7 +116,7 @@ class _ErrorRelay:
         self._thread.start()
 
     def finish(self) -> list[str]:
-        """Returns the lines that were not shown."""
+        """Stop the relay, and return the lines that were not shown."""
         self._ended.set()
         self._thread.join()
         return self._rest().decode(errors="replace").strip().splitlines()

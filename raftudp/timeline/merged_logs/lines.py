@@ -31,14 +31,14 @@ class MergedLine(NamedTuple):
     at: datetime
     server: str
     texts: list[str]
-    """Empty for a line that is not shown."""
+    """The lines of text to print. Empty for a line that is not shown."""
     has_own_time: bool = True
     level: str = ""
-    """Empty for other output."""
+    """The log level. Empty for other output, such as a traceback."""
     sentence: str = ""
     """The message without details. It is empty for a line that must never be folded."""
     is_note: bool = False
-    """Whether it tells what Kubernetes did. Such a time is exact only to a second."""
+    """Whether the line tells what Kubernetes did. Its time is then exact only to a second."""
     ready_server: str = ""
     """The server that has become ready, also if the line is not shown."""
     without_advice: list[str] | None = None
@@ -53,7 +53,9 @@ class Selection(NamedTuple):
     since: datetime = NO_TIME
 
     def has(self, at: datetime, level: str) -> bool:
-        """Output without a level may tell of a crash, so no level hides it."""
+        """Whether a line is shown. Output without a level may tell of a crash, so no level hides
+        it.
+        """
         is_too_low = level in LEVELS and LEVELS.index(level) < LEVELS.index(self.level)
         return not is_too_low and (at >= self.since or at == NO_TIME)
 
@@ -69,7 +71,7 @@ class _Record(NamedTuple):
 def parsed(lines: Iterable[str], selection: Selection) -> Iterator[MergedLine]:
     """The lines of one file or pipe, which may come from several pods."""
     latest: dict[str, tuple[datetime, str]] = {}
-    """By pod: the time of its last line, and the level if indented lines can continue it."""
+    """The time of each pod's last line, and its level if indented lines can continue it."""
     for pod, stamp, text in map(PrefixRemover().remove, lines):
         before, text_level = latest.get(pod, (NO_TIME, ""))
         continued_level = text_level if text.startswith(INDENT) else ""

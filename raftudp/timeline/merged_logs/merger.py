@@ -14,11 +14,13 @@ from raftudp.timeline.merged_logs.repetitions import Repetitions
 from raftudp.timeline.merged_logs.rows import Rows
 
 PAST_WAIT_S: Final = 2.0
-"""`kubectl logs` fetches the past of one pod after the other, with pauses."""
+"""How long all lines are held back after a line from the past has arrived. `kubectl logs` fetches
+the past of one pod after the other, with pauses.
+"""
 NEW_WAIT_S: Final = 0.5
-"""For a line that another pod wrote just before."""
+"""How long a new line is held back, in case another pod wrote a line just before it."""
 QUIET_S: Final = 10.0
-"""After this time without a line, repetitions are over, and their count is shown."""
+"""Time without a line after which repetitions are over, and their count is shown."""
 
 
 class LogMerger:

@@ -25,7 +25,8 @@ from raftudp.timeline.merged_logs.pods import CONTAINER, SELECTOR, Pod, chosen_s
 from raftudp.timeline.merged_logs.sources import PastExpected, Sources
 
 NEW_WAIT_S: Final = 1.5
-"""Kubernetes reports a change of a container about a second late."""
+"""How long a new line is held back. Kubernetes reports a change of a container about a second late.
+"""
 RETRY_S: Final = 2.0
 _LIST: Final = ("get", "pods", f"--selector={SELECTOR}", "--output=json")
 _NORMAL_WAITS: Final = ("", "ContainerCreating", "PodInitializing")
@@ -51,7 +52,7 @@ class PodLogs:
         *,
         follows: bool,
     ) -> None:
-        """Raises KubectlError unless there is exactly one such cluster."""
+        """Find the cluster's pods. Raises KubectlError unless exactly one cluster matches."""
         self._kubectl = kubectl
         self._sources = sources
         self._selection = selection
@@ -60,12 +61,13 @@ class PodLogs:
         self._stateful_set = chosen_stateful_set(self._first, release)
         self._changed = Condition()
         self._pods: dict[str, Pod] = {}
-        """By UID, also those that are gone."""
+        """The latest state of each pod by its UID, including pods that are gone."""
         self._present: set[str] = set()
         self._known: set[str] = set()
         """The containers that have or had a source."""
         self._spans: defaultdict[str, list[_Span]] = defaultdict(list)
-        """By the name of the pod. Its containers run one after the other."""
+        """The spans that were delivered, by pod name. A pod's containers run one after the other.
+        """
 
     def read(self) -> None:
         self._update_all(self._first)
@@ -89,7 +91,7 @@ class PodLogs:
             try:
                 self._update_all(self._list())
             except KubectlError:
-                continue  # the next watch reports it
+                continue  # the next watch reports the error
 
     def _list(self) -> list[Pod]:
         # No --request-timeout: with it, kubectl in a pod does not use the service account.
@@ -123,7 +125,8 @@ class PodLogs:
             self._note(pod.name, None, "A new pod is created.")
         if pod.why_no_node and not (old and old.why_no_node == pod.why_no_node):
             self._note(pod.name, None, f"The pod is Pending: {pod.why_no_node}", "warning")
-        elif pod.is_pending and old is None and pod in self._first:  # each new pod begins so
+        elif pod.is_pending and old is None and pod in self._first:
+            # New pods always start as Pending, so only those of the first list get this note.
             text = "The pod is Pending, and has no log yet. `kubectl describe pod` says why."
             self._note(pod.name, None, text, "warning")
         if pod.waits_for not in _NORMAL_WAITS and not (old and old.waits_for == pod.waits_for):

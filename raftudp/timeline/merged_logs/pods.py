@@ -10,7 +10,8 @@ from raftudp.timeline.merged_logs.kubectl import KubectlError
 
 CONTAINER: Final = "servidor"
 SELECTOR: Final = "statefulset.kubernetes.io/pod-name"
-"""The chart and the plain manifests have no other label in common."""
+"""The label that selects the pods. The chart and the plain manifests have no other label in common.
+"""
 _KILLED: Final = 128 + 9
 
 
@@ -32,7 +33,7 @@ class Pod(NamedTuple):
     stateful_set: str
     release: str
     containers: Mapping[str, ContainerEnd | None]
-    """By ID: the previous container and the present one. One that runs has no end."""
+    """How the previous and the present container ended, by ID. None for one that still runs."""
     previous: str
     """The ID of the container whose log `kubectl logs --previous` prints."""
     waits_for: str
@@ -45,7 +46,7 @@ class Pod(NamedTuple):
 
 
 def pod_of(item: Mapping[str, Any]) -> Pod | None:
-    """None if the pod is not that of a replica."""
+    """Read a pod from kubectl's JSON. Returns None if the pod is not that of a replica."""
     metadata, status = item["metadata"], item.get("status", {})
     if not any(
         one["name"] == CONTAINER and "serve" in one.get("args", ())

@@ -33,11 +33,13 @@ class BareLine(NamedTuple):
 
 
 class PrefixRemover:
-    """The prefixes of one file or pipe."""
+    """Removes the prefixes from the lines of one file or pipe."""
 
     def __init__(self) -> None:
         self._sources: dict[str, str] = {}
-        """By prefix. That of stern is only words, so it is learnt from the lines with a time."""
+        """The pod that each prefix of stern names. Such a prefix is only words, so it is learnt
+        from the lines with a time.
+        """
 
     def remove(self, line: str) -> BareLine:
         known = _KNOWN.match(line)

@@ -10,9 +10,9 @@ from typing import Final
 from raftudp.timeline.merged_logs.lines import DURATION, NO_TIME, MergedLine
 
 SHOWN: Final = 2
-"""So many equal lines are shown before the next ones are only counted."""
+"""Number of equal lines that are shown before the next ones are only counted."""
 PERIOD: Final = timedelta(minutes=1)
-"""A count covers at most this time, so a problem that lasts is shown again."""
+"""Longest time that one count covers, so that a lasting problem is shown again."""
 _RUNS_MAXIMUM: Final = 100
 
 
@@ -22,20 +22,20 @@ class _Run:
 
     began: datetime
     slowest: MergedLine
-    """Of those that are only counted."""
+    """The line with the longest duration among those that are only counted."""
     count: int = 0
     advice: set[str] = field(default_factory=set)
     """The indented lines that were shown, in a text log."""
 
 
 class Repetitions:
-    """Gets the lines in order of time."""
+    """Folds repeated lines into counts. Lines must be given in order of time."""
 
     def __init__(self) -> None:
         self._runs: dict[tuple[str, str, str], _Run] = {}
         self._at = NO_TIME
         self._run: _Run | None = None
-        """That of the last line."""
+        """The run to which the last line belongs."""
         self._folded: list[MergedLine] = []
         """The last line and its indented lines, if it was only counted."""
 
@@ -70,7 +70,9 @@ class Repetitions:
             yield line
 
     def _fold_other(self, line: MergedLine) -> Iterator[MergedLine]:
-        """An indented line of a text log has a level, and belongs to the line before it."""
+        """Fold a line without a time of its own. An indented line of a text log has a level, and
+        belongs to the line before it.
+        """
         if self._run and line.level:
             text = DURATION.sub("", line.texts[0])
             if self._folded and text in self._run.advice:

@@ -25,7 +25,7 @@ class PastExpected:
 
 
 class AllEnded:
-    """Nothing arrives after this."""
+    """The last item in the queue: all sources have ended."""
 
 
 class Sources:

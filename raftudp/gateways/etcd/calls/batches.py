@@ -10,7 +10,7 @@ from raftudp.gateways.etcd.calls.unary_call import UnaryCall
 from raftudp.gateways.shared.authentication import ValidToken
 
 _Key: TypeAlias = tuple[str, str | None, str | None]
-"""The method, the token, and the name in the certificate."""
+"""What the calls of a batch have in common: method, token and certificate name."""
 
 
 class Batches:
@@ -27,7 +27,7 @@ class Batches:
         self._open: dict[_Key, _Batch] = {}
 
     def add(self, call: UnaryCall) -> None:
-        """The call begins after this event-loop iteration."""
+        """Add a call to its batch, which begins after this event-loop iteration."""
         origin = call.caller.origin
         key = call.method.name, origin.token, origin.certificate_name
         if (batch := self._open.get(key)) is None:
@@ -76,8 +76,8 @@ class _Batch:
         return [*self.calls]
 
     def remove(self, call: UnaryCall) -> None:
-        """Called when a call has ended. Without a quorum, checks that nobody needs would pile
-        up.
+        """Remove a call that has ended, and cancel the token check if no call is left. Without a
+        quorum, checks that nobody needs would pile up.
         """
         del self.calls[call]
         if self.is_checking and not self.calls:

@@ -17,11 +17,13 @@ from raftudp.limits import (
 )
 
 WORK_WITHOUT_TURNS: Final = 96 * CALL_WORK
-"""While the running calls have so little work together, turns would only divide their batches."""
+"""Total work of the running calls up to which no call waits for a turn. Under such a light load,
+turns would only divide the batches.
+"""
 FEW_CALLS: Final = 4
-"""A connection can always have so many, so that other callers can't lock it out."""
+"""Number of calls that a connection can run without a slot, so that others can't lock it out."""
 SOME_CALLS: Final = 32
-"""A connection with fewer is not refused because others leave their calls open."""
+"""Number of calls that a connection may open even if the gateway is at its limit of open calls."""
 CALL_BYTES: Final = 5 * KIB
 """About how much memory a call takes, without its request."""
 
@@ -35,9 +37,9 @@ class CallLimits:
         self.work = 0
         """The work of the running calls."""
         self.open_calls = 0
-        """Without streams, but with those that wait for their callers."""
+        """Number of open calls, including those that wait for their callers, but no streams."""
         self.answers = Share(Turns())
-        """Calls that are done have a budget of their own, so that new ones never delay them."""
+        """The work budget for sending answers. It is separate, so new calls never delay them."""
         self._slots = Slots(ETCD_GATEWAY_CALLS_MAXIMUM)
         self._waiting = Quota(
             ETCD_WAITING_BYTES_MAXIMUM * 4 // 3,

@@ -23,19 +23,19 @@ from raftudp.gateways.etcd.services import (
 from raftudp.gateways.etcd.services.plans import Later, Plan
 
 _PACKAGES: Final = {"Lock": "v3lockpb", "Election": "v3electionpb", "Health": "grpc.health.v1"}
-"""Of the services that are not in `etcdserverpb`."""
+"""The protobuf package of each service that is not in `etcdserverpb`."""
 
 
 @dataclass(frozen=True)
 class Method:
-    """One call. It has one of `answer`, `stream` and `plan`."""
+    """One method of the API. Exactly one of `answer`, `stream` and `plan` is set."""
 
     name: str
     """`SERVICE/METHOD`, as at the end of the path in gRPC."""
     json_paths: str
     """The paths after `/v3/`, with spaces between them."""
     request: Proto
-    """The class of its requests."""
+    """The protobuf class of the method's requests."""
     answer: Callable[[EtcdCaller, Proto], Awaitable[Proto]] | None = None
     stream: Callable[[EtcdCaller, MessageStream], Awaitable[None]] | None = None
     plan: Callable[[EtcdCaller, Proto], Plan | Later] | None = None
@@ -43,13 +43,13 @@ class Method:
     work_of: Callable[[Proto], int] | None = None
     """The work of a plan, if that depends on the request."""
     waits: bool = False
-    """Whether its one answer may take for ever. Then it counts as a stream, and `answer`
-    returns a `Later` that waits without the request.
+    """Whether the method's single answer may take for ever. Then it counts as a stream, and
+    `answer` returns a `Later` that waits without the request.
     """
 
     @cached_property
     def is_lasting(self) -> bool:
-        """Whether it may stay open for ever."""
+        """Whether a call of this method may stay open for ever."""
         return self.waits or self.stream is not None
 
     @cached_property
@@ -157,7 +157,7 @@ _ADVICE: Final = (
     ("rangestream", "use Range, or `etcdctl get` without --stream. Kubernetes does so by itself"),
     ("/v2", "only etcd's v3 API is served. Set the client to version 3"),
 )
-"""By a word in the path, which is the same in gRPC and JSON."""
+"""Advice for calls that are not served, by a word that their paths have in gRPC and in JSON."""
 
 
 def grpc_method(path: bytes) -> Method:

@@ -19,7 +19,7 @@ class Waiter(Protocol):
     """A call that waits for the cluster."""
 
     def complete(self, outcome: Value | Exception) -> None:
-        """Take the result of its plan. It raises nothing."""
+        """Take the result of the call's plan. This method raises nothing."""
 
 
 class SharedRequest:

@@ -46,18 +46,18 @@ class UnaryCall:
         self.caller = caller
         self.stream = stream
         self.leave_batch: Callable[[UnaryCall], None] | None = None
-        """While it waits for the check of its token."""
+        """Removes the call from its batch. Set only while the call waits for its token check."""
         self._earlier_calls = earlier_calls
         self._limits = limits
         self._submissions = submissions
         self._is_open = False
         self._has_ended = False
         self._work = 0
-        """Its part of `CallLimits.work`."""
+        """This call's part of `CallLimits.work`."""
         self._submitted: tuple[SharedRequest, Callable[[Value], Proto | Later]] | None = None
-        """While it waits for the cluster."""
+        """The pending request to the cluster, and the function that builds the response."""
         self._change: AuditedChange | None = None
-        """Until its audit line is written."""
+        """The change that this call makes. None once its audit line is written."""
         self._next_wait: _Wait | None = None
         self._task: asyncio.Task[None] | None = None
 
@@ -97,8 +97,10 @@ class UnaryCall:
         return SMALL_CALL_WORK if method.work_of is None else method.work_of(request)
 
     def _take_turn(self, more_work: int) -> asyncio.Future[None] | None:
-        """Count work as running. Returns its turn, if it must wait for one. It queues now: until
-        its task starts, the calls of a busy connection would use up one more budget.
+        """Count more work as running. Returns a future if the call must wait for a turn.
+
+        The call is queued at once. Otherwise the calls of a busy connection would use up one more
+        budget before its task starts.
         """
         self._work += more_work
         self._limits.work += more_work
@@ -110,7 +112,7 @@ class UnaryCall:
         if turn is not None:
             await turn
         if self.method.needs_token:
-            await self.caller.known.confirm()  # it may have waited long since the check
+            await self.caller.known.confirm()  # the token check may be old by now
         self._run(request)
 
     def _run(self, request: Proto) -> None:
@@ -145,7 +147,7 @@ class UnaryCall:
     # -- the response -----------------------------------------------------------------------------
 
     def complete(self, outcome: Value | Exception) -> None:
-        """Take the result of its plan."""
+        """Answer the call with the result of its plan."""
         assert self._submitted is not None, "a cancelled call leaves its submission"
         (_, respond), self._submitted = self._submitted, None
         if isinstance(outcome, Exception):
@@ -196,7 +198,7 @@ class UnaryCall:
         if self._task is None:
             self.end(asyncio.CancelledError())
         else:
-            # Its memory is free only when the task has ended, which may be before its start.
+            # The call's memory is free only when its task has ended, perhaps without starting.
             self._task.add_done_callback(lambda _: self.end(asyncio.CancelledError()))
             self._task.cancel()
 
@@ -259,9 +261,9 @@ class UnaryCallInTask(UnaryCall):
             raise
         else:
             if self._error is not None:
-                raise self._error.with_traceback(None)  # many calls may have the same
+                raise self._error.with_traceback(None)  # many calls may share this error
         finally:
-            self._error = None  # its traceback has this call
+            self._error = None  # avoids a cycle: the error's traceback refers to this call
 
     def end(self, error: Exception | asyncio.CancelledError | None) -> None:
         # `follow` tells the caller.

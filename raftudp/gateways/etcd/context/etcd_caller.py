@@ -30,7 +30,7 @@ from raftudp.gateways.shared.turns import Share
 from raftudp.limits import ETCD_UNCOUNTED_BYTES, HTTP_SMALL_BYTES
 
 MEMBER_ID: Final = 1
-"""Callers see the cluster as one member, which is always the leader."""
+"""The ID of the only member. Callers see the cluster as one member, which is always the leader."""
 _OWN_TOKEN: Final = re.compile(r"raftudp_|raftudp-login\.")
 """Marks our tokens and logins, also damaged ones. An open gateway ignores other credentials, as
 etcd does: those of a proxy, or a token from before the move. It refuses ours if they are not valid,
@@ -65,7 +65,7 @@ class EtcdCaller:
         self.shared = shared
         self.origin = origin
         self.slots: Slots | None = None
-        """The gateway's slots for running calls, while it has one."""
+        """The gateway's slots for running calls. None unless this call holds a slot."""
         self._known: KnownCaller | None = None
         self._reservation: Reservation | None = None
 
@@ -82,12 +82,12 @@ class EtcdCaller:
 
     @property
     def share(self) -> Share:
-        """Its connection's part of the event loop."""
+        """The connection's share of the event loop."""
         return self.origin.connection.share
 
     @property
     def reservation(self) -> Reservation:
-        """The memory of its answer, if that is large."""
+        """The call's reservation in the memory for large answers."""
         return self._reservation_in(self.shared.answer_memory)
 
     def _reservation_in(self, memory: Memory) -> Reservation:
@@ -103,11 +103,11 @@ class EtcdCaller:
 
     @property
     def reserved_bytes(self) -> int:
-        """The memory that it has for its answer."""
+        """The memory that the call has reserved for its answer."""
         return 0 if self._reservation is None else self._reservation.size
 
     def reserve(self, size_bytes: int) -> bool:
-        """Keep so much memory until the answer is sent, if that is possible without waiting."""
+        """Reserve `size_bytes` until the answer is sent. Returns False if that needs a wait."""
         if self._reservation is not None and size_bytes <= self._reservation.size:
             return self._reservation.resize(size_bytes)
         return size_bytes <= ETCD_UNCOUNTED_BYTES or self._reservation_for(size_bytes).resize(
@@ -115,8 +115,8 @@ class EtcdCaller:
         )
 
     async def wait_for_memory(self, size_bytes: int) -> None:
-        """Wait until so much memory is reserved. Drop the answer before this, and read it again
-        afterwards.
+        """Wait until `size_bytes` are reserved for the answer. Drop the answer before this, and
+        read it again afterwards.
         """
         self.release_slot()
         await self._reservation_for(size_bytes).wait_for(size_bytes)
@@ -143,17 +143,21 @@ class EtcdCaller:
 
     @property
     def has_reservation(self) -> bool:
-        """Whether it has asked for memory. Then the call must release it when it ends."""
+        """Whether the call has asked for memory, which it must then release when it ends."""
         return self._reservation is not None
 
     @property
     def default_name(self) -> str | None:
-        """Whose rights a caller gets that has no others. None if each caller needs its own."""
+        """The user or token whose rights a caller gets if it has none of its own. None if such
+        callers are refused.
+        """
         has_users_file = self.gateway.authenticator.has_users_file
         return self.shared.settings.default_name(has_users_file=has_users_file)
 
     def require_certificate(self) -> None:
-        """Refuse the call if the gateway needs a certificate. TLS can't: probes have none."""
+        """Refuse the call if it lacks a required client certificate. The TLS handshake can't
+        require one, because probes have none.
+        """
         if self.origin.certificate_name is None and self.shared.settings.client_cert_auth:
             self.gateway.tls_refusals.note(WITHOUT_CERTIFICATE, self.origin.address, monotonic())
             raise EtcdError(*failures.NO_CERTIFICATE)

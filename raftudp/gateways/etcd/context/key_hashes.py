@@ -54,7 +54,7 @@ class KeyHashes:
         self._client = client
         self._lock = asyncio.Lock()
         self._latest: tuple[bytes | None, KeyHash] | None = None
-        """With the ID of its cluster."""
+        """The ID of the cluster in which the latest hash was computed, and that hash."""
 
     async def at(self, revision: int) -> tuple[KeyHash, int]:
         """The hash at a revision, where 0 is the present. Also returns the current revision.
@@ -62,7 +62,8 @@ class KeyHashes:
         """
         space, checksum = keyspace_of(self._client), _Checksum()
         nothing = ReadRange(_ALL_KEYS._replace(end=b""), revision)
-        current = (await space.read_into(checksum, nothing)).current  # it checks the revision
+        # Fails for a compacted or future revision.
+        current = (await space.read_into(checksum, nothing)).current
         async with self._lock:
             cluster_id, found = self._latest or (None, KeyHash(-1, 0))
             fits = found.revision == revision if revision else found.revision >= current

@@ -11,7 +11,7 @@ from raftudp.errors import ClientError
 from raftudp.gateways.shared.gateway import Gateway
 
 PATIENCE_S: Final = 1.0
-"""If the leader has not answered after this time, any replica's revision will do."""
+"""How long to wait for the leader before the revision of any replica is accepted."""
 
 
 class LatestRevision:
@@ -22,14 +22,14 @@ class LatestRevision:
         self._on_new_cluster = on_new_cluster
         self._cluster_id: bytes | None = None
         self.revision = 0
-        """It is committed, and this gateway has told no caller a later one."""
+        """The latest known committed revision. This gateway has told no caller a later one."""
         self.is_late = False
         """Whether the leader does not answer."""
         self._is_recent = False
         """Whether any replica has answered since `forget`."""
         self._failure: ClientError | None = None
         self._begun = self._ended = 0
-        """How many reads."""
+        """Numbers of reads of the revision that have begun and that have ended."""
         self._changed = asyncio.Event()
 
     def saw(self, revision: int) -> None:
@@ -37,9 +37,7 @@ class LatestRevision:
         self.revision = max(self.revision, revision)
 
     def forget(self) -> None:
-        """Called when nobody calls `refresh` for now, so what is known about the cluster becomes
-        old.
-        """
+        """Mark what is known about the cluster as outdated, while nobody calls `refresh`."""
         self.is_late = self._is_recent = False
 
     async def refresh(self, *, requires_leader: bool) -> None:
@@ -77,7 +75,7 @@ class LatestRevision:
             self._failure = error
         else:
             if self.revision == before:
-                self.revision = found  # it is lower if a cluster that was replaced has told more
+                self.revision = found  # may be lower if the cluster was replaced
             self.is_late = False
             self._take(found)
         finally:

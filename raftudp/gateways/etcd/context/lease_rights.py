@@ -11,12 +11,12 @@ from typing import Final
 from raftudp.client.keys import Keyspace, LeaseNotFound
 
 REMEMBERED_S: Final = 300.0
-"""A check holds for the renewals of this long, or of up to twice as long, by the lease's ID. So
-leases that were checked together are not all checked together again.
+"""Minimum time for which a check of a lease permits its renewals. The lease's ID extends the time
+up to twofold. So leases that were checked together are not all checked together again.
 """
 REMEMBERED_MAXIMUM: Final = 131_072
 CHECKS_MAXIMUM: Final = 64
-"""So many checks of one stream run at a time."""
+"""Maximum number of lease checks that one stream runs at a time."""
 
 
 class LeaseRights:
@@ -28,8 +28,8 @@ class LeaseRights:
         """Until when a lease may be renewed with these prefixes, the oldest check first."""
 
     async def check(self, leases: Iterable[int], prefixes: tuple[bytes, ...]) -> None:
-        """Raise LeaseForbidden if a lease has other keys. A recent check of a lease still counts.
-        Leases that don't exist are no matter of rights.
+        """Raise LeaseForbidden if a lease has a key outside of `prefixes`. A recent check of a
+        lease still counts, and leases that don't exist pass.
         """
         now_s = time.monotonic()
         unchecked = [one for one in leases if self._permitted.get((one, prefixes), 0) <= now_s]

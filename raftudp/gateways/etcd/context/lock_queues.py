@@ -23,7 +23,7 @@ from raftudp.gateways.shared.change_feed import Batch, ChangeFeed, FeedReader
 from raftudp.gateways.shared.gateway import Gateway
 
 UNSENT_MAXIMUM: Final = 128
-"""An observer that is further behind skips the oldest changes."""
+"""Maximum number of changes queued for one observer. Beyond that, the oldest are dropped."""
 
 
 class QueuePlace(NamedTuple):
@@ -39,7 +39,7 @@ class QueuePlaces:
     def __init__(self) -> None:
         self._created: dict[bytes, int] = {}
         self._heap: list[QueuePlace] = []
-        """It may also have places that were left."""
+        """The places as a heap. It may still contain those of deleted keys."""
 
     def __contains__(self, place: QueuePlace) -> bool:
         return self._created.get(place.key) == place.create_revision
@@ -85,7 +85,7 @@ class FirstKeyObserver:
         self._posted = asyncio.Event()
 
     def post(self, first: QueuePlace, revision: int) -> None:
-        """At this revision, a key has become the first one, or the first one was written."""
+        """Record that a key became the first one at `revision`, or was written while first."""
         self._unsent.append((first, revision))
         self._posted.set()
 
@@ -142,7 +142,7 @@ class LockQueue(FeedReader):
             self._observers.remove(observer)
 
     def has_room_for(self, _batch: Batch) -> bool:
-        # It keeps no changes.
+        # A lock queue keeps no changes, so it always has room.
         return True
 
     def post(self, batch: Batch, after: int) -> None:
@@ -207,7 +207,7 @@ class LockQueue(FeedReader):
         return 0
 
     def stop(self) -> None:
-        """Called when nobody uses it any more."""
+        """Stop following the keys, when no caller uses the queue any more."""
         super().stop()
         self._reader.cancel()
 

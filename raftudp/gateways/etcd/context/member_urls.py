@@ -27,13 +27,15 @@ from raftudp.system.network.addresses import HostPort, is_loopback
 
 INTERVAL_S: Final = 1.0
 ANNOUNCED_S: Final = 600
-"""An announcement lasts at least so long. So a restart does not remove a gateway."""
+"""Time to live of a gateway's announcement. It outlasts a restart of the gateway."""
 RENEWAL_S: Final = ANNOUNCED_S / 3
 PATIENCE_S: Final = 0.5
-"""A caller waits for so long for the first list, and for the addresses of its host name."""
+"""How long a caller waits for the first list of gateways, and for the look-up of its host name."""
 NAMES_MAXIMUM: Final = 16
 NAMES_S: Final = 60.0
-"""Callers need no token. So only `NAMES_MAXIMUM` of their host names are looked up in this time."""
+"""Period in which at most `NAMES_MAXIMUM` host names are looked up. The limit is needed because
+callers without a token choose the names.
+"""
 _NOT_ANNOUNCED: Final = (
     "Other gateways can't list this one as a member: its address is not known, or not in its"
     " certificate. Set --advertise-urls, unless callers use a proxy or a Service."
@@ -90,7 +92,7 @@ class MemberUrls:
         if is_local and not named:
             named = [one for one in announced if (one.machine, one.port) == (self._machine, port)]
         if ips and not named:
-            return [used_url]  # it is a proxy, which stands for all gateways
+            return [used_url]  # the URL is that of a proxy, which stands for all gateways
         others = [
             one.url
             for one in announced
@@ -151,7 +153,7 @@ class MemberUrls:
     async def _read(self, *, stale: bool) -> None:
         client, announced = self._gateway.client, []
         for item in await client.list(ETCD_GATEWAY_PREFIX, stale=stale):
-            with suppress(ValueError, LookupError, TypeError):  # of a later version
+            with suppress(ValueError, LookupError, TypeError):  # skip the format of a later version
                 fields = json.loads(item.value)
                 announced.append(Announcement(*(fields[name] for name in Announcement._fields)))
         cluster = (client.cluster_id or b"").hex()

@@ -34,7 +34,9 @@ class OpenStream:
         self._ended: asyncio.Future[BaseException | None] = asyncio.Future()
 
     def start(self, work: Coroutine[Any, Any, None], *, is_last: bool = False) -> None:
-        """Run this until the stream ends at the latest. With `is_last`, the stream ends with it."""
+        """Run `work` in a task that ends with the stream at the latest. With `is_last`, the stream
+        ends when `work` does.
+        """
         if self._ended.done():
             work.close()
             return

@@ -26,7 +26,9 @@ from raftudp.gateways.shared.turns import Share, Turns
 from raftudp.limits import ETCD_CONNECTION_BYTES, ETCD_EVENT_BYTES_MINIMUM, ETCD_WATCHES_MAXIMUM
 
 JOIN_S: Final = 0.005
-"""A range waits for so long for an equal one to end, because a page costs far more than a key."""
+"""How long a range read waits for an equal one to end, so that more callers can share the next. The
+wait pays off because a page costs far more than a key.
+"""
 
 
 class SharedState:
@@ -45,12 +47,14 @@ class SharedState:
         self.answer_memory = Memory(settings.answer_bytes_maximum)
         quarter = settings.answer_bytes_maximum // 4
         self.small_answer_memory = Memory(quarter, ETCD_CONNECTION_BYTES)
-        """It is separate, so that a small answer never waits for a large one."""
+        """The memory for small answers. It is separate, so they never wait for a large one."""
         self.unsent_events = UnsentEvents(max(quarter, ETCD_EVENT_BYTES_MINIMUM))
         self.renewals = Renewals(space)
         self.lease_rights = LeaseRights(space)
         self.lease_turns = Turns()
-        """For renewals. One connection may need more than an equal part of the others."""
+        """The work budget for lease renewals. It is separate, because one connection may need more
+        than an equal share of the other budgets.
+        """
         self.streams = OpenStreams(gateway)
         self.feed = ChangeFeed(
             partial(AllChanges, space, self.streams.latest), Share(gateway.urgent_turns)

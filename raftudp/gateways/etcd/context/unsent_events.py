@@ -15,7 +15,7 @@ from raftudp.gateways.shared.change_feed import Reading
 from raftudp.limits import ETCD_CONNECTION_BYTES
 
 READS_MAXIMUM: Final = 64
-"""So many reads for the streams of one connection run at a time."""
+"""Maximum number of event reads that run at a time for the streams of one connection."""
 
 
 class _Tally:
@@ -76,7 +76,7 @@ class ConnectionEvents:
         return self._whole.tally.size_bytes >= maximum or self._tally.size_bytes >= maximum // 2
 
     def has_room(self, reading: Reading | None = None) -> bool:
-        """Whether it may keep more events, or more of this reading."""
+        """Whether the connection may keep more events, or more of `reading`."""
         tally = self._tally
         return (
             tally.size_bytes < ETCD_CONNECTION_BYTES
@@ -85,7 +85,7 @@ class ConnectionEvents:
         )
 
     def add(self, reading: Reading, size_bytes: int) -> None:
-        """Count so much of a reading, which a stream keeps."""
+        """Count `size_bytes` of a reading as kept by one of the connection's streams."""
         self._tally.add(reading, size_bytes)
         self._whole.tally.add(reading, size_bytes)
 

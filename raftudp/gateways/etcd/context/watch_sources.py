@@ -21,7 +21,7 @@ RETRY_S: Final = 0.2
 JOIN_RETRY_S: Final = 0.005
 """The pause of a watch that has all events of its replica, if the feed is further already."""
 CATCH_UPS_MAXIMUM: Final = 128
-"""So many reads for watches that are behind run at a time."""
+"""Maximum number of reads that run at a time for watches that are behind the feed."""
 
 
 class AllChanges:

@@ -63,7 +63,7 @@ class Format(Protocol):
 
 
 def encode_key_values(number: int, keys: tuple[bytes, ...], records: tuple[bytes, ...]) -> bytes:
-    """KeyValue messages in the field with this number. The native module has the same."""
+    """Encode keys as KeyValue messages in the field `number`. The native module does so too."""
     parts: Parts = []
     message = pb.KeyValue()
     for item in map(key_value_of, keys, records):

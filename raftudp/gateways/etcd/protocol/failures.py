@@ -80,7 +80,7 @@ class EtcdError(RaftudpError):
 
     @property
     def is_worth_logging(self) -> bool:
-        """Whether it is about a token, a limit or the cluster, and not only about its request."""
+        """Whether the error is about a token, a limit or the cluster, and not only its request."""
         is_about_token = (self.code, str(self)) in (NO_USER, WRONG_PASSWORD)
         status = self.counted_status
         return is_about_token or status in (401, 403, 429) or status >= 500
@@ -123,7 +123,7 @@ NO_CERTIFICATE: Final = (
         " shown none. Give the client a certificate of the gateway's authority, and its key"
     ),
 )
-"""etcd has no such error, because it ends the handshake."""
+"""The error for a missing client certificate. etcd has none, because it ends the handshake."""
 INVALID_TOKEN: Final = Code.UNAUTHENTICATED, "etcdserver: invalid auth token"
 DENIED: Final = Code.PERMISSION_DENIED, "etcdserver: permission denied"
 NO_LEADER: Final = Code.UNAVAILABLE, "etcdserver: no leader"
@@ -133,7 +133,7 @@ NOT_ELECTED: Final = Code.UNKNOWN, "election: not leader"
 NOBODY_ELECTED: Final = Code.UNKNOWN, "election: no leader"
 NO_LEADER_FIELD: Final = Code.UNKNOWN, '"leader" field must be provided'
 TIMED_OUT: Final = Code.UNAVAILABLE, "etcdserver: request timed out"
-"""In etcd too, a write may have been executed after this error."""
+"""The error for an unknown outcome. As in etcd, a write may have been executed."""
 
 _REFUSALS: Final = (
     (Compacted, COMPACTED),
@@ -151,7 +151,7 @@ _REFUSALS: Final = (
 
 def etcd_error(error: ClientError | HttpError) -> EtcdError:
     """What etcd says in the same situation. All that is not a certain refusal is a timeout."""
-    for cause in (error, error.__cause__):  # it may have stopped the check of a token
+    for cause in (error, error.__cause__):  # the cause may have stopped a token check
         if isinstance(cause, RestoreInProgress | LogStalled):
             return EtcdError(Code.UNAVAILABLE, f"raftudp: {cause}")
     if isinstance(error, HttpError):

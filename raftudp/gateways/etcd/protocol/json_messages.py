@@ -19,7 +19,7 @@ from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from raftudp.gateways.etcd.protocol.messages import Proto
 
 DEPTH_MAXIMUM: Final = 100
-"""Of nested messages, as in protobuf's binary form."""
+"""Maximum nesting depth of messages, as in protobuf's binary form."""
 _NUMBER: Final = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][+-]?[0-9]+)?")
 _FROM_URL_ALPHABET: Final = str.maketrans("-_+/", "+/!!")
 
@@ -38,7 +38,7 @@ def _decimal(text: str) -> Decimal:
 DECODER: Final = json.JSONDecoder(
     object_pairs_hook=tuple, parse_float=_decimal, parse_constant=_refuse_constant
 )
-"""It keeps all that the text says: an object is a tuple of pairs, and no number is rounded."""
+"""A JSON decoder that loses nothing: an object is a tuple of pairs, and no number is rounded."""
 
 
 def message_from(decoded: object, kind: Proto) -> Proto:

@@ -8,7 +8,7 @@ from raftudp.core.store.keys import intervals as key_intervals
 from raftudp.gateways.shared.access.rights import KeySet
 
 NO_END: Final = b"\0"
-"""As the end of a range: all keys from its start on."""
+"""The end of a range that includes all keys from its start on."""
 
 
 def prefix_end(prefix: bytes) -> bytes:

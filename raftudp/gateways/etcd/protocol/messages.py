@@ -25,7 +25,7 @@ _ENUMS: Final = {
     "AlarmType": "NONE NOSPACE CORRUPT",
     "ServingStatus": "UNKNOWN SERVING NOT_SERVING SERVICE_UNKNOWN",
 }
-"""The values are numbered from 0."""
+"""The names of each enum's values, which are numbered from 0."""
 
 _HEADER: Final = "1 ResponseHeader header"
 _MESSAGES: Final = {
@@ -124,7 +124,9 @@ _MESSAGES: Final = {
     "AuthenticateRequest": "1 string name, 2 string password",
     "AuthenticateResponse": f"{_HEADER}, 2 string token",
 }
-"""Each field is `NUMBER [repeated|oneof] TYPE NAME`. The `oneof` of a message is named `choice`."""
+"""The fields of each message. Each field is `NUMBER [repeated|oneof] TYPE NAME`. The `oneof` of a
+message is named `choice`.
+"""
 
 
 def _add_field(message: descriptor_pb2.DescriptorProto, text: str) -> None:

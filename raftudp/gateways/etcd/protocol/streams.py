@@ -15,11 +15,11 @@ class Encoded(NamedTuple):
     kind: Proto
     """The class of the message."""
     parts: list[bytes]
-    """Together they are the message. Sending empties the list, to free each part early."""
+    """The encoded message in pieces. Sending empties the list, to free each part early."""
 
 
 class JsonParts(NamedTuple):
-    """Like `parts`, for a call in JSON. Together the parts are the text of one object."""
+    """Like `Encoded`, for a call in JSON. Together the parts are the text of one object."""
 
     parts: list[bytes]
 
@@ -31,7 +31,7 @@ class MessageStream(Protocol):
     """The messages of one call, in both directions."""
 
     token_name: str
-    """Large messages count for this token. It is empty if the call needs none."""
+    """The token for which large messages are counted. Empty if the call needs no token."""
 
     async def receive(self) -> list[Proto]:
         """Wait for requests. The list is empty when the caller has sent its last one."""
@@ -50,14 +50,14 @@ class UnaryStream(MessageStream, Protocol):
         """The request, if it is small and has arrived. Otherwise use `receive`."""
 
     def send_now(self, response: Proto | Response, /) -> Callable[[], Awaitable[None]] | None:
-        """Send the response. If that has to wait, returns what does the rest."""
+        """Send the response. If that has to wait, return a coroutine function that finishes it."""
 
     def end(self, error: Exception | None) -> None:
         """Called when the call is over. The error is ClientDisconnect if it was cancelled."""
 
 
 async def until_first_ends(*works: Coroutine[Any, Any, None]) -> None:
-    """Run all until one returns or raises an error. Then cancel the others."""
+    """Run the coroutines until one returns or raises an error. Then cancel the others."""
     tasks = [*map(asyncio.create_task, works)]
     try:
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)

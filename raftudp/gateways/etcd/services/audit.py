@@ -11,7 +11,9 @@ from raftudp.limits import KEY_BYTES_MAXIMUM
 
 
 def change_of(operation: str, parts: Iterable[Compare | Step]) -> AuditedChange | None:
-    """None if the parts only read. A range is named by its start and its end."""
+    """Describe the writes among `parts` for the audit log; None if there are none. A range is named
+    by its start and its end.
+    """
     keys, size_bytes = [], 0
     for part in parts:
         if isinstance(part, PutKey):

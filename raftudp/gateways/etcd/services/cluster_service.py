@@ -13,13 +13,15 @@ from raftudp.gateways.etcd.protocol.messages import Proto, pb
 from raftudp.gateways.shared.access.rights import Right
 
 VERSION: Final = "3.5.24"
-"""Clients choose their features by this number.
+"""The etcd version that the gateway reports. Clients choose their features by this number.
 
 See raftudp/gateways/etcd/README.md#the-reported-version.
 """
 CLUSTER_VERSION: Final = "3.5.0"
 SIZE_MINIMUM: Final = 1
-"""For an empty store and an unknown size. Newer versions of etcdctl divide by the size."""
+"""The size that is reported if the store is empty or its size is unknown. Newer versions of etcdctl
+divide by the size.
+"""
 
 
 class _Replica(NamedTuple):
@@ -100,7 +102,7 @@ async def hash_keys(caller: EtcdCaller, request: Proto) -> Proto:
 
 
 async def hash_all(caller: EtcdCaller, _request: Proto) -> Proto:
-    """Maintenance.Hash. It is the same hash at the current revision."""
+    """Maintenance.Hash: the hash of `hash_keys` at the current revision."""
     caller.may_read(b"", NO_END)
     found, _ = await caller.shared.key_hashes.at(0)
     response = caller.response(pb.HashResponse, found.revision)

@@ -16,7 +16,7 @@ KEY: Final = b"compact_rev_key"
 CREATE_IF_ABSENT: Final = Txn(
     (Compare(KEY, b"", Target.VERSION, Relation.EQUAL, 0),), (PutKey(KEY, b"0"),), ()
 )
-"""The value is the revision that was compacted last."""
+"""The transaction that creates the compactor's key, whose value is the last compacted revision."""
 
 
 def needs_key(txn: Txn) -> bool:

@@ -94,7 +94,7 @@ async def _read_key(caller: EtcdCaller, wanted: Range, stale: bool, needed_bytes
 
 
 def _key_response(caller: EtcdCaller, result: RangeResult) -> Proto | int:
-    """The response with one key at most, or else the memory for which it must wait."""
+    """The response with one key at most, or else the bytes of memory to wait for."""
     if result.items and len(result.items[0].value) > ETCD_UNCOUNTED_BYTES:
         return one_large_key(caller, result)
     response = caller.response(pb.RangeResponse, result.revision)

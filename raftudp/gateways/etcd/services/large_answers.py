@@ -20,7 +20,7 @@ from raftudp.gateways.shared.turns import CALL_WORK, PIECE_WORK, work_of
 from raftudp.limits import ETCD_ANSWER_BYTES_MAXIMUM, HTTP_SMALL_BYTES, LIST_BYTES_MAXIMUM
 
 ITEM_BYTES: Final = 300
-"""What a `KeyValue` takes besides its key and value, while it is sorted."""
+"""The memory that a `KeyValue` takes besides its key and value, while it is sorted."""
 
 
 class _NoRoom(Exception):
@@ -34,12 +34,12 @@ class LargeAnswer:
         self.caller = caller
         self.format = PROTOBUF if caller.origin.is_grpc else JSON
         self.size_bytes = 0
-        """What the present attempt has built or measured."""
+        """The size of what the present attempt has built or measured."""
         self.is_measuring = False
-        """It may never fit. So keys are dropped as they arrive, until the size is known."""
+        """Whether keys are only measured and then dropped, because the answer may never fit."""
         self._was_measured = False
         self._needed_bytes = 0
-        """Not 0 if the present attempt must end."""
+        """The memory that the next attempt needs. 0 while the present attempt can go on."""
 
     @property
     def _maximum(self) -> int:
@@ -68,9 +68,7 @@ class LargeAnswer:
             self.size_bytes, self._needed_bytes, self.is_measuring = 0, 0, False
 
     def _finish(self, parts: Parts) -> Parts:
-        """Called when the answer is complete. It keeps as much memory as it needs. This may end the
-        attempt.
-        """
+        """Adjust the reservation to the complete answer. Ends the attempt if there is no room."""
         size_bytes = sum(map(len, parts))
         kept_bytes = min(size_bytes, max(self.caller.reserved_bytes, HTTP_SMALL_BYTES))
         if not self.caller.reserve(kept_bytes):

@@ -19,23 +19,24 @@ from raftudp.gateways.etcd.services.large_answers import LargeAnswer
 from raftudp.gateways.shared.turns import Share, pieces
 
 TTL_S_MINIMUM: Final = 2
-"""etcd with its default settings raises shorter times to this."""
+"""Shortest time to live of a lease. Shorter ones are raised to it, as etcd does by default."""
 TTL_S_MAXIMUM: Final = 9_000_000_000
 ORDER_WAIT_S: Final = 0.25
-"""So long after a request was read, later answers stop waiting for it. Go's client counts a lease's
-time from the answer, so this must not exceed the leader's `LEASE_MARGIN_US`.
+"""How long after a renewal was read the answers to later renewals still wait for its answer. Go's
+client counts a lease's time from the answer, so this must not exceed the leader's
+`LEASE_MARGIN_US`.
 """
 UNDECIDED_PAUSE_S: Final = 0.05
 """The longest pause before the leader is asked again."""
 UNANSWERED_MAXIMUM: Final = 16_384
-"""With more unanswered renewals, a stream takes no further ones."""
+"""Number of unanswered renewals above which a stream reads no further requests."""
 _KEYS: Final = field_of(pb.LeaseTimeToLiveResponse, "keys")
 _LEASES: Final = field_of(pb.LeaseLeasesResponse, "leases")
 
 
 async def grant(caller: EtcdCaller, request: Proto) -> Proto:
     """Lease.LeaseGrant."""
-    caller.lease_prefixes()  # it needs any right to write
+    caller.lease_prefixes()  # refuses a token that may write no keys
     if request.TTL > TTL_S_MAXIMUM:
         raise EtcdError(*failures.LEASE_TOO_LONG)
     async with caller.audited("grant"):

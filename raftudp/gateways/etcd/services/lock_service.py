@@ -31,9 +31,9 @@ from raftudp.gateways.shared.turns import CALL_WORK, work_of
 from raftudp.limits import KEY_BYTES_MAXIMUM
 
 DEFAULT_TTL_S: Final = 60
-"""A request without a lease gets a new one. As in etcd, nobody renews it."""
+"""Time to live of the new lease for a request that names none. As in etcd, nobody renews it."""
 LEAVE_S: Final = 3.0
-"""The error of a wait is delayed for so long at most, until its key is deleted."""
+"""Longest time for which a failed wait delays its error while its key is being deleted."""
 
 
 class _Entry(NamedTuple):
@@ -183,13 +183,13 @@ async def _join(
     prefix, chosen = _prefix_of(caller, name), lease or new_lease_id()
     put = PutKey(b"%s%x" % (prefix, chosen), value, chosen)
     _check_key(caller, put.key)
-    caller.known.finishes_changes = True  # only its result tells which key must be deleted
+    caller.known.finishes_changes = True  # only the write's result tells which key to delete
     if not lease:
         await _grant(caller, chosen)
     await caller.known.wait_for_log()  # not in the task, so that a cancelled call writes no key
     entering = asyncio.create_task(_enter(caller, operation, prefix, put))
     async with _leave_on_error(caller, prefix, entering):
-        await asyncio.wait([entering])  # it goes on if this call is cancelled
+        await asyncio.wait([entering])  # the write goes on if this call is cancelled
     return entering
 
 
@@ -220,7 +220,8 @@ async def _leave_on_error(
         yield
     except BaseException:
         leaving = caller.gateway.start_task(_leave(caller, prefix, entering))
-        leaving.add_done_callback(lambda _: entering.cancel())  # it still runs if the gateway stops
+        # The write still runs if the gateway stops.
+        leaving.add_done_callback(lambda _: entering.cancel())
         await asyncio.wait([leaving], timeout=LEAVE_S)
         raise
 
@@ -326,7 +327,7 @@ async def _write(caller: EtcdCaller, operation: str, put: PutKey, txn: Txn) -> T
 async def _read(
     caller: EtcdCaller, place: QueuePlace, revision: int = 0
 ) -> tuple[KeyValue | None, int]:
-    """The key of a place, if it has not left. And the revision of that read."""
+    """Read the key of a place. Returns the key, or None if it left the queue, and the revision."""
     result = await caller.shared.reads.read((Range(place.key, revision=revision), False))
     items = (item for item in result.items if item.create_revision == place.create_revision)
     return next(items, None), revision or result.revision
@@ -335,7 +336,9 @@ async def _read(
 async def _read_with_patience(
     caller: EtcdCaller, place: QueuePlace, revision: int
 ) -> tuple[KeyValue | None, int]:
-    """Like `_read`, whenever the cluster answers. The present replaces a compacted revision."""
+    """Like `_read`, but retry until the cluster answers. If `revision` is compacted, read at the
+    current one.
+    """
     while True:
         try:
             return await _read(caller, place, revision)

@@ -24,10 +24,10 @@ class Later(partial[Awaitable[Proto]]):
 
 @dataclass(slots=True)
 class Plan:
-    """One request to the cluster answers the call."""
+    """How to answer a call with a single request to the cluster."""
 
     operation: ClientOperation
     respond: Callable[[Value], Proto | Later]
     """Makes the response from the result. Raises ClientError."""
     change: AuditedChange | None = None
-    """None if it only reads."""
+    """The change for the audit log. None if the call only reads."""

@@ -24,7 +24,7 @@ from raftudp.limits import KEY_BYTES_MAXIMUM
 SMALL_TRANSACTION_PARTS: Final = 16
 PART_WORK: Final = 4
 TARGETS: Final = tuple(Target)
-"""By their numbers."""
+"""The targets of sorting and comparisons, indexed by their numbers."""
 
 _KVS: Final = field_of(pb.RangeResponse, "kvs")
 _PREV_KV: Final = field_of(pb.PutResponse, "prev_kv", is_repeated=False)
@@ -37,7 +37,7 @@ _OPERATIONS: Final = {
 _DESCEND: Final = pb.SortOrder.DESCEND
 _NOTHING: Final = pb.ResponseOp()
 _ALL: Final = Range(b"")
-"""Without a limit or other options."""
+"""A range without a limit or other options."""
 
 
 def key_of(request: Proto) -> bytes:
@@ -45,8 +45,8 @@ def key_of(request: Proto) -> bytes:
     key: bytes = request.key
     if not key:
         raise EtcdError(*failures.EMPTY_KEY)
-    # The client checks it too, but the audit log would have it. The range after a key begins with
-    # that key and a zero byte.
+    # The client checks the length too, but by then the key would be in the audit log. The range
+    # after a key begins with that key and a zero byte.
     excess = len(key) - KEY_BYTES_MAXIMUM
     if excess > 0 and excess > bool(getattr(request, "range_end", b"")):
         raise EtcdError(*failures.TOO_LARGE)
@@ -97,7 +97,7 @@ async def read_many(caller: EtcdCaller, wanted: Range, *, stale: bool) -> Respon
 
 
 def one_large_key(caller: EtcdCaller, result: RangeResult) -> Response | int:
-    """The response for a key that was read already, or else the memory for which it must wait."""
+    """The response for a key that was read, or else the bytes of memory to wait for."""
     encoding, (item,) = LargeAnswer(caller).format, result.items
     part = encoding.items(_KVS, (item.key,), (record_of(0, item),))
     if not caller.reserve(len(part)):
@@ -182,7 +182,7 @@ class _ResponseBuilder:
     async def range(self, response: Proto, request: Proto) -> Parts:
         wanted, response.header.revision = range_of(request), next(self._steps).revision
         read, first = next(self._reads), next(self._pages, None)
-        if wanted.revision:  # the command has read nothing for it
+        if wanted.revision:  # the command can't read at an earlier revision
             read, first = ReadRange(ranges.fetch_of(wanted), wanted.revision, 0), None
         keys = keys_for(self._answer, _KVS, wanted)
         total = await self._answer.caller.space.read_rest(keys, read, first)

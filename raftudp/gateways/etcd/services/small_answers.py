@@ -1,4 +1,4 @@
-"""The response to a transaction whose result is small and complete. It needs no `Answer`."""
+"""The response to a transaction whose result is small and complete. It needs no `LargeAnswer`."""
 
 from __future__ import annotations
 

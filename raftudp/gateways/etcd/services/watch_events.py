@@ -20,7 +20,9 @@ from raftudp.limits import KIB, MIB
 
 FRAGMENT_BYTES: Final = MIB
 LARGE_BYTES: Final = 4 * KIB
-"""Smaller events are joined. A larger one is never copied for the watches of another range."""
+"""Size from which an encoded event stays a part of its own. Smaller events are joined. A larger one
+is never copied for the watches of another range.
+"""
 
 
 class Form(NamedTuple):

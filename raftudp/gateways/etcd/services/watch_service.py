@@ -27,17 +27,17 @@ from raftudp.limits import KEY_BYTES_MAXIMUM, KIB, MIB
 NO_WATCH: Final = -1
 """The ID in a response that is about no single watch."""
 BURST_S: Final = 0.02
-"""A watch that follows another one of its stream so soon does not ask the cluster for its revision.
-Go's client waits for each watch before it creates the next.
+"""Time after a stream has asked the cluster for its revision in which the stream's further new
+watches don't ask again. Go's client waits for each watch before it creates the next.
 """
 UNSENT_BYTES_MAXIMUM: Final = 256 * KIB
 UNSENT_BYTES_PER_WATCH: Final = 2 * KIB
-"""A stream may have this much more for each watch, so that an event for all of them fits."""
+"""Extra room for unsent responses per watch of a stream, so that an event for all watches fits."""
 RESPONSES_MAXIMUM: Final = 128
 RESPONSES_BYTES: Final = MIB
-"""So many are sent together, or fewer that have this size."""
+"""Size of events at which a group is sent, even with fewer than `RESPONSES_MAXIMUM` responses."""
 READERS_MAXIMUM: Final = 64
-"""So many watches of one stream read by themselves at a time."""
+"""Maximum number of a stream's watches that read outside the feed at a time."""
 PROGRESS_INTERVAL_S: Final = 10.0
 """How often a quiet watch gets its revision, if it has asked for that."""
 
@@ -52,7 +52,7 @@ class _Watch(FeedReader):
 
     __slots__ = ("_watches", "form", "id", "is_new", "wants_progress", "was_quiet")
 
-    may_change_numbers = False  # so one that starts far in the future can wait in the feed
+    may_change_numbers = False  # lets a watch that starts far in the future wait in the feed
 
     def __init__(
         self, watches: _Watches, watch_id: int, key_range: KeyRange, request: Proto, current: int
@@ -63,7 +63,9 @@ class _Watch(FeedReader):
         self.id = watch_id
         self.form = form_of(request, is_json=not watches.caller.origin.is_grpc)
         self.is_new: bool = after < current
-        """Only the store knows whether an earlier revision is compacted."""
+        """Whether the watch starts in the past and has not read yet. Only the store knows whether
+        that revision is compacted.
+        """
         self.wants_progress: bool = request.progress_notify
         self.was_quiet = True
 
@@ -84,7 +86,7 @@ class _Delivery(NamedTuple):
     watch: _Watch
     batch: Batch
     after: int
-    """The watch has the events up to this revision already."""
+    """The revision up to which the watch has its events already."""
 
 
 def _response(caller: EtcdCaller, watch_id: int, revision: int) -> Proto:
@@ -100,15 +102,18 @@ class _Outbox:
         self._caller = caller
         self._stream = stream
         self.room_bytes = UNSENT_BYTES_MAXIMUM
-        """It goes below zero by one read from the replicas at most."""
+        """Room left for unsent responses. It goes below zero by one read from the replicas at most.
+        """
         self._unsent: deque[tuple[Proto | _Delivery, int]] = deque()
         self.of_connection = caller.shared.unsent_events.part_of(caller.share)
         self._counted: deque[tuple[Reading, int]] = deque()
-        """What it has added there, in the order of the responses."""
+        """The readings and sizes that are counted in `of_connection`, in response order."""
         self._reading: Reading | None = None
-        """Where the latest events are from."""
+        """The reading from which the latest events came."""
         self._uncounted_bytes = 0
-        """Of that reading. Its events take their memory once, however many watches get them."""
+        """The part of `_reading` that is not counted yet. Its events take their memory once,
+        however many watches get them.
+        """
         self._is_sending = False
         self._posted = asyncio.Event()
         self._sent = asyncio.Event()
@@ -224,7 +229,7 @@ class _Watches:
         self._behind: OrderedDict[_Watch, None] = OrderedDict()
         self._reader_count = 0
         self._progress_requests = 0
-        """How many are not answered."""
+        """Number of progress requests that are not answered yet."""
         self._notifies = False
         self._has_all_requests = False
 
@@ -271,7 +276,7 @@ class _Watches:
                     await self.caller.take_new_rights()
                     is_recent, self._burst_ends_s = True, time.monotonic() + BURST_S
                     response = self._create(request.create_request, self._latest.revision)
-                    if len(requests) == 1:  # the caller probably waits for it
+                    if len(requests) == 1:  # the caller probably waits for this response
                         await self.outbox.send(response)
                     else:
                         self.outbox.post(response)
@@ -282,7 +287,7 @@ class _Watches:
                     if self._progress_requests == 1:
                         self._open.start(self._answer_progress_requests())
                 case _:
-                    pass  # etcd ignores it too
+                    pass  # etcd ignores such a request too
         return bool(requests)
 
     def _create(self, request: Proto, current: int) -> Proto:
@@ -310,7 +315,7 @@ class _Watches:
         return response
 
     def _refusal(self, request: Proto, key: bytes, end: bytes) -> str | None:
-        """Why a watch is not created. Otherwise it takes its part of the gateway's limit."""
+        """The reason to refuse a watch. If there is none, count the watch in the quota."""
         if request.start_revision < 0:
             return failures.COMPACTED[1]
         try:
@@ -358,7 +363,7 @@ class _Watches:
 
     def _add_reader(self) -> None:
         """Start a task that reads for the watches that are behind."""
-        # A caller that does not keep up needs only one.
+        # A caller that does not keep up needs only one such task.
         most = READERS_MAXIMUM if self.outbox.room_bytes > 0 else 1
         if self._behind and self._reader_count < most:
             self._reader_count += 1
@@ -423,7 +428,7 @@ class _Watches:
                     self.outbox.post(_response(self.caller, NO_WATCH, self.feed.revision))
                     break
                 await self.feed.advanced.wait()
-                for each in others:  # each that joins the feed wakes this, so check only one
+                for each in others:  # each join wakes this task, so check one watch at a time
                     while not (each.is_current or each.is_stopped):
                         await self.feed.advanced.wait()
             self._progress_requests -= count

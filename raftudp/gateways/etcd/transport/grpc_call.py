@@ -36,11 +36,13 @@ from raftudp.limits import (
 )
 
 TIMER_ERROR_S: Final = 0.002
-"""Timers round to milliseconds. A client must see its own deadline pass before the gateway's."""
+"""Margin that is added to a call's deadline, because timers round to milliseconds. A client must
+see its own deadline pass before the gateway's.
+"""
 _TXN_PATH: Final = b"/etcdserverpb.KV/Txn"
 _PACKAGES: Final = (b"/etcdserverpb.", b"/v3lockpb.", b"/v3electionpb.", b"/grpc.health.")
 _PREFIX: Final = struct.Struct(">BI")
-"""Before each message: whether it is compressed, and its length."""
+"""The prefix of each message: whether it is compressed, and its length."""
 _CONTENT_TYPE: Final = re.compile(rb"application/grpc([+;].*)?", re.IGNORECASE)
 _ZLIB_FORMATS: Final = {b"gzip": 16 + zlib.MAX_WBITS, b"deflate": zlib.MAX_WBITS}
 _GRPC: Final = (b"content-type", b"application/grpc")
@@ -94,7 +96,7 @@ class GrpcCall(StreamCall):
         self._deadline_s = 0.0
         self._memory = memory
         self._reservation: Reservation | None = None
-        """For a large request, until it is answered or the next one is read."""
+        """The memory of a large request, held until it is answered or the next one is read."""
         self._has_sent = False
 
     def start(self) -> None:
@@ -152,7 +154,7 @@ class GrpcCall(StreamCall):
         self._socket.remove(self._stream)
 
     def _refuse_other_protocols(self) -> None:
-        # Such a caller does not read the status of gRPC, so that of HTTP says it too.
+        # A caller with another protocol ignores gRPC's status, so the HTTP status is an error too.
         text = "raftudp: gRPC needs POST and application/grpc. Send JSON to the paths below /v3/"
         if not _CONTENT_TYPE.fullmatch(self.headers.get(b"content-type", b"")):
             self._finish(EtcdError(Code.INVALID_ARGUMENT, text), b"415")
@@ -266,7 +268,7 @@ class GrpcCall(StreamCall):
         await self._wait_for_size(_PREFIX.size + length)
 
     async def _wait_for_size(self, size_bytes: int) -> None:
-        """Wait until so many bytes have arrived. Also returns if nothing has arrived, and nothing
+        """Wait until `size_bytes` have arrived. Also returns if nothing has arrived, and nothing
         will.
         """
         stream = self._stream
@@ -296,7 +298,7 @@ class GrpcCall(StreamCall):
         parts, size_bytes = [], 0
         while not inflater.eof:
             if size_bytes >= HTTP_SMALL_BYTES and self._reservation is None:
-                await self._hold(maximum)  # its size is known only at the end
+                await self._hold(maximum)  # the decompressed size is known only at the end
             try:
                 part = inflater.decompress(data, HTTP_SMALL_BYTES)
             except zlib.error:
@@ -314,7 +316,7 @@ class GrpcCall(StreamCall):
         return b"".join(parts)
 
     async def _hold(self, size_bytes: int) -> None:
-        self._acknowledge(0)  # those that wait must leave the connection's window to the others
+        self._acknowledge(0)  # a call that waits must leave the connection's window to others
         self._reservation = Reservation(self._memory, self.token_name)
         await self._reservation.wait_for(size_bytes)
 
@@ -333,7 +335,7 @@ class GrpcCall(StreamCall):
             await rest()
 
     def send_now(self, *responses: Proto | Encoded) -> Callable[[], Awaitable[None]] | None:
-        """Like `send`, without waiting. If bytes are left, returns what waits for them."""
+        """Like `send`, without waiting. If bytes are left, return a function to await them."""
         if not self._has_sent:
             self._has_sent = True
             self._http2.send_headers(self._stream, _HEADERS)

@@ -19,7 +19,7 @@ from raftudp.gateways.shared.turns import CALL_WORK
 from raftudp.limits import HTTP_DISCARDED_BYTES_MAXIMUM
 
 DISCARD_S: Final = 5.0
-"""An error waits so long for the rest of its request."""
+"""How long an error response waits for the rest of its request's body."""
 _CONTINUE: Final = encode([(b":status", b"100")])
 
 
@@ -53,7 +53,7 @@ class Http2Request(StreamCall):
         return not self.closed.done() and self._connection.is_connected()
 
     def abandon(self) -> None:
-        # The application learns it as it does of a closed connection.
+        # To the application, this looks like a closed connection.
         if not self.closed.done():
             self.closed.set_result(None)
         self.wake()

@@ -24,16 +24,22 @@ from raftudp.limits import (
 )
 
 GO_PING_DELAY_S: Final = 0.5
-"""Go's client widens its windows only after this answer. So a large response ends the delay."""
+"""Delay before `GO_PING` is acknowledged. Go's client widens its windows only afterwards, so a
+large response ends the delay.
+"""
 LINGER_S: Final = 1.0
-"""To close a socket with unread data resets it, and the caller could lose the last frames."""
+"""How long a socket stays open after its last frame. To close a socket with unread data resets it,
+and the caller could lose the last frames.
+"""
 MANY_CALLS: Final = 128
 CROWD_CALLS: Final = 1_024
-"""While the gateway has so many open calls, `SOME_CALLS` are many for a connection."""
+"""Number of open calls in the gateway from which the parsing of a connection is slowed at
+`SOME_CALLS` calls, instead of `MANY_CALLS`.
+"""
 UNPAID_S: Final = 2.0
-"""After this time, a connection no longer pays for its latest turn."""
+"""Time after which the work of a connection's last parsing turn is not charged to its next turn."""
 LARGE_CALLS_MAXIMUM: Final = 16
-"""So many ranges and large transactions of one connection are at the replicas at a time."""
+"""Maximum number of a connection's ranges and large transactions at the replicas at a time."""
 WRITE_WORK: Final = work_of(OUTPUT_BYTES, 16)
 
 
@@ -48,7 +54,7 @@ class StreamCall(ABC):
         self.earlier_calls = len(socket.calls) - socket.lasting_calls
         self.large_calls = socket.large_calls
         self.is_lasting = False
-        """Whether it may stay open for ever, such as a watch."""
+        """Whether the call may stay open for ever, such as a watch."""
         self._arrival: asyncio.Future[None] | None = None
         self._departure: asyncio.Future[None] | None = None
 
@@ -57,7 +63,7 @@ class StreamCall(ABC):
         """Read the request, and end the stream with an answer."""
 
     def start(self) -> None:
-        """Called when its headers have arrived."""
+        """Start to answer the call, whose headers have arrived."""
         self.task = self._socket.loop.create_task(self.run())
 
     async def run(self) -> None:
@@ -141,18 +147,18 @@ class Http2Socket:
         self.calls: dict[Stream, StreamCall] = {}
         self.lasting_calls = 0
         self.is_paused = False
-        """While the socket is full. Requests wait meanwhile, because each would add an answer."""
+        """Whether the socket is full. Requests wait meanwhile, because each would add an answer."""
         self._is_reading = True
         self._parsing: asyncio.Task[None] | None = None
         self._writing: asyncio.Task[None] | None = None
-        """These two run only while their work waits for turns."""
+        """The task that writes. Like `_parsing`, it runs only while its work waits for turns."""
         self._will_flush = False
         self._is_stopping = False
         self._has_ended = False
         self._unpaid_work, self._unpaid_until_s = 0, 0.0
         self._timer: asyncio.TimerHandle | None = None
         self._sent_bytes = 0
-        """Of large responses, when Go's ping was last answered early."""
+        """The value of `Sender.sent_bytes` when Go's ping was last answered early."""
         self.flush_soon()
 
     # -- reading ----------------------------------------------------------------------------------
@@ -265,7 +271,7 @@ class Http2Socket:
         self._on_stall()
 
     def remove(self, stream: Stream) -> None:
-        """Called when its call has ended."""
+        """Remove the call of a stream, when that call has ended."""
         if (call := self.calls.pop(stream, None)) is not None:
             self.lasting_calls -= call.is_lasting
             self.flush_soon()

@@ -34,11 +34,11 @@ from raftudp.limits import (
 )
 
 OBJECTS_MAXIMUM: Final = 3 * TRANSACTION_KEYS_MAXIMUM
-"""In one request. Each part of a transaction has two."""
+"""Maximum number of JSON objects in one request. Each part of a transaction has two."""
 STREAM_OBJECTS_MAXIMUM: Final = 128
-"""So many requests of a stream are parsed in one turn."""
+"""Maximum number of a stream's requests that are parsed in one turn."""
 WHOLE_BYTES_MAXIMUM: Final = 4 * KIB
-"""A larger response is encoded field by field."""
+"""Size up to which a response is encoded in one step. A larger one is encoded field by field."""
 _SPACE: Final = " \t\r\n"
 _NO_SPACE: Final = re.compile(f"[^{_SPACE}]")
 _HEADERS: Final = [(b"content-type", JSON)]
@@ -62,7 +62,7 @@ class JsonCall:
     @property
     def token_name(self) -> str:
         """The name of the caller's token."""
-        # It is in the state of the request, for the log and the memory of the body.
+        # The name is kept in the request's state, where the log and the body's memory need it.
         return self._request.scope["state"]["token_name"] or ""
 
     @token_name.setter
@@ -95,14 +95,14 @@ class JsonCall:
         raise ClientDisconnect
 
     def receive_now(self) -> None:
-        """A body is read and parsed in turns, so only `receive` has it."""
+        """Return None: a body is read and parsed in turns, which only `receive` can do."""
 
     def send_now(self, response: Proto) -> Callable[[], Awaitable[None]]:
         # A response is encoded in turns too.
         return partial(self.send, response)
 
     def end(self, error: Exception | None) -> None:
-        """The task of the request raises the error, and the application answers it."""
+        """Do nothing: the request's task raises the error, and the application answers it."""
 
     async def receive(self) -> list[Proto]:
         """Wait for requests. The list is empty when the caller has sent its last one."""
@@ -152,7 +152,7 @@ class JsonCall:
             except ValueError:
                 if is_whole and not found:
                     raise
-                break  # the rest of it may follow
+                break  # the rest of the request may follow
             at = end
         self._unparsed = text[at:].lstrip(_SPACE)
         return found

@@ -21,11 +21,11 @@ from raftudp.operations.local.controls import Controls
 from raftudp.timeline.chart_data import chart_data
 
 VIEW_AGE_US: Final = 200_000
-"""Browsers that ask within this time get the same view."""
+"""How long a view of the cluster is reused for further requests of browsers."""
 IDLE_INTERVAL_S: Final = 2.0
 STATUS_TIMEOUT_S: Final = 0.6
 LOG_ENTRIES: Final = 24
-"""The page shows at most so many entries of each log."""
+"""Maximum number of entries that the page shows of each server's log."""
 
 
 class Monitor:

@@ -22,10 +22,10 @@ from raftudp.timeline.lanes import CANDIDATE, FOLLOWER, JOINING, LEADER, PRE_CAN
 from raftudp.timeline.story import ENDS_PROCESS
 
 TOLERANCE_US: Final = 2_000_000
-"""Servers report ages, not times. Two times that are computed from ages can differ by this much."""
+"""How much two computed times of the same event may differ. Servers report ages, not times."""
 _ACTIONS: Final[Mapping[str, Action]] = {action.value: action for action in Action}
 _REPEATED: Final = {Action.PRE_CAMPAIGN, Action.REFUSE_VOTE}
-"""These happen twice a second without a quorum. They are recorded once in a term."""
+"""Actions that are recorded once per term, because they happen twice a second without a quorum."""
 _TIME: Final = attrgetter("at_us")
 
 
@@ -98,7 +98,7 @@ class _ServerRecord:
         self._server = server
         self.events: list[Event] = []
         self.commits: deque[Event] = deque(maxlen=PAGE_COMMITS_MAXIMUM)
-        """Separate, so that a busy cluster does not push out its last failure."""
+        """The commit events. They are kept apart, so that they can't push out the last failure."""
         self._answer: StatusAnswer | None = None
         self._answered_us = 0
         self._ran_us = 0
@@ -106,14 +106,14 @@ class _ServerRecord:
         self._absence: Event | None = None
         """Why the server does not answer."""
         self._told_us: dict[PastEvent, int] = {}
-        """The time of each event in its latest history."""
+        """The time of each event in the server's latest history."""
 
     def ran_at(self, at_us: int) -> None:
         """Record that another server heard this one at that time."""
         self._ran_us = max(self._ran_us, at_us)
 
     def last_seen_us(self, now_us: int) -> int:
-        """When it was last known to run. If it never answered, just before the others did."""
+        """When the server was last known to run. Just before `now_us` if it never answered."""
         return now_us - 1 if self._answer is None else max(self._answered_us, self._ran_us)
 
     def note(self, name: str, at_us: int) -> None:

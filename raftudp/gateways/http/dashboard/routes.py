@@ -91,7 +91,7 @@ async def _act(controls: Controls, request: Request, caller: Caller) -> Response
     try:
         await asyncio.to_thread(controls.run, action, names)
     except (RaftudpError, OSError) as error:
-        caller.audit(action, UNKNOWN, servers=names)  # it may be done for some of the servers
+        caller.audit(action, UNKNOWN, servers=names)  # the action may be done for some servers
         raise HttpError(409, str(error), outcome=UNKNOWN) from error
     caller.audit(action, servers=names)
     return json_response({"outcome": DONE})

@@ -16,7 +16,7 @@ from raftudp.operations.local.controls import Faults
 
 _ROLES: Final = {"blank": "empty", "learner": "catching up"}
 _WITHOUT_MAJORITY: Final = {"members-down", "members-catching-up", "quorum-lost"}
-"""With these causes, a server that still says that it leads will step down."""
+"""The causes under which a server that still claims to lead will step down."""
 _PASSING: Final = {"election", "catching-up", "members-catching-up"}
 
 

@@ -51,7 +51,8 @@ async def _take(request: Request, caller: Caller) -> Response:
     try:
         token, left_s = await while_connected(request, taking, caller.wait_for_end())
     except HttpError as error:
-        if caller.may_have_changed and not error.is_unknown:  # `wait_for_end` has interrupted it
+        # `wait_for_end` has interrupted the attempt.
+        if caller.may_have_changed and not error.is_unknown:
             raise lock_outcome_unknown(name) from error
         raise
     fields = lock_fields(name, Holder(owner, token))

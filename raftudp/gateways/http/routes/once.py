@@ -18,7 +18,9 @@ from raftudp.limits import HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM
 
 Refresh: TypeAlias = Callable[[Request, Caller, Response], Awaitable[Response]]
 _DECIDED: Final = (404, 409, 412, 422)
-"""The data has caused these refusals. A late attempt must not succeed after one of them."""
+"""Statuses of refusals that the stored data has caused. A late attempt must not succeed after one
+of them.
+"""
 
 
 def once(

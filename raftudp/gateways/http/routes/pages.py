@@ -29,6 +29,6 @@ def page_fields(wanted: PageWanted, page: VersionedPage, key_prefix: bytes = b""
 
 
 def continued(parameters: JsonObject | None) -> JsonObject:
-    """`more` and `next`. The link has only a query, so it is right behind any proxy."""
+    """The fields `more` and `next`. The link has only a query, so it works behind any proxy."""
     link = None if parameters is None else f"?{urlencode(parameters, safe='/')}"
     return {"more": parameters is not None, "next": link}

@@ -34,7 +34,9 @@ async def _transact(request: Request, caller: Caller) -> Response:
 
 
 def _by_key(body: dict[str, Any], field: str) -> dict[bytes, object]:
-    """An object, or a list of objects with `key` and `value` for keys that are not text."""
+    """Read a field that maps keys to values. It is an object, or for keys that are not text, a list
+    of objects with `key` and `value`.
+    """
     given = body.get(field, {})
     if isinstance(given, dict):
         given = [{"key": key, "value": value} for key, value in _list([*given.items()], field)]

@@ -19,7 +19,7 @@ from raftudp.gateways.shared.responses import HttpError
 
 PATH: Final = "/v1/watch"
 _HEADERS: Final = [(b"content-type", EVENT_STREAM.encode()), (b"x-accel-buffering", b"no")]
-"""The second one tells nginx to pass events on at once."""
+"""The headers of an event stream. `x-accel-buffering` tells nginx to pass events on at once."""
 
 
 class _EventStream(Response):

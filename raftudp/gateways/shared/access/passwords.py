@@ -15,7 +15,7 @@ from raftudp.limits import PASSWORD_BYTES_MAXIMUM
 _SALT_BYTES: Final = 16
 _DIGEST_BYTES: Final = 32
 _START: Final = "$scrypt$ln=14,r=8,p=1$"
-"""It names the cost: 16 MiB, and about 50 ms."""
+"""The start of each password hash. It names the cost: 16 MiB, and about 50 ms."""
 _HASH: Final = re.compile(re.escape(_START) + r"([A-Za-z0-9+/]{22})\$([A-Za-z0-9+/]{43})")
 _OF_ANY_HASH: Final = re.compile(r"\$(scrypt|2[aby]|argon2\w+)\$")
 

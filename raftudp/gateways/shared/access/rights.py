@@ -17,7 +17,7 @@ class Right(StrEnum):
     STATUS = "status"
     WHY = "why"
     ADMINISTER = "administer"
-    """Only the token file of the gateway gives it."""
+    """The administrator's right, which only the gateway's token file gives."""
 
 
 GRANTABLE: Final = (Right.CALL, Right.ASK, Right.STATUS, Right.WHY)
@@ -25,7 +25,7 @@ GRANTABLE: Final = (Right.CALL, Right.ASK, Right.STATUS, Right.WHY)
 
 @dataclass(frozen=True, slots=True)
 class KeySet:
-    """The keys that begin with one of some prefixes, and not with another one."""
+    """The keys that begin with one of `prefixes`, but not with `excluded`."""
 
     prefixes: tuple[bytes, ...]
     excluded: bytes = USER_KEYS.hidden[0]
@@ -40,7 +40,7 @@ class KeySet:
         )
 
     def below(self, prefix: bytes) -> KeySet:
-        """Those of these keys that begin with `prefix`. The prefixes of the result are sorted, and
+        """The subset of keys that begin with `prefix`. The prefixes of the result are sorted, and
         none begins with another one.
         """
         common = (
@@ -61,7 +61,7 @@ class Rights:
 
     read: KeySet
     write: KeySet
-    """Also the names of the locks that it may take. It does not include the right to read."""
+    """The keys that the token may write, and the locks that it may take. Reading is not implied."""
     others: frozenset[Right]
 
     def includes(self, other: Rights) -> bool:

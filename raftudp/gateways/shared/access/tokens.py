@@ -17,7 +17,9 @@ ADMINISTRATOR: Final = "administrator"
 """The name of the token in the gateway's token file. It has no record."""
 FORMAT: Final = 1
 NAME: Final = re.compile(rf"[A-Za-z0-9*][A-Za-z0-9._:*@-]{{0,{NAME_BYTES_MAXIMUM - 1}}}")
-"""It fits the usual common names of certificates, such as `system:node:a` or `*.example.com`."""
+"""A valid token name. It fits the usual common names of certificates, such as `system:node:a` or
+`*.example.com`.
+"""
 _SECRET_BYTES: Final = 32
 _TOKEN: Final = re.compile(rf"raftudp_({NAME.pattern})_[0-9a-f]{{{2 * _SECRET_BYTES}}}")
 
@@ -27,7 +29,7 @@ class TokenHash(NamedTuple):
 
     sha256: bytes
     expires_s: int | None = None
-    """In seconds since 1970. None: never."""
+    """When the token expires, in seconds since 1970. None means never."""
 
     def has_expired(self, now_s: float) -> bool:
         """Whether the token has ended at this time of day."""
@@ -48,7 +50,7 @@ class TokenRecord:
     name: str
     rights: Rights
     hashes: tuple[TokenHash, ...]
-    """One, or two during a change. The newer one is last."""
+    """The hashes of the name's tokens: one, or two during a rotation. The newer one is last."""
 
 
 def new_token(name: str) -> str:

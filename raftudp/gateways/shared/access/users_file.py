@@ -26,11 +26,11 @@ _TWICE: Final = re.compile(r"Cannot (declare|overwrite)|Duplicate")
 
 
 class User(NamedTuple):
-    """One table of the file."""
+    """A user, as one table of the users file declares it."""
 
     rights: Rights
     password: Password | None
-    """None if it has only a client certificate."""
+    """The user's password. None if the user has only a client certificate."""
     password_file: Path | None
 
 
@@ -44,7 +44,7 @@ def read_users_file(path: Path) -> dict[str, User]:
         raise InvalidContents(f"{invalid}: {error}") from None
     try:
         return {name: _user(name, fields, path.parent) for name, fields in tables.items()}
-    except ConfigurationError as error:  # it may be in a password file that is not watched yet
+    except ConfigurationError as error:  # the fault may be in a password file not yet watched
         raise ConfigurationError(f"{invalid}: {error}") from None
 
 

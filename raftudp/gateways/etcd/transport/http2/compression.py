@@ -16,7 +16,7 @@ HeaderField: TypeAlias = tuple[bytes, bytes]
 
 TABLE_BYTES: Final = 4_096
 ENTRY_BYTES: Final = 32
-"""A field counts with so much more than its name and value."""
+"""The overhead that a header field counts in addition to its name and value."""
 EMPTY_TABLE: Final = b"\x20"
 """At the start of a block, this says that the sender's table has the size 0."""
 _STATIC: Final[tuple[HeaderField, ...]] = HeaderTable.STATIC_TABLE
@@ -29,20 +29,20 @@ class Decoder:
 
     def __init__(self) -> None:
         self._table = [*_STATIC]
-        """The client's own entries follow the static ones, the newest first."""
+        """The header table: the static entries, and then the client's own, the newest first."""
         self._table_bytes = 0
         self._table_bytes_maximum = TABLE_BYTES
         self.changes = 0
-        """While this number stays the same, the same block has the same fields."""
+        """Number of changes to the table. While it is constant, equal blocks decode alike."""
 
     def decode(self, block: bytes) -> list[HeaderField]:
-        """Decode a block of headers. Raises Violation."""
+        """Decode a block of headers. Raises ProtocolViolation."""
         fields: list[HeaderField] = []
         at = 0
         try:
             while at < len(block):
                 first = block[at]
-                if 0x80 < first < 0xFF:  # nearly all fields: the next branch, without its calls
+                if 0x80 < first < 0xFF:  # a fast form of the next branch, for nearly all fields
                     fields.append(self._table[first - 0x81])
                     at += 1
                 elif first & 0x80:

@@ -37,17 +37,18 @@ from raftudp.gateways.etcd.transport.http2.sender import Sender
 from raftudp.gateways.etcd.transport.http2.stream import Stream
 
 WINDOW_BYTES: Final = 4 * 1_024 * 1_024
-"""What a connection may send before the application has acknowledged it."""
+"""The receive window: how much a connection may send before the application acknowledges it."""
 EARLY_STREAMS_FACTOR: Final = 4
-"""A client may have so many times more streams until it has read the gateway's settings."""
+"""Factor by which a client may exceed the stream limit until it has read the gateway's settings."""
 BLOCK_FACTOR: Final = 4
-"""Headers beyond the limit end their stream. So many times more end the connection."""
+"""Multiple of the header size limit beyond which the connection ends, and not only the stream."""
 WORK_MAXIMUM: Final = 512
-"""For one call of `parse`. A small frame counts 1, and so does each KiB."""
+"""Maximum work in one call of `parse`. A small frame counts 1, and so does each KiB."""
 STREAM_WORK: Final = 4
 GO_PING: Final = bytes((2, 4, 16, 16, 9, 14, 7, 7))
-"""With this ping, Go's client measures the link. It sends one after each answer, unless the last
-one is still open. So a late acknowledgement saves a system call on both sides for each call.
+"""The payload of the ping with which Go's client measures the link. It sends one after each answer,
+unless the last one is still open. So a late acknowledgement saves a system call on both sides for
+each call.
 """
 _TOO_LARGE: Final = encode([(b":status", b"431")])
 
@@ -63,7 +64,7 @@ class Http2Connection:
         self.is_closed = False
         """Whether the last frame is in the output. Then the socket must be closed."""
         self.closed_for = Reason.NO_ERROR, ""
-        """What that frame has told the client."""
+        """The error code and the text of the GOAWAY frame that closed the connection."""
         self.is_ending = False
         """Whether either side has said that the connection ends after its running streams."""
         self.owes_ping = False
@@ -78,7 +79,7 @@ class Http2Connection:
         self._input = b""
         self._at = 0
         self._needed_bytes = len(PREFACE)
-        """So much input completes the next frame, or its head."""
+        """How much unparsed input is needed to complete the next frame, or its head."""
         self._has_preface = False
         self._has_settings = False
         self._knows_our_settings = False
@@ -87,7 +88,7 @@ class Http2Connection:
         """Stream, flags and bytes of headers that wait for their continuation."""
         self._receive_window = WINDOW_BYTES
         self._acknowledged = 0
-        """What the client may use of the connection's window again, but does not know yet."""
+        """Bytes of the connection's window that are free again, but not announced yet."""
         self._now_s = 0.0
         self._work = 0
         settings = SETTING.pack(Setting.MAX_CONCURRENT_STREAMS, streams_maximum)
@@ -158,7 +159,7 @@ class Http2Connection:
             self.sender.add_headers(stream.id, block, 0)
 
     def send_data(self, stream: Stream, parts: list[bytes], size_bytes: int) -> None:
-        """Send parts of this size together. What must wait is counted in `stream.unsent_bytes`."""
+        """Send `parts`, of `size_bytes` in total. Waiting bytes count in `stream.unsent_bytes`."""
         if not stream.is_closed:
             self.sender.add_data(stream, parts, size_bytes)
 
@@ -408,7 +409,7 @@ class Http2Connection:
         elif kind == frames.GOAWAY:
             if len(payload) < 8:
                 raise ProtocolViolation(Reason.FRAME_SIZE_ERROR, "GOAWAY is too short")
-            # It is about streams of the server. The client still waits for its own ones.
+            # GOAWAY concerns the server's streams. The client still waits for its own.
             self.is_ending = True
 
     def _read_window_update(self, stream_id: int, size_bytes: int) -> None:

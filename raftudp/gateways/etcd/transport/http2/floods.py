@@ -9,32 +9,35 @@ from raftudp.gateways.etcd.transport.http2.frames import ProtocolViolation, Reas
 CREDIT_MAXIMUM: Final = 2_048
 CREDIT_PER_SECOND: Final = 512
 FRAME_COST: Final = 4
-"""A ping, a priority, a continuation, an empty or an unknown frame. Each frame of an answer earns
-as much, because clients answer data with pings.
+"""The credit that a ping, a priority, a continuation, an empty or an unknown frame costs. Each
+frame of an answer earns as much, because clients answer data with pings.
 """
 SETTINGS_COST: Final = 16
 RESET_COST: Final = 1
-"""A stream that is refused, is malformed, or is reset early."""
+"""The credit that a stream costs if it is refused, is malformed, or is reset early."""
 EARLY_RESET_S: Final = 0.01
-"""A later reset is free: an ordinary client cancels all its calls when their time is over."""
+"""Age of a stream below which its reset counts as early. A later reset is free: an ordinary client
+cancels all its calls when their time is over.
+"""
 CANCELS_PER_SECOND: Final = 16_384
 CANCELS_MAXIMUM: Final = 262_144
-"""After a pause of the gateway or the network, calls and their resets arrive together, so all
-resets look early. A connection saves a second credit for them, for as many as TCP's buffers can
-hold.
+"""Maximum of a connection's second credit, which pays only for early resets.
+
+After a pause of the gateway or the network, calls and their resets arrive together, so all resets
+look early. The credit covers as many as TCP's buffers can hold.
 """
 QUIET_S: Final = 0.25
-"""It saves only while no early reset arrives for so long. So a steady flood earns nothing."""
+"""Shortest time without an early reset that earns credit for resets. A steady flood earns none."""
 
 
 class Credit:
-    """How many such frames a connection may still send (RFC 9113, section 10.5)."""
+    """A connection's allowance of frames that ask for nothing (RFC 9113, section 10.5)."""
 
     def __init__(self) -> None:
         self.maximum = CREDIT_MAXIMUM
-        """It must allow a reset for each of the streams that may be open."""
+        """The upper limit of the credit. It must cover a reset of each stream that may be open."""
         self.earned = 0
-        """Since the last `spend`."""
+        """The credit that sent frames have earned since the last `spend`."""
         self._left: float = CREDIT_MAXIMUM
         self._spent_at_s = 0.0
         self._cancels_left = 0.0
@@ -45,8 +48,8 @@ class Credit:
         self._cancelled_at_s = now_s
 
     def spend_on_cancel(self, now_s: float) -> None:
-        """Called when the client has reset a stream early. Raises Violation if neither credit is
-        left.
+        """Called when the client has reset a stream early. Raises ProtocolViolation if neither
+        credit is left.
         """
         if (quiet_s := now_s - self._cancelled_at_s) >= QUIET_S:
             earned = quiet_s * CANCELS_PER_SECOND
@@ -58,7 +61,7 @@ class Credit:
             self.spend(RESET_COST, now_s)
 
     def spend(self, cost: int, now_s: float) -> None:
-        """Use up some credit. Raises Violation if nothing is left."""
+        """Use up some credit. Raises ProtocolViolation if nothing is left."""
         earned = self.earned + (now_s - self._spent_at_s) * CREDIT_PER_SECOND
         self._left = min(self._left + earned, self.maximum) - cost
         self.earned, self._spent_at_s = 0, now_s

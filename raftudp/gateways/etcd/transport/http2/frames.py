@@ -8,14 +8,14 @@ from typing import Final
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 HEAD: Final = struct.Struct(">IBI")
-"""Before each frame: its length (3 bytes) with its type (1 byte), its flags, and its stream."""
+"""The head of a frame: its length (3 bytes) with its type (1 byte), its flags, and its stream."""
 HEAD_BYTES: Final = 9
 FRAME_BYTES_MAXIMUM: Final = 16_384
-"""Every peer accepts this size, and the gateway asks for no more."""
+"""The largest frame payload in use. Every peer accepts it, and the gateway asks for no more."""
 FRAME_BYTES_LARGEST: Final = 2**24 - 1
 DEFAULT_WINDOW_BYTES: Final = 65_535
 NUMBER_MAXIMUM: Final = 2**31 - 1
-"""For a window and for the ID of a stream. It also masks the reserved bit before them."""
+"""The largest window and the largest stream ID. It also masks the reserved bit before them."""
 
 # Types. They are plain numbers, because each frame is compared with them.
 DATA: Final = 0

@@ -26,9 +26,9 @@ class Head(NamedTuple):
     by_name: dict[bytes, bytes]
     """The last value of each name, also of `:path` and the like."""
     is_request: bool = False
-    """Whether it is a valid start of a request."""
+    """Whether the block is a valid start of a request."""
     is_trailer: bool = False
-    """Whether it is a valid end of one."""
+    """Whether the block is a valid trailer, which ends a request."""
     is_too_large: bool = False
     body_bytes: int | None = None
     """What `content-length` says."""
@@ -49,8 +49,8 @@ class Heads:
         """The ordinary fields of the last block. Often only the deadline is new in the next one."""
 
     def read(self, block: bytes) -> Head:
-        """Decode and check a block of headers. Raises Violation. A malformed request is none,
-        because it ends only its stream.
+        """Decode and check a block of headers. Raises ProtocolViolation, but not for a malformed
+        request, which ends only its stream.
         """
         changes = self._decoder.changes
         head = _head_of(self._decoder.decode(block), self._bytes_maximum, self._valid)

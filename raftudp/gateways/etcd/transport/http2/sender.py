@@ -25,7 +25,7 @@ from raftudp.gateways.etcd.transport.http2.frames import (
 from raftudp.gateways.etcd.transport.http2.stream import Stream
 
 OUTPUT_BYTES: Final = 63 * 1_024
-"""So much data is made into frames at a time. The rest waits in its streams, without a copy."""
+"""How much data is made into frames at a time. The rest waits in its streams, without a copy."""
 
 
 class Sender:
@@ -39,13 +39,13 @@ class Sender:
         self._credit = credit
         self._frames: list[bytes | memoryview] = []
         self._data_bytes = 0
-        """Of the answers in `_frames`."""
+        """Total size of the DATA frames in `_frames`."""
         self._ready: OrderedDict[Stream, None] = OrderedDict()
         """The streams that have data, and may have room in their own window."""
         self._window = DEFAULT_WINDOW_BYTES
         self.initial_window = DEFAULT_WINDOW_BYTES
         self.sent_bytes = 0
-        """Of all data that had to wait: large responses, and those for a full window."""
+        """Total size of the data sent after a wait, because it was large or a window was full."""
         self._table_bytes = TABLE_BYTES
         self._block_start = b""
 
@@ -65,7 +65,7 @@ class Sender:
         self._credit.earned += FRAME_COST
 
     def add_data(self, stream: Stream, parts: list[bytes], size_bytes: int) -> None:
-        """Send parts of this size together. What must wait is counted in `stream.unsent_bytes`."""
+        """Send `parts`, of `size_bytes` in total. Waiting bytes count in `stream.unsent_bytes`."""
         room = min(stream.send_window, self._window, OUTPUT_BYTES - self._data_bytes)
         if size_bytes <= room and size_bytes <= FRAME_BYTES_MAXIMUM and not stream.unsent:
             self._begin_data(stream, size_bytes)
@@ -132,7 +132,7 @@ class Sender:
     # -- what the client allows -------------------------------------------------------------------
 
     def widen(self, size_bytes: int) -> None:
-        """Add to the window of the connection. Raises Violation."""
+        """Add to the window of the connection. Raises ProtocolViolation."""
         self._window += size_bytes
         if self._window > NUMBER_MAXIMUM:
             raise ProtocolViolation(
@@ -148,7 +148,7 @@ class Sender:
 
     def set_initial_window(self, size_bytes: int, streams: Iterable[Stream]) -> None:
         """Change the first window of streams. The difference counts for the open streams too.
-        Raises Violation.
+        Raises ProtocolViolation.
         """
         difference, self.initial_window = size_bytes - self.initial_window, size_bytes
         if difference and not all(self.widen_stream(each, difference) for each in streams):

@@ -31,7 +31,7 @@ class Stream:
         self.head = head
         self.opened_s = now_s
         self.is_closed = False
-        """Whether either side has ended it. Then nothing is sent or received."""
+        """Whether either side has ended the stream. Then nothing is sent or received."""
         self.received = bytearray()
         """The body. The application deletes what it has read."""
         self.has_all = False
@@ -39,8 +39,10 @@ class Stream:
         self.body_bytes = 0
         self.receive_window = DEFAULT_WINDOW_BYTES
         self.unacknowledged = 0
-        """What it has used of the connection's window, and has not given back."""
+        """Bytes of the connection's window that this stream has used and not given back."""
         self.send_window = send_window
-        """It is negative if the client's settings have taken back what was used."""
+        """Bytes that the stream may still send. Negative if the client's settings have taken back
+        what was used.
+        """
         self.unsent: deque[bytes | memoryview] | None = None
         self.unsent_bytes = 0
