@@ -15,7 +15,7 @@ class Diagnosis(Protocol):
 
     @property
     def cause(self) -> str:
-        """Its name, as in `Explanation.cause`."""
+        """The name of the cause, as in `Explanation.cause`."""
 
     @property
     def problem(self) -> str:
@@ -32,7 +32,8 @@ class RaftudpError(Exception):
     finding: Diagnosis | None = None
     """What is wrong with the cluster, if that is the reason. The text ends with its advice."""
     outcome = ""
-    """With a finding: the beginning of the text, which says what happened to the request."""
+    """The beginning of the text, which says what happened to the request, if there is a `finding`.
+    """
     setting: tuple[str, str] | None = None
     """If the error is about one setting: its name, such as `data_directory`, and the problem."""
     is_overload = False
@@ -172,7 +173,7 @@ class Compacted(NotDone):
     """The replicas no longer have the keys of this revision. Read a later one."""
 
     revision = 0
-    """For a watch: the first revision at which it can start."""
+    """The first revision at which a watch can start, if a watch has raised the error."""
 
 
 class FutureRevision(NotDone):

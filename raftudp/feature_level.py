@@ -14,7 +14,7 @@ from __future__ import annotations
 from typing import Final
 
 FLOOR: Final = 9
-"""The highest level of the previous release. A leader raises its log to it."""
+"""The highest level of the previous release. A leader raises its log to this level."""
 SERVING_LEVEL: Final = 6
 """From this level on, a log has today's revisions and limits, and a replica serves clients. It does
 not rise with the floor: a leader of the previous release may keep its log below that.
@@ -22,14 +22,18 @@ not rise with the floor: a leader of the previous release may keep its log below
 BACKUP_LEVEL: Final = 6
 """The highest level that a backup names. Later levels have added nothing that a backup needs."""
 RESTORES: Final = 7
-"""The commands of `core.store.restores`."""
+"""The level that adds the commands of `core.store.restores`."""
 KEPT_LEASES: Final = 8
-"""A restore can keep the living leases with their keys, and the keys of some prefixes."""
+"""The level from which a restore can keep the living leases with their keys, and the keys of some
+prefixes.
+"""
 COUNTERS: Final = 9
-"""The command `Increment`. It never raises the level, because the client can do without it."""
+"""The level that adds `Increment`. That command never raises the level, because the client can do
+without it.
+"""
 LASTING_TIMES: Final = 10
-"""Long times to live outlast a leader, and the time of a counter belongs to its key. No command of
-a client needs this level.
+"""The level from which long times to live outlast a leader, and the time of a counter belongs to
+its key. No command of a client needs this level.
 """
 LEVEL_SUPPORTED: Final = LASTING_TIMES
 """The highest level that this version can read."""

@@ -14,162 +14,195 @@ MIB = 1024 * KIB
 KEY_BYTES_MAXIMUM = 4 * KIB
 VALUE_BYTES_MAXIMUM = 1_536 * KIB
 COMMAND_BYTES_MAXIMUM = 8 * KEY_BYTES_MAXIMUM + 2 * VALUE_BYTES_MAXIMUM
-"""A transaction can compare and replace the largest value, and name its key several times."""
+"""The maximum size of an encoded command. A transaction can compare and replace the largest value,
+and name its key several times.
+"""
 RESERVED_PREFIX = b"raftudp/"
-"""The keys of raftudp itself. etcd's clients can't see or change them."""
+"""The prefix of the keys of raftudp itself. etcd's clients can't see or change them."""
 LOCK_PREFIX = RESERVED_PREFIX + b"lock/"
 SYSTEM_PREFIX = RESERVED_PREFIX + b"system/"
-"""The keys of the system, such as records of tokens. The application key can't reach them."""
+"""The prefix of the keys of the system, such as records of tokens. The application key can't reach
+them.
+"""
 
 # Files and texts that a user gives.
 KEY_FILE_BYTES_MAXIMUM = 64 * KIB
-"""Two keys, with comments."""
+"""The maximum size of a key file or token file. It has room for two keys, with comments."""
 MARKER_BYTES_MAXIMUM = 1 * MIB
-"""A marker file. With the largest membership it has about 50 KiB."""
+"""The maximum size of a marker file. With the largest membership it has about 50 KiB."""
 
 TIMEOUT_OPTION_S_MAXIMUM = 3600.0
-"""The option `--timeout` of the commands."""
+"""The highest value of the commands' option `--timeout`, in seconds."""
 IMPORT_BYTES_MAXIMUM = 16 * 1024 * MIB
-"""A file for the shell's `import`, which keeps its keys in a temporary file before it writes."""
+"""The maximum size of a file for the shell's `import`, which keeps its keys in a temporary file
+before it writes.
+"""
 IMPORT_ENTRY_CHARACTERS_MAXIMUM = 10 * MIB
-"""One key with its value in that file. The largest value has 9 MiB if each byte is `\\u0000`."""
+"""The maximum length of one key with its value in a file for `import`. The largest value has 9 MiB
+if each byte is `\\u0000`.
+"""
 LINE_CHARACTERS_MAXIMUM = 16 * MIB
-"""A line of commands or of a log. The largest value with an escape sequence for each byte has
-6 MiB, and a command can have two.
+"""The maximum length of a line of commands or of a log. The largest value with an escape sequence
+for each byte has 6 MiB, and a command can have two.
 """
 LOG_BYTES_MAXIMUM = 1_024 * MIB
-"""A log that `raftudp timeline` reads, decompressed: about four million lines."""
+"""The maximum size of a log that `raftudp timeline` reads, decompressed: about four million lines.
+"""
 MERGED_LINES_MAXIMUM = 250_000
-"""Lines that `raftudp logs` holds back to sort them. They must fit into the pod for the shell."""
+"""The maximum number of lines that `raftudp logs` holds back to sort them. They must fit into the
+pod for the shell.
+"""
 PAGE_EVENTS_MAXIMUM = 1_000
-"""Events that a gateway keeps for its live page, without commits."""
+"""The maximum number of events that a gateway keeps for its live page, without commits."""
 PAGE_COMMITS_MAXIMUM = 100
 """Like `PAGE_EVENTS_MAXIMUM`, for the commits of each server."""
 
 # Names and numbers.
 NAME_BYTES_MAXIMUM = 63
-"""A replica's name. It fits into a DNS label (RFC 1035, section 2.3.4)."""
+"""The maximum size of a replica's name. It fits into a DNS label (RFC 1035, section 2.3.4)."""
 ADDRESS_BYTES_MAXIMUM = 260
-"""A `host:port`: a DNS name of 253 characters, a colon, five digits, and brackets around an IPv6
-address.
+"""The maximum size of a `host:port`: a DNS name of 253 characters, a colon, five digits, and
+brackets around an IPv6 address.
 """
 CLIENT_ID_BYTES_SHOWN = 4
 """Request IDs in errors and logs begin with this many bytes of the client ID."""
 IDENTIFIER_BYTES = 16
-"""IDs of instances, clusters, epochs, processes and clients, and challenges. They are random, so
-they never repeat.
+"""The size of the IDs of instances, clusters, epochs, processes and clients, and of challenges.
+They are random, so they never repeat.
 """
 INTEGER_MAXIMUM = 2**63 - 1
-"""Terms, indexes, rounds, counters."""
+"""The highest value of a term, index, round or counter."""
 MEMBERS_MAXIMUM = 64
 """The largest membership that is accepted."""
 STATUS_TEXT_BYTES_MAXIMUM = 64
-"""A role, state or version in a status."""
+"""The maximum size of a role, state or version in a status."""
 HEARD_MAXIMUM = 8
-"""The servers in a diagnosis."""
+"""The maximum number of servers in a diagnosis."""
 FIGURES_MAXIMUM = 22
-"""The measured values in a diagnosis. Together with the servers they fit into one datagram."""
+"""The maximum number of measured values in a diagnosis. Together with the servers they fit into one
+datagram.
+"""
 VOTERS_MAXIMUM = 7
 """A leader adds members up to this number."""
 LEARNERS_MAXIMUM = 16
-"""Servers that get the log without being members."""
+"""The maximum number of servers that get the log without being members."""
 DISMISSED_MAXIMUM = 8
-"""Names of removed members in a membership. Beyond the limit, the oldest one is dropped."""
+"""The maximum number of names of removed members in a membership. Beyond the limit, the oldest one
+is dropped.
+"""
 
 # Datagrams.
 DATAGRAM_BYTES_MINIMUM = 1_200
-"""The payload until a path is measured. Nearly every path carries it (RFC 9000, section 14)."""
+"""The size of the UDP payload until a path is measured. Nearly every path carries it (RFC 9000,
+section 14).
+"""
 DATAGRAM_BYTES_LOOPBACK = 60_000
-"""No path gets more by default. Only loopback carries so much."""
+"""The default limit of the UDP payload on any path. Only loopback carries so much."""
 LARGE_DATAGRAM_BYTES = 600
-"""Only longer datagrams are a reason to measure their path."""
+"""The size above which a datagram is a reason to measure its path."""
 PATHS_MAXIMUM = 4_096
-"""The receivers whose size of datagrams is remembered."""
+"""The maximum number of receivers whose size of datagrams is remembered."""
 DATAGRAM_BYTES_MAXIMUM = 65_000
 ENVELOPE_BYTES_MAXIMUM = 256
-"""Header and authentication tag, with two names of the maximum length."""
+"""The room for a datagram's header and authentication tag, with two names of the maximum length."""
 BODY_BYTES_MINIMUM = DATAGRAM_BYTES_MINIMUM - ENVELOPE_BYTES_MAXIMUM
-"""The encoded message that every path carries."""
+"""The size of the largest encoded message that every path carries."""
 APPEND_ENTRIES_OVERHEAD_BYTES = 72
-"""The fields of AppendEntries beside its entries."""
+"""The room for the fields of AppendEntries beside its entries."""
 ENTRY_OVERHEAD_BYTES = 16
-"""The fields of one entry beside its data."""
+"""The room for the fields of one entry beside its data."""
 ENTRIES_PER_MESSAGE_MAXIMUM = 4_096
 ENTRY_PIECE_OVERHEAD_BYTES = 72
-"""The fields of EntryPiece beside its data."""
+"""The room for the fields of EntryPiece beside its data."""
 ENTRY_PIECES_MAXIMUM = 16_384
-"""The pieces of one entry."""
+"""The maximum number of pieces of one entry."""
 ENTRY_RUNS_MAXIMUM = 32
-"""The runs of pieces that one EntryPiecesReceived lists."""
+"""The maximum number of runs of pieces that one EntryPiecesReceived lists."""
 PART_BYTES_OVERHEAD = 26
-"""The fields of Part beside its data."""
+"""The room for the fields of Part beside its data."""
 MESSAGE_BYTES_MAXIMUM = COMMAND_BYTES_MAXIMUM + 8 * KIB
-"""A client message that is sent in parts."""
+"""The maximum size of a client message that is sent in parts."""
 PARTS_MAXIMUM = -(-MESSAGE_BYTES_MAXIMUM // 880)
-"""Versions up to 0.4 send parts of 880 bytes. Later ones send larger parts."""
+"""The maximum number of parts of one message. Versions up to 0.4 send parts of 880 bytes. Later
+ones send larger parts.
+"""
 TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM = 64
 PARTS_MISSING_MAXIMUM = 64
-"""The missing parts that one acknowledgement lists."""
+"""The maximum number of missing parts that one acknowledgement lists."""
 GSO_DATAGRAMS_MAXIMUM = 64
-"""Datagrams that one system call sends to one peer (`UDP_MAX_SEGMENTS` in Linux)."""
+"""The maximum number of datagrams that one system call sends to one peer (`UDP_MAX_SEGMENTS` in
+Linux).
+"""
 GSO_BYTES_MAXIMUM = 65_000
 
 # The log, and snapshots.
 LOG_ENTRIES_KEPT = 25_000
-"""Applied entries that the log keeps for followers that are behind. When there are twice as many,
-the log is compacted.
+"""The number of applied entries that the log keeps for followers that are behind. When there are
+twice as many, the log is compacted.
 """
 LOG_BYTES_KEPT = 16 * MIB
 SNAPSHOT_PIECE_OVERHEAD_BYTES = 64
-"""The fields of InstallSnapshot beside its data."""
+"""The room for the fields of InstallSnapshot beside its data."""
 SNAPSHOT_PIECE_BYTES_MAXIMUM = 32 * KIB
-"""The data of one piece. It is less if the path allows only less."""
+"""The maximum size of the data in one piece of a snapshot. A path may allow less."""
 SNAPSHOT_PIECES_AHEAD_MAXIMUM = 16_384
 """The most pieces of a snapshot that a follower keeps after a missing one."""
 SNAPSHOT_PIECES_AHEAD_MINIMUM = 1_024
-"""It keeps so many, however large they are."""
+"""The number of pieces that a follower keeps after a missing one, however large they are."""
 SNAPSHOT_RUNS_MAXIMUM = 64
-"""The runs of pieces that one report lists."""
+"""The maximum number of runs of pieces that one PiecesReceived lists."""
 SNAPSHOTS_PER_PROCESS_BITS = 24
 """The low bits of a snapshot's number, which count the snapshots of a process. The high bits are
 the term.
 """
 SNAPSHOT_PIECES_MAXIMUM = 2**32
 SNAPSHOT_SLICE_BYTES = 64 * KIB
-"""Keys and values in one record of a snapshot. A single larger one is a record by itself."""
+"""The maximum size of the keys and values in one record of a snapshot. A single larger one is a
+record by itself.
+"""
 SNAPSHOT_SLICE_RESULTS = 1_024
-"""Sessions and results in one record of a snapshot. The last session may exceed the limit."""
+"""The number of sessions and results in one record of a snapshot. The last session may exceed the
+limit.
+"""
 SNAPSHOT_RECORD_BYTES_MAXIMUM = COMMAND_BYTES_MAXIMUM + 1 * KIB
-"""One encoded record. The largest one has the parts of a large command."""
+"""The maximum size of one encoded record of a snapshot. The largest one has the parts of a large
+command.
+"""
 SNAPSHOT_BLOCK_BYTES = 128 * KIB
 """A snapshot is read from a file in blocks of this size."""
 RESTORE_NAME_BYTES_MAXIMUM = 256
-"""The name of the file that is being restored."""
+"""The maximum size of the name of the file that is being restored."""
 RESTORE_KEPT_PREFIXES_MAXIMUM = 256
-"""The prefixes that a restore leaves as they are."""
+"""The maximum number of prefixes that a restore leaves as they are."""
 RESTORE_KEPT_BYTES_MAXIMUM = 64 * KIB
-"""Their total size. They are in one record of a snapshot."""
+"""The maximum total size of the prefixes that a restore keeps. They are in one record of a
+snapshot.
+"""
 RESTORE_BLOCK_RECORDS_MAXIMUM = 8_192
-"""The keys and leases in one block of a restore. A replica decodes a block in one step."""
+"""The maximum number of keys and leases in one block of a restore. A replica decodes a block in one
+step.
+"""
 RESTORE_REVOKED_BYTES_MAXIMUM = 1 * MIB
-"""The keys of the tokens that are revoked during one restore: about 30,000. They are one record of
-a snapshot.
+"""The maximum total size of the keys of the tokens that are revoked during one restore: about
+30,000 keys. They are one record of a snapshot.
 """
 RESTORE_BLOCK_SLICES_MAXIMUM = 256
 
 # The data directory.
 SECTOR_BYTES = 512
-"""A disk writes a sector completely or not at all."""
+"""The size of a sector, which a disk writes completely or not at all."""
 SEGMENT_BYTES = 16 * MIB
-"""A segment of the log. A single batch may be larger."""
+"""The size of a segment file of the log. A single batch may be larger."""
 SEGMENT_NUMBER_MAXIMUM = 10**12 - 1
 DISK_RECORD_BYTES_MAXIMUM = 4 * MIB
-"""The payload of one record of the log."""
+"""The maximum size of the payload of one record of the log."""
 DISK_ENTRIES_PER_RECORD = 2_048
 BATCH_BYTES_MAXIMUM = 4 * MIB
 """The size of one disk write. The records of a single step may be larger."""
 LARGE_BATCH_BYTES = 64 * KIB
-"""After a segment with batches of this size on average, the next one's zeros are not written."""
+"""The average size of a segment's batches from which the next segment is not filled with zeros in
+advance.
+"""
 WRITTEN_AT_ONCE_BYTES_MAXIMUM = 256 * KIB
 """The event loop writes and syncs up to this size itself if the disk is fast. Larger writes go to
 the writer thread.
@@ -191,31 +224,41 @@ SNAPSHOT_LOG_BYTES = 48 * MIB
 latest snapshot. The entries after a snapshot are applied again after a restart.
 """
 DISK_ENTRY_COST_BYTES = 100
-"""Added to each entry's size for this limit, because small entries also take time to apply."""
+"""The bytes added to each entry's size for `SNAPSHOT_LOG_BYTES`, because small entries also take
+time to apply.
+"""
 SNAPSHOT_LOG_WORK = 300_000
-"""A snapshot is also due after so much work (`core.store.work`) for commands that run in Python. A
-restart needs about a second for it, however few bytes the commands have.
+"""The units of work (`core.store.work`) for commands that run in Python after which a snapshot is
+due. A restart needs about a second for it, however few bytes the commands have.
 """
 SNAPSHOT_BYTES_PER_LOG_WORK = 16
-"""A large snapshot raises that limit, so that saving it costs little beside the commands."""
+"""The bytes of the latest snapshot that allow one unit of work before the next is due. A large
+snapshot thus raises `SNAPSHOT_LOG_WORK`, so that saving it costs little beside the commands.
+"""
 SET_ASIDE_MAXIMUM = 3
-"""Folders with files that were set aside. Beyond the limit, the oldest one is deleted first."""
+"""The maximum number of folders with files that were set aside. Beyond the limit, the oldest one is
+deleted first.
+"""
 
 # Backups.
 BACKUP_BLOCK_BYTES = 256 * KIB
-"""The data that a client fetches with one request."""
+"""The size of the block of a backup that a client fetches with one request."""
 BACKUP_BLOCKS_AHEAD = 64
 """The most blocks that a client asks for beyond the first one that it lacks."""
 BACKUP_INPUT_BYTES_MAXIMUM = 64 * 1_024 * MIB
-"""A backup from a pipe. It is copied, because it is read several times."""
+"""The maximum size of a backup from a pipe. It is copied, because it is read several times."""
 BACKUP_COPY_MEMORY_BYTES = 16 * MIB
 """A temporary copy of a backup is in memory up to this size, and beyond that in a file."""
 ETCD_RECORD_BYTES_MAXIMUM = 64 * MIB
-"""One record in a snapshot of etcd. An old one may be larger than any value that is restored."""
+"""The maximum size of one record in a snapshot of etcd. An old one may be larger than any value
+that is restored.
+"""
 ETCD_REVISION_MAXIMUM = 2**51
-"""The revision of such a snapshot. There must be room for later ones."""
+"""The highest revision that a snapshot of etcd may have. There must be room for later ones."""
 ETCD_INDEX_CACHE_BYTES = 16 * MIB
-"""The index of its keys is in memory up to this size, and beyond that in a temporary file."""
+"""The memory for the index of the keys in a snapshot of etcd. A larger index is in a temporary
+file.
+"""
 BACKUP_TIMEOUT_US = 30_000_000
 """How long a replica keeps a backup after the client's latest request."""
 
@@ -224,24 +267,26 @@ LOG_ENTRIES_MAXIMUM = 64
 SUMMARY_CHARACTERS = 60
 """The maximum length of the text that says what a log entry does."""
 SUMMARY_DECODED_BYTES = 256
-"""A larger command is not decoded for its summary: that would delay other requests."""
+"""The maximum size of a command that is decoded for its summary. Decoding a larger one would delay
+other requests.
+"""
 EVENTS_MAXIMUM = 32
 EVENT_DETAIL_CHARACTERS = 100
 EVENT_DETAIL_BYTES_MAXIMUM = 4 * EVENT_DETAIL_CHARACTERS
-"""As UTF-8."""
+"""The maximum size of an event's detail in UTF-8."""
 
 # Digests, with which a client compares the replicas.
 DIGEST_BYTES = 32
-"""SHA-256."""
+"""The size of a SHA-256 digest."""
 DIGESTS_MAXIMUM = 8
-"""Indexes at which clients wait for a digest, or have one."""
+"""The maximum number of log indexes at which clients wait for a digest, or have one."""
 DIGEST_TIMEOUT_US = 10_000_000
-"""A replica keeps a digest for so long after a client asked last."""
+"""How long a replica keeps a digest after a client last asked for it."""
 
 # Kubernetes.
 KUBERNETES_ANSWER_BYTES_MAXIMUM = 4 * MIB
-"""An object in an answer of the API server. etcd stores up to 1.5 MiB, and escapes in JSON may
-double that.
+"""The maximum size of an object in an answer of the API server. etcd stores up to 1.5 MiB, and
+escapes in JSON may double that.
 """
 
 # Decoding.
@@ -256,15 +301,21 @@ STEP_WORK_MAXIMUM = 15_456
 PROMPT_WORK_MAXIMUM = 106
 """The largest request that is taken in even if no budget is left: a renewal of 90 leases."""
 SMALL_WORK = 256
-"""A request with no more work does not wait behind longer ones."""
+"""The most work that a short request may take. Short requests do not wait behind longer ones."""
 UNAPPLIED_SHARES_MAXIMUM = 4
-"""Long commands wait outside the log while it has so many shares of their work to apply."""
+"""The unapplied work of long commands in the log, in shares, at which further ones wait outside the
+log.
+"""
 WAITING_WORK_MAXIMUM = 32 * ITERATION_SHARE_WORK
-"""Writes that wait for their turn. A replica needs about half a second for them."""
+"""The maximum total work of the writes that wait for their turn. A replica needs about half a
+second for them.
+"""
 WAITING_PER_CALLER_DIVISOR = 4
 """One caller can take a quarter of the room for requests that wait."""
 REPEATED_WITHIN_US = 2_500_000
-"""Clients repeat a late request after at most half of this. After this time, it is dropped."""
+"""The time after which a waiting request is dropped unless its client has repeated it. Clients
+repeat a late request after at most half of this time.
+"""
 
 # Replicas.
 DATAGRAMS_PER_WAKEUP = 256
@@ -276,30 +327,40 @@ for ten, because some are divided among several kinds of work. Each of four can 
 step, and to take in a transaction counts as three.
 """
 IN_FLIGHT_BYTES_MAXIMUM = 16 * MIB
-"""What was sent to one receiver and is not acknowledged yet: 1 Gbit/s for 134 ms."""
+"""The most bytes that are sent to one receiver and not acknowledged yet: 1 Gbit/s for 134 ms."""
 REORDER_BYTES_MAXIMUM = IN_FLIGHT_BYTES_MAXIMUM
-"""Entries, or pieces of a snapshot, that a follower keeps after a missing one."""
+"""The maximum total size of the entries, or pieces of a snapshot, that a follower keeps after a
+missing one.
+"""
 UNCOMMITTED_BYTES_MAXIMUM = 64 * MIB
-"""Commands that a leader has appended and not committed yet. More are refused as overload."""
+"""The maximum total size of the commands that a leader has appended and not committed yet. More are
+refused as overload.
+"""
 COMMITTED_PER_STEP_MAXIMUM = 4_608
-"""Entries that the core hands out in one step. After a restart, a whole log may be committed at
-once. The largest command has fewer entries.
+"""The maximum number of committed entries that the core hands out in one step. After a restart, a
+whole log may be committed at once. The largest command has fewer entries.
 """
 SMALL_WRITE_PARTS_MAXIMUM = 16
-"""A transaction with more comparisons and steps is not admitted and applied in a batch."""
+"""The maximum number of comparisons and steps in a transaction that is admitted and applied in a
+batch.
+"""
 PENDING_WRITES_MAXIMUM = 65_536
-"""Writes that were proposed and not applied yet. More are refused as overload."""
+"""The maximum number of writes that were proposed and not applied yet. More are refused as
+overload.
+"""
 PENDING_READS_MAXIMUM = 65_536
 TRANSFERS_MAXIMUM = 8_192
-"""Client messages that are sent or received in parts at the same time, in each direction."""
+"""The maximum number of client messages that are sent or received in parts at the same time, in
+each direction.
+"""
 TRANSFER_BYTES_MAXIMUM = 128 * MIB
 TRANSFER_BYTES_PER_PEER_MAXIMUM = 32 * MIB
-"""Such messages for or from one process."""
+"""The maximum total size of the messages that travel in parts to or from one process."""
 TRANSFER_SILENCE_US = 5_000_000
-"""Sender and receiver give up such a message after this time without progress."""
+"""The time without progress after which sender and receiver give up a message sent in parts."""
 SENDING_PROCESSES_MAXIMUM = 16_384
-"""Senders whose keys and replay windows are stored. Beyond the limit, the one that was silent for
-longest is dropped.
+"""The maximum number of senders whose keys and replay windows are stored. Beyond the limit, the one
+that was silent for longest is dropped.
 """
 REPLAY_WINDOW_BITS = 4_096
 CHALLENGES_MAXIMUM = 1_024
@@ -313,76 +374,96 @@ KEY_MEMORY_BYTES = 160
 for the data limit.
 """
 SESSIONS_MAXIMUM = 10_000
-"""Sessions that the store keeps. Beyond the limit, the one that was unused for longest, in the
-order of the log, expires.
+"""The maximum number of sessions that the store keeps. Beyond the limit, the one that was unused
+for longest, in the order of the log, expires.
 """
 SESSION_OUTSTANDING_MAXIMUM = 1_024
-"""Results that are kept for one session, for writes that may still be repeated."""
+"""The maximum number of results that are kept for one session, for writes that may still be
+repeated.
+"""
 SESSION_RESULTS_MAXIMUM = 1_048_576
-"""Results that are kept for all sessions together. Beyond the limit, the session that was unused
-for longest expires.
+"""The maximum number of results that are kept for all sessions together. Beyond the limit, the
+session that was unused for longest expires.
 """
 TRANSACTION_KEYS_MAXIMUM = 4_096
-"""Expectations and changes of one transaction. It is decoded in one step."""
+"""The maximum number of expectations and changes of one transaction. It is decoded in one step."""
 TRANSACTION_DEPTH_MAXIMUM = 32
-"""etcd's transactions can be nested."""
+"""The maximum depth to which etcd's transactions can be nested."""
 COMPARED_KEYS_MAXIMUM = 65_536
-"""All comparisons of one of etcd's transactions together may look at so many keys."""
+"""The maximum number of keys that all comparisons of one of etcd's transactions may look at."""
 COMPARED_KEY_BYTES = 16 * KIB
-"""A large value counts as one more key for each of these."""
+"""The number of bytes of a value that count as one more key for `COMPARED_KEYS_MAXIMUM`."""
 KEPT_VALUES_BYTES_MAXIMUM = 16 * MIB
-"""The values that the writes of such a transaction may keep (`ignore_value`). Each is copied."""
+"""The maximum total size of the values that the writes of one of etcd's transactions may keep
+(`ignore_value`). Each is copied.
+"""
 SINGLY_DELETED_KEYS_MAXIMUM = 1_024
-"""A range with more keys is deleted by whole blocks."""
+"""The most keys of a range that are deleted one by one. A larger range is deleted by whole blocks.
+"""
 RECEIPT_NUMBERS_KEPT = 65_536
 """Receipts of the latest commands are kept for at least this many commands and steps."""
 REVISION_MINIMUM_MAXIMUM = 2**52
-"""A revision that a command can demand. Later ones must stay below 2^53, for JSON."""
+"""The highest revision that a command can demand. Later ones must stay below 2^53, for JSON."""
 ADVANCES_KEPT = 64
-"""The store remembers so many advances of the revisions, for watches and repeated writes."""
+"""The number of advances of the revisions that the store keeps, for watches and repeated writes."""
 LEASE_ID_BYTES = 8
 LEASE_TTL_MS_MAXIMUM = 9_000_000_000_000
-"""As in etcd."""
+"""The longest time to live of a lease, as in etcd."""
 MACHINE_NAME_BYTES_MAXIMUM = 64
-"""The name of a user's own state machine, which is that of its class."""
+"""The maximum size of the name of a user's own state machine, which is that of its class."""
 MACHINE_VERSION_MAXIMUM = 2**31 - 1
 MACHINE_COMPARED_BYTES_MAXIMUM = 1 * MIB
-"""Replicas compare the state of such a machine only up to this size, and the results always."""
+"""Replicas compare the state of a user's own state machine only up to this size, and the results
+always.
+"""
 COUNTER_MAXIMUM = 10**18 - 1
-"""An `Increment` handles the numbers from minus this to this. A receipt has room for them all."""
+"""The largest absolute value that an `Increment` handles. A receipt has room for the whole range.
+"""
 CALL_BYTES_MAXIMUM = 1 * MIB
-"""A command or a query for a user's own state machine."""
+"""The maximum size of a command or a query for a user's own state machine."""
 CALL_RESULT_BYTES_MAXIMUM = 64 * KIB
-"""What `apply` of such a machine may return. It is kept, in case the client repeats the command."""
+"""The maximum size of a result of `apply` in a user's own state machine. It is kept, in case the
+client repeats the command.
+"""
 QUERY_RESULT_BYTES_MAXIMUM = 1 * MIB
-"""What `read` may return. It is not kept."""
+"""The maximum size of a result of `read` in a user's own state machine. It is not kept."""
 CALL_RESULT_OVERHEAD_BYTES = 128
-"""Memory for each result that is kept, beside its bytes."""
+"""The memory that each kept result of `apply` takes beside its bytes."""
 CALL_RESULTS_BYTES_MAXIMUM = 80 * MIB
-"""All results that are kept. Beyond it the session unused for longest expires."""
+"""The maximum memory of all kept results of `apply`. Beyond it the session unused for longest
+expires.
+"""
 TTL_MS_MINIMUM = 1_000
-"""A client renews a lease three times in that time, and a leader may have failed meanwhile."""
+"""The shortest time to live of a key or lease. A client renews a lease three times in that time,
+and a leader may have failed meanwhile.
+"""
 TTL_MS_MAXIMUM = 366 * 24 * 3_600_000
-"""The time to live of a key: at most a year."""
+"""The longest time to live of a key: a year."""
 TOKEN_MINIMUM_MAXIMUM = 2**62
-"""A fencing token that a client can demand. There must be room for later ones."""
+"""The highest fencing token that a client can demand. There must be room for later ones."""
 OWNER_BYTES_MAXIMUM = 256
-"""The text that says who holds a lock."""
+"""The maximum size of the text that says who holds a lock."""
 TOKEN_BYTES_MAXIMUM = 20
-"""A fencing token and a space, in front of a value."""
+"""The maximum size of a fencing token and a space, in front of a value."""
 COMMANDS_PER_REQUEST_MAXIMUM = 1_024
 LIST_ITEMS_MAXIMUM = 1_000
 LONG_CALLS_AT_A_TIME = 8
-"""A client runs so many long reads of each kind, and so many long writes. Others wait in it."""
+"""The number of long reads of each kind, and of long writes, that a client runs at the same time.
+Further ones wait in the client.
+"""
 SHORT_READ_KEYS = 128
-"""A read of no more keys never waits for long ones."""
+"""The most keys in a short read. Short reads never wait for long ones."""
 LIST_BYTES_MAXIMUM = 1 * MIB
-"""Keys and values in one page. A page has at least one item."""
+"""The maximum size of the keys and values in one page. A page has at least one item."""
 LONG_PAGE_BYTES = 16 * MIB
 LONG_PAGE_ITEMS = 100_000
-"""What exports and restores read at a time. The pause before the next page then matters little."""
+"""The bytes and the number of keys that exports and restores read at a time. The pause before the
+next page then matters little.
+"""
 LIST_PAGES_BYTES_MAXIMUM = 32 * MIB
-"""Keys and values in all pages that a replica sends for one request, without the last one."""
+"""The maximum size of the keys and values in all pages that a replica sends for one request,
+without the last one.
+"""
 
 # Watches.
 HISTORY_BYTES_DEFAULT_MINIMUM = 80 * MIB
@@ -390,124 +471,160 @@ HISTORY_BYTES_DEFAULT_MINIMUM = 80 * MIB
 HISTORY_BLOCK_CHANGES = 4_096
 """Changes are indexed and dropped in blocks of at most this length."""
 HISTORY_BLOCK_BYTES = 2 * MIB
-"""A block also ends when it has reached this size."""
+"""The size at which a block of the history ends, even if it has room for more changes."""
 WATCHES_MAXIMUM = 10_000
-"""Watches that wait for changes at one replica. More are refused, and their clients ask another
-replica.
+"""The maximum number of watches that wait for changes at one replica. More are refused, and their
+clients ask another replica.
 """
 WATCH_WAIT_MS_MAXIMUM = 10_000
 """How long a replica waits for a change before it answers that there was none."""
 WATCH_ANSWER_BYTES = 128 * KIB
-"""Keys and values in one answer. The changes of one revision are never separated, so there may be
-more.
+"""The size limit of the keys and values in one answer to a watch. The changes of one revision are
+never separated, so there may be more.
 """
 
 # The etcd gateway. It also has the limits of the HTTP gateway.
 ETCD_MESSAGE_BYTES_MAXIMUM = 2 * MIB
-"""As in etcd. A transaction may have `COMMAND_BYTES_MAXIMUM`."""
+"""The maximum size of a gRPC request, as in etcd. A transaction may have `COMMAND_BYTES_MAXIMUM`.
+"""
 ETCD_HEAD_BYTES_MAXIMUM = 16 * KIB
-"""The headers of a call; and its request, if it needs no token."""
+"""The maximum size of a call's headers, and of its request if the call needs no token."""
 ETCD_ANSWER_BYTES_MAXIMUM = 2_047 * MIB
-"""One answer. protobuf can't decode 2 GiB."""
+"""The maximum size of one answer. protobuf can't decode 2 GiB."""
 ETCD_OPERATIONS_MAXIMUM = 128
-"""In one list of a transaction, as in etcd."""
+"""The default limit for the number of operations in one list of a transaction, as in etcd."""
 ETCD_CALLS_MAXIMUM = 1_024
-"""Calls that run at the same time on one connection. Clients wait with further ones."""
+"""The maximum number of calls that run at the same time on one connection. Clients wait with
+further ones.
+"""
 ETCD_GATEWAY_CALLS_MAXIMUM = 8_192
-"""Running calls of all connections together, besides the first few of each. Further ones wait."""
+"""The maximum number of running calls of all connections together, besides the first few of each.
+Further ones wait.
+"""
 ETCD_WAITING_BYTES_MAXIMUM = 96 * MIB
-"""The memory of those calls for one token: enough for over 16,000 small ones. All tokens together
-get a third more. Further calls are refused.
+"""The maximum memory of the waiting calls of one token: enough for over 16,000 small ones. All
+tokens together get a third more. Further calls are refused.
 """
 ETCD_OPEN_CALLS_MAXIMUM = 36_864
-"""Running and waiting calls, and those whose caller has yet to send or to read."""
+"""The maximum number of open calls: running and waiting ones, and those whose caller has yet to
+send or to read.
+"""
 ETCD_UNCOUNTED_BYTES = 4 * KIB
 """An answer up to this size reserves no memory. The limits of calls count it."""
 ETCD_CONNECTION_BYTES = 256 * KIB
-"""A connection gets so much for small answers, and for events, whatever the others have taken."""
+"""The memory that each connection gets for small answers, and for events, whatever the others have
+taken.
+"""
 ETCD_EVENT_BYTES_MINIMUM = 16 * MIB
-"""The memory for unsent events, if that for answers is small."""
+"""The minimum memory for unsent events, even if the memory for answers is small."""
 ETCD_STREAMS_MAXIMUM = 16_384
-"""At one gateway, for each kind: watches, renewals, and waits for locks."""
+"""The maximum number of streams of each kind at one gateway: watches, renewals, and waits for
+locks.
+"""
 ETCD_GATEWAY_PREFIX = SYSTEM_PREFIX + b"etcd-servers/"
-"""The keys in which these gateways announce their addresses begin with this."""
+"""The prefix of the keys in which etcd gateways announce their addresses."""
 ETCD_WATCHES_MAXIMUM = 262_144
-"""At one gateway. One token gets half of them, unless it has a limit of its own."""
+"""The maximum number of watches at one etcd gateway. One token gets half of them, unless it has a
+limit of its own.
+"""
 
 # The HTTP gateway.
 HTTP_HEAD_BYTES_MAXIMUM = 2 * 3 * KEY_BYTES_MAXIMUM + 10 * KIB
-"""The URL and the headers of a request. A URL can have two keys, with `%XX` for each byte."""
+"""The maximum size of the URL and the headers of a request. A URL can have two keys, with `%XX` for
+each byte.
+"""
 HTTP_JSON_BYTES_MAXIMUM = 6 * MIB
-"""The largest command fits, as Base64."""
+"""The maximum size of a JSON request body. The largest command fits, as Base64."""
 HTTP_SMALL_BYTES = 64 * KIB
 HTTP_BUFFER_BYTES_MAXIMUM = 64 * MIB
-"""All bodies that are not small together; and the same for the contents of starting watches."""
+"""The memory for all request bodies above `HTTP_SMALL_BYTES` together. One token gets the same
+amount for the contents of starting watches.
+"""
 HTTP_DISCARDED_BYTES_MAXIMUM = 64 * MIB
 """How much of a refused request is read before its connection is reset."""
 HTTP_CONNECTIONS_MAXIMUM = 8_192
 HTTP_WATCHES_MAXIMUM = 4_096
-"""Each has a connection."""
+"""The maximum number of watches at one HTTP gateway. Each has a connection."""
 HTTP_TOKEN_WATCHES_MAXIMUM = 3_072
-"""For a token without a limit of its own."""
+"""The maximum number of watches for a token without a limit of its own."""
 HTTP_LOCK_WAITS_MAXIMUM = 1_536
 HTTP_TOKEN_LOCK_WAITS_MAXIMUM = 1_024
-"""For a token without a limit of its own."""
+"""The maximum number of waits for locks for a token without a limit of its own."""
 HTTP_LOCK_WAIT_S_MAXIMUM = 3_600
 HTTP_TRANSFER_TIMEOUT_S = 30
-"""For the head of a request, and for a caller that has stopped sending its body or reading."""
+"""The timeout for the head of a request, and for a caller that has stopped sending its body or
+reading.
+"""
 HTTP_PROGRESS_BYTES = 16 * KIB
-"""In that time, a request that holds memory or has no token must grow by so much."""
+"""The bytes by which a request must grow within `HTTP_TRANSFER_TIMEOUT_S`, if it holds memory or
+has no token.
+"""
 HTTP_IDLE_TIMEOUT_S = 75
-"""Longer than the 60 s of many proxies, so that they don't use a connection that is closing."""
+"""How long an idle connection stays open. That is longer than the 60 s of many proxies, so that
+they don't use a connection that is closing.
+"""
 TOKEN_RECORD_PREFIX = SYSTEM_PREFIX + b"tokens/"
-"""The keys of the records of tokens begin with this."""
+"""The prefix of the keys that hold the records of tokens."""
 ACCESS_PREFIX = SYSTEM_PREFIX + b"access/"
-"""These keys say which rights and logins have ended. A restore only adds to them."""
+"""The prefix of the keys that say which rights and logins have ended. A restore only adds to them.
+"""
 TOKEN_MARK_PREFIX = ACCESS_PREFIX + b"tokens/"
 USER_MARK_PREFIX = ACCESS_PREFIX + b"users/"
 LOGIN_RECORD_PREFIX = ACCESS_PREFIX + b"logins/"
 SIGN_OUTS_MAXIMUM = 256
-"""So many ended browser sessions of one name are stored. All sessions before these have ended."""
+"""The maximum number of ended browser sessions that are stored for one name. All sessions before
+these have ended.
+"""
 ALL_RIGHTS_REPORT_PREFIX = ETCD_GATEWAY_PREFIX + b"/all-rights/"
-"""A gateway that gives all rights to unknown certificates writes this key, with its host's name."""
+"""The prefix of the key that a gateway writes if it gives all rights to unknown certificates. The
+name of its host follows.
+"""
 RIGHTS_PREFIXES = (TOKEN_RECORD_PREFIX, ACCESS_PREFIX)
-"""Gateways read these keys before they renew a lease. So such reads are urgent."""
+"""The prefixes of the keys that decide a caller's rights. Gateways read these keys before they
+renew a lease. So such reads are urgent.
+"""
 CODE_PREFIX = SYSTEM_PREFIX + b"codes/"
-"""The keys of sign-in codes begin with this."""
+"""The prefix of the keys that hold sign-in codes."""
 REQUEST_RECORD_PREFIX = SYSTEM_PREFIX + b"requests/"
-"""The keys of the records of requests with an `Idempotency-Key` begin with this."""
+"""The prefix of the keys that hold the records of requests with an `Idempotency-Key`."""
 HTTP_REQUEST_RECORD_S = 600
-"""How long such a record is kept."""
+"""How long the record of a request with an `Idempotency-Key` is kept."""
 REVOCATION_LIST_BYTES_MAXIMUM = 32 * MIB
-"""The file of `--client-crl-file`. That is room for over half a million certificates."""
+"""The maximum size of the file of `--client-crl-file`. That is room for over half a million
+certificates.
+"""
 CERTIFICATE_REPORT_PREFIX = SYSTEM_PREFIX + b"certificates/"
-"""The keys in which gateways report refused files and certificates that expire begin with this."""
+"""The prefix of the keys in which gateways report refused files and certificates that expire."""
 CERTIFICATE_REPORT_S = 60
-"""How long such a report outlasts its gateway."""
+"""How long a report under `CERTIFICATE_REPORT_PREFIX` outlasts its gateway."""
 CERTIFICATE_REPORTS_MAXIMUM = 100
-"""How many of them `why` reads."""
+"""The maximum number of reports under `CERTIFICATE_REPORT_PREFIX` that `why` reads."""
 PROCESS_RECORD_PREFIXES = (
     CODE_PREFIX,
     REQUEST_RECORD_PREFIX,
     CERTIFICATE_REPORT_PREFIX,
     ETCD_GATEWAY_PREFIX,
 )
-"""Running gateways write these keys for themselves. A restore does not take them for data."""
+"""The prefixes of the keys that running gateways write for themselves. A restore does not take them
+for data.
+"""
 HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM = 255
 SYSTEM_RESERVE_BYTES = 2 * MIB
 """How far the keys of the system may exceed the limit of a full store."""
 HTTP_CODES_MAXIMUM = 100
-"""Unused sign-in codes of one token."""
+"""The maximum number of unused sign-in codes of one token."""
 TOKEN_PREFIXES_MAXIMUM = 64
 USERS_FILE_BYTES_MAXIMUM = 1 * MIB
-"""As large as a Secret of Kubernetes: about 5,000 users."""
+"""The maximum size of a users file. It is as large as a Secret of Kubernetes: about 5,000 users."""
 USER_NAME_BYTES_MAXIMUM = 256
-"""The common name of a certificate has up to 64 characters."""
+"""The maximum size of a user's name. The common name of a certificate has up to 64 characters."""
 PASSWORD_BYTES_MAXIMUM = 1 * KIB
 
 # The load generator.
 BENCHMARK_CLIENTS_MAXIMUM = 8_192
-"""Each client has a session. More clients would end the sessions of other users."""
+"""The maximum number of clients of a benchmark. Each client has a session. More clients would end
+the sessions of other users.
+"""
 BENCHMARK_OUTSTANDING_MAXIMUM = PENDING_WRITES_MAXIMUM
 BENCHMARK_LEVELS_MAXIMUM = 64
 BENCHMARK_SECONDS_MAXIMUM = 3_600

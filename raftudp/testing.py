@@ -96,12 +96,14 @@ def expect_run() -> _SharedCluster:
 
 
 def pytest_addoption() -> None:
-    """With `-p raftudp.testing`, this is the only hook that comes before `conftest.py`."""
+    """Prepare the shared cluster early. With `-p raftudp.testing`, this is the only hook that comes
+    before `conftest.py`.
+    """
     expect_run()
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """The shared cluster ends with this run."""
+    """Register the shared cluster, so that it ends with this run of pytest."""
     shared = config.stash[_SHARED] = expect_run()
     shared.is_configured = True
     config.add_cleanup(shared.stop)
@@ -110,7 +112,8 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """The shared cluster's variables stay set until a test runs without its fixtures.
+    """Set the shared cluster's environment variables if the test uses its fixtures. They stay set
+    until a test runs without these fixtures.
 
     A fixture would set them too late: those of a wider scope run first, and may create a client.
     """
@@ -158,7 +161,9 @@ def raftudp_client(raftudp_shared_cluster: LocalCluster) -> Client:
 
 @pytest.fixture(scope="session")
 def raftudp_cluster_source(pytestconfig: pytest.Config) -> Callable[[], LocalCluster]:
-    """For `raftudp_shared_cluster`: returns the emptied cluster, or a new one after a failure."""
+    """A function that gives `raftudp_shared_cluster` the emptied cluster, or a new one after a
+    failure.
+    """
     if _SHARED not in pytestconfig.stash:  # the fixtures were imported, and not the plugin
         pytest_configure(pytestconfig)
         pytestconfig.stash[_SHARED].is_collecting = False

@@ -7,7 +7,9 @@ from typing import Final
 from raftudp import native
 
 __version__ = "0.11.3"
-"""The build reads it here. `importlib.metadata` would slow down the start of each program."""
+"""The version of raftudp, which the build reads here. `importlib.metadata` would slow down the
+start of each program.
+"""
 
 VERSION_MESSAGE: Final = f"%(prog)s, version %(version)s (native module {native.describe()})"
 """What `--version` prints."""

@@ -9,9 +9,11 @@ from __future__ import annotations
 import time
 
 _MONOTONIC_CLOCK: int = getattr(time, "CLOCK_UPTIME_RAW", time.CLOCK_MONOTONIC)
-"""The clock of `time.monotonic`. On macOS it has the first name."""
+"""The clock of `time.monotonic`. On macOS that is CLOCK_UPTIME_RAW."""
 _BOOT_CLOCK: int = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
-"""On macOS, CLOCK_MONOTONIC continues during sleep; `time.monotonic` does not."""
+"""The clock that also runs while the machine is suspended. On macOS, CLOCK_MONOTONIC continues
+during sleep; `time.monotonic` does not.
+"""
 
 
 def monotonic_us() -> int:

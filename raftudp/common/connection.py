@@ -31,7 +31,7 @@ class ConnectionSettings(NamedTuple):
     """The servers of a cluster, and the paths of its files."""
 
     servers: str
-    """`HOST:PORT,...` or `NAME=HOST:PORT,...`"""
+    """The addresses of the servers: `HOST:PORT,...` or `NAME=HOST:PORT,...`."""
     key_file: str | None
     marker: str | None
 
@@ -41,7 +41,7 @@ class RunningUp(NamedTuple):
 
     connection: ConnectionSettings
     gateway_url: str = ""
-    """Empty if it has no gateway, or is of version 0.6.0 or older."""
+    """The URL of the gateway. Empty if the run has no gateway, or is of version 0.6.0 or older."""
     token_file: str = ""
 
 

@@ -16,7 +16,7 @@ class Histogram(NamedTuple):
     """The counts at one moment."""
 
     counts: tuple[int, ...]
-    """By bucket. Each count excludes the buckets before it."""
+    """The number of durations in each bucket. Each count excludes the buckets before it."""
     sum_us: int
 
 

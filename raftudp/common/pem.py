@@ -17,7 +17,7 @@ KEY_DETAILS: Final = (
     *("EC PARAMETERS", "DH PARAMETERS", "X9.42 DH PARAMETERS", "PUBLIC KEY", "RSA PUBLIC KEY"),
     *("CERTIFICATE REQUEST", "NEW CERTIFICATE REQUEST"),
 )
-"""Tools write these beside a key. They neither admit nor exclude anybody."""
+"""The labels of blocks that tools write beside a key. They neither admit nor exclude anybody."""
 REVOCATION_LIST: Final = "X509 CRL"
 
 _BLOCK: Final = re.compile(rb"-----BEGIN ([A-Z0-9. ]{1,40})-----([^-]*)-----END \1-----")
@@ -29,7 +29,9 @@ _REST_OF_BLOCK: Final = re.compile(
     rb"|^[ \t]*(?![0-9a-fA-F]+\b)[A-Za-z0-9+/]{64,}(?![A-Za-z0-9+/]|[._-]\w)",
     re.MULTILINE,
 )
-"""A part of a first or last line, or a line of Base64 that is no fingerprint or path."""
+"""Matches the remains of a damaged block: a part of a first or last line, or a line of Base64 that
+is no fingerprint or path.
+"""
 
 
 class PemError(ValueError):

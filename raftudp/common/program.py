@@ -19,9 +19,9 @@ from raftudp.errors import ConfigurationError
 from raftudp.limits import TIMEOUT_OPTION_S_MAXIMUM
 
 FAILED = 1
-"""Exit status."""
+"""The exit status of a command that has failed."""
 WRONG_SETTINGS = 2
-"""Exit status."""
+"""The exit status if a setting is missing or wrong."""
 EXAMPLE_WIDTH = 74
 """The width of an example in columns, without its indentation and backslash."""
 SETTINGS: Final = {"help_option_names": ["-h", "--help"]}
@@ -132,7 +132,7 @@ key_file_option = option(
 
 
 def timeout_option(default: float, help_text: str) -> Callable[[FC], FC]:
-    """How long to wait, in seconds."""
+    """The option `--timeout`: how long to wait, in seconds."""
     return option(
         "--timeout",
         default=default,

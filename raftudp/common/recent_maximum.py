@@ -13,7 +13,7 @@ class RecentMaximum:
     def __init__(self, now_us: int) -> None:
         self._window_us = now_us
         self._highest = self._previous = 0
-        """In this window, and in the previous one."""
+        """The highest value in the current window, and in the previous one."""
 
     def note(self, value: int, now_us: int) -> None:
         if now_us - self._window_us >= WINDOW_US:

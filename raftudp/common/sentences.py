@@ -12,7 +12,9 @@ def listed(names: Iterable[str], conjunction: str = "and") -> str:
 
 
 class Names(tuple[str, ...]):
-    """In a format, `{names}` lists them, and `{names:is|are}` is the form for one or several."""
+    """Names for a message. In a format, `{names}` lists them, and `{names:is|are}` is the form for
+    one or several.
+    """
 
     __slots__ = ()
 

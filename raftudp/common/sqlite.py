@@ -11,7 +11,9 @@ if TYPE_CHECKING:
     from sqlite3 import Connection
 
 _STATEMENT_ROWS: Final = 64
-"""SQLite before 3.32 allows 999 values in a statement."""
+"""The number of rows that one statement inserts. SQLite before 3.32 allows 999 values in a
+statement.
+"""
 NO_SQLITE: Final = (
     "this Python lacks the module sqlite3. Use the Python of your distribution, or install"
     " libsqlite3-dev and build Python again"
@@ -28,7 +30,7 @@ def has_sqlite() -> bool:
 
 
 def replace_rows(database: Connection, table: str, rows: Sequence[Sequence[object]]) -> None:
-    """Insert or replace rows, many in each statement, which costs much more than a row."""
+    """Insert or replace rows in batches, because a statement costs much more than a row."""
     if not rows:
         return
     start = f"REPLACE INTO {table} VALUES "  # noqa: S608  # the name is a constant

@@ -50,7 +50,7 @@ def surviving_lost_output() -> Iterator[None]:
 
 
 def _discard_output() -> None:
-    """The interpreter tries once more to write the rest."""
+    """Redirect standard output to /dev/null, because the interpreter flushes it again at exit."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), _OUTPUT)
 
 

@@ -97,9 +97,9 @@ def read_lines(stream: Chunks, encoding: str | None = None) -> Iterator[str | Un
         data += stream.read1(CHUNK_BYTES)
     decoder, encoding = _decoder_for(data, encoding)
     pieces: list[str] = []
-    """Of the line that is not complete."""
+    """The pieces of the line that is not complete yet."""
     characters = 0
-    """In these pieces."""
+    """The number of characters in `pieces`."""
     ended_with_return = False
     while True:
         text = decoder.decode(data, final=not data)
@@ -187,7 +187,7 @@ codecs.register_error(_ERRORS, _escape)
 
 
 def _decoder_for(start: bytes, encoding: str | None) -> tuple[codecs.IncrementalDecoder, str]:
-    """Choose by the byte-order mark, else by what the user names, else UTF-8."""
+    """Choose the decoder by the byte-order mark, else by what the user names, else UTF-8."""
     if start.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         encoding = "utf-16"
     elif encoding is None or start.startswith(codecs.BOM_UTF8):

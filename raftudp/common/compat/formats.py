@@ -13,7 +13,7 @@ from raftudp.feature_level import LASTING_TIMES, RESTORES
 from raftudp.limits import COMMAND_BYTES_MAXIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
 
 COMMAND_PART_BYTES_MAXIMUM: Final = ENTRY_DATA_BYTES_MAXIMUM
-"""The data of an entry `COMMAND_PART`, at any level."""
+"""The maximum size of the data of an entry `COMMAND_PART`, at any level."""
 
 
 class StateFormat(NamedTuple):
@@ -21,12 +21,12 @@ class StateFormat(NamedTuple):
 
     has_times_to_live: bool = True
     has_versions: bool = True
-    """Long records, leases, and the record of revisions."""
+    """Whether the state has long records, leases, and the record of revisions."""
     has_advances: bool = True
-    """Without them, that record has four numbers."""
+    """Whether the record of revisions lists the advances. Without them, it has four numbers."""
     has_restores: bool = True
     has_clock: bool = True
-    """The log's clock, and times to live with all their fields."""
+    """Whether the state has the log's clock, and times to live with all their fields."""
     key_bytes_maximum: int = KEY_BYTES_MAXIMUM
     value_bytes_maximum: int = VALUE_BYTES_MAXIMUM
     command_bytes_maximum: int = COMMAND_BYTES_MAXIMUM

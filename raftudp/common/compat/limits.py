@@ -20,9 +20,13 @@ KEY_BYTES_OLD = 1 * KIB
 VALUE_BYTES_OLD = 1 * MIB
 COMMAND_BYTES_OLD = KEY_BYTES_OLD + 2 * VALUE_BYTES_OLD + 128
 MESSAGE_BYTES_OLD = COMMAND_BYTES_OLD + 4 * KIB
-"""These four hold for clients up to version 0.5.0, and in a log below the feature level 6."""
+"""The size limits of keys, values, commands and messages for clients up to version 0.5.0, and in a
+log below the feature level 6.
+"""
 ENTRY_DATA_BYTES_MAXIMUM = 768
-"""Below the feature level 6, a larger command is several entries."""
+"""The maximum size of an entry's data below feature level 6. There, a larger command is several
+entries.
+"""
 
 assert LIST_BYTES_MAXIMUM + 32 * LIST_ITEMS_MAXIMUM <= MESSAGE_BYTES_OLD, "old clients read pages"
 assert max(CALL_BYTES_MAXIMUM, QUERY_RESULT_BYTES_MAXIMUM) + KIB <= COMMAND_BYTES_OLD

@@ -58,7 +58,9 @@ class MovedModules:
 
 
 def moved_class(module: str, name: str) -> object:
-    """For the `__getattr__` of a module that still exists, but has lost an exported class."""
+    """Import an exported class that has moved out of `module`. The old module's `__getattr__` calls
+    this function.
+    """
     if (home := MOVED_CLASSES.get(f"{module}.{name}")) is None:
         raise AttributeError(f"module {module!r} has no attribute {name!r}")
     return getattr(import_module(home), name)

@@ -8,8 +8,8 @@ from typing import Final
 
 PREVIOUS: Final = "0.10.0"
 RECENT_PROTOCOL: Final = 4
-"""The lowest protocol that no release before the previous one says. A replica that says a lower one
-is asked for its version.
+"""The lowest protocol number that only the previous release and later ones report. A replica that
+reports a lower one is asked for its version.
 """
 
 

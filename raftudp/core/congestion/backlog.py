@@ -30,7 +30,7 @@ class Backlog:
         self._amount += amount
 
     def allowed(self, now_s: float) -> int:
-        """How much may be unanswered now."""
+        """The amount that may be unanswered now, in the unit of `note_finished`."""
         while self._finished and self._finished[0][0] < now_s - SPAN_S:
             self._amount -= self._finished.popleft()[1]
         return min(self._minimum + self._amount, self._maximum)

@@ -14,7 +14,9 @@ from typing import Final
 from raftudp.core.congestion.path import NEVER, TIMER_US, Path, Sent
 
 OVERTAKEN_BY: Final = 3
-"""A datagram is lost when one has arrived that was sent so many datagrams later."""
+"""The reordering threshold: a datagram counts as lost once one arrives that was sent at least this
+number of datagrams later.
+"""
 _FIRST: Final = attrgetter("first")
 _SERIAL: Final = attrgetter("serial")
 
@@ -32,7 +34,9 @@ class _Run:
     def __init__(self, first: int, end: int, serial: int, is_repeated: bool, sent: Sent) -> None:
         self.first, self.end = first, end
         self.serial = serial
-        """Of the first one. All datagrams of a flight are counted in the order of sending."""
+        """The serial number of the run's first datagram. All datagrams of a flight are counted in
+        the order of sending.
+        """
         self.is_repeated = is_repeated
         self.sent = sent
 
@@ -64,11 +68,15 @@ class Flight:
         self._arrived_serial = 0
         """The highest serial number that is known to have arrived."""
         self.may_have_losses = False
-        """False if no datagram in flight was overtaken, so that `take_overtaken` has no work."""
+        """Whether a datagram in flight may have been overtaken. If not, `take_overtaken` has no
+        work.
+        """
         self._quiet_since_us = 0
         """The latest time when a datagram was sent or acknowledged, or a timeout passed."""
         self._probe_key, self._probe_serial = -1, 0
-        """The datagram that the latest timeout took, and its serial number before that."""
+        """The key of the datagram that the latest timeout chose to resend, and its original serial
+        number.
+        """
 
     def __bool__(self) -> bool:
         return bool(self._by_key)
@@ -82,8 +90,8 @@ class Flight:
         return (range(run.first, run.end) for run in self._in_order)
 
     def sent(self, keys: range, size_bytes: int, now_us: int, is_repeated: bool = False) -> None:
-        """Record a run of datagrams with this size together. None of their keys may be in flight.
-        `is_repeated`: they were sent before.
+        """Record a run of datagrams with a total of `size_bytes`. None of their keys may be in
+        flight. `is_repeated` marks a retransmission.
         """
         sent, by_key = self.path.sent(size_bytes, now_us), self._by_key
         run = _Run(keys.start, keys.stop, self._serial + 1, is_repeated, sent)
@@ -109,7 +117,8 @@ class Flight:
             count += run.end - run.first
             size_bytes += sent.size_bytes
             if run.first <= self._probe_key < run.end:
-                # Whichever copy it was, it has overtaken all that left before the first one.
+                # Whichever copy of the probe arrived, it overtook all that left before the first
+                # copy.
                 self._arrived_serial = max(self._arrived_serial, self._probe_serial)
             if not run.is_repeated:
                 measures_base |= sent.measures_base
@@ -191,7 +200,7 @@ class Flight:
         self._in_order.clear()
 
     def _take(self, keys: range) -> list[_Run]:
-        """Remove these keys. A run that has others too is divided."""
+        """Remove and return the runs with `keys`. A run that also has other keys is split."""
         if not keys:
             return []
         begin, end = self._divide_at(keys.start), self._divide_at(keys.stop)
@@ -205,7 +214,9 @@ class Flight:
         return runs
 
     def _divide_at(self, key: int) -> int:
-        """Returns the place of the first run that begins at this key or later."""
+        """Split the run that contains `key`. Returns the position in `_by_key` of the first run
+        that begins at `key` or later.
+        """
         place = bisect_left(self._by_key, key, key=_FIRST)
         if place and key < (run := self._by_key[place - 1]).end:
             sent = run.sent.split_off(

@@ -21,7 +21,7 @@ NEVER: Final = 2**62
 FIRST_WINDOW_DATAGRAMS: Final = 32
 SMALLEST_WINDOW_DATAGRAMS: Final = 3
 BURST_DATAGRAMS: Final = 10
-"""So many datagrams may leave at once after a pause (RFC 9002, section 7.7)."""
+"""The number of datagrams that may leave at once after a pause (RFC 9002, section 7.7)."""
 BURST_DATAGRAMS_CONGESTED: Final = 2
 """Like `BURST_DATAGRAMS`, after a queue has overflowed."""
 TIMER_US: Final = 1_000
@@ -36,33 +36,42 @@ CYCLE_US_MINIMUM: Final = 10_000
 spoil all of its measurements.
 """
 DRAIN_ROUND_TRIPS: Final = 10
-"""A full path is drained after at least so many round trips, and at most twice as many."""
+"""The minimum number of round trips between two drains of a full path. The interval is at most
+twice as long.
+"""
 OVERFLOW_LOSS: Final = 0.15
-"""If a larger share is lost, a queue overflows, even if the round trip does not show it."""
+"""The loss rate above which a queue counts as overflowing, even if the round trip does not show it.
+"""
 FULL_QUEUE_US_MINIMUM: Final = 300
-"""A loss is taken for congestion if the queue is at least this long, and 1/32 of the base."""
+"""The minimum queueing delay at which a loss counts as congestion. The delay must also be at least
+1/32 of the base round trip.
+"""
 CLEAN_CYCLES: Final = 3
-"""A loss at a queue after so many cycles without one is hardly random."""
+"""The number of cycles without loss after which a loss at a queue is not taken for random."""
 EXCUSED_CYCLES: Final = 8
-"""After a loss without a queue, so many cycles with losses count as random."""
+"""The number of cycles whose losses count as random after a loss without a queue."""
 CEILING_FACTOR: Final = 0.7
 CEILING_DATAGRAMS_PER_CYCLE: Final = 0.3
 CEILING_DATAGRAMS_PER_CUBIC_S: Final = 0.4
 """The ceiling falls and rises about as the window of CUBIC does (RFC 9438, section 4)."""
 SILENT_TIMEOUTS: Final = 3
-"""After a silence of so many timeouts, heavy loss is persistent congestion (RFC 9002, 7.6)."""
+"""The length of a silence, in timeouts, after which heavy loss counts as persistent congestion (RFC
+9002, 7.6).
+"""
 LOSS_DATAGRAMS: Final = 512
-"""`Path.loss` is an average over about so many datagrams."""
+"""The approximate number of datagrams over which `Path.loss` is averaged."""
 LOSSY_FROM: Final = 0.004
 LOSSY_DATAGRAMS_MINIMUM: Final = 64
-"""Fewer datagrams say too little about the loss."""
+"""The number of datagrams that must be counted before a path can be called lossy. Fewer datagrams
+say too little about the loss.
+"""
 FIRST_TIMEOUT_US: Final = 400_000
 """The timeout while no round trip was measured."""
 TIMEOUT_US_MINIMUM: Final = 10_000
 BACKOFF_US_MAXIMUM: Final = 1_000_000
 RTT_US_MAXIMUM: Final = 3_000_000
-"""Also the limit of a timeout. After lost acknowledgements a round trip seems as long as the
-timeouts were, and both would grow without end.
+"""The upper limit of a measured round trip, and of a timeout. After lost acknowledgements a round
+trip seems as long as the timeouts were, and both would grow without end.
 """
 
 
@@ -83,12 +92,12 @@ class Sent:
         self.sent_us = sent_us
         self.delivered_bytes = delivered_bytes
         self.in_flight_bytes = in_flight_bytes
-        """These two are the path's figures when its last datagram had left."""
+        """The path's `delivered_bytes` and `in_flight_bytes` just after the run was sent."""
         self.measures_base = measures_base
-        """Whether its first datagram meets no queue of this sender."""
+        """Whether the run's first datagram meets no queue of this sender."""
 
     def split_off(self, size_bytes: int) -> Sent:
-        """Remove so much from the end of the run, and return it."""
+        """Remove `size_bytes` from the end of the run, and return them as a new run."""
         rest = Sent(size_bytes, self.sent_us, self.delivered_bytes, self.in_flight_bytes, False)
         self.size_bytes -= size_bytes
         self.in_flight_bytes -= size_bytes
@@ -139,7 +148,7 @@ class Path:
     )
 
     def __init__(self, datagram_bytes: int = DATAGRAM_BYTES_MINIMUM) -> None:
-        """`datagram_bytes`: the size of a full datagram, in the way the sender counts sizes."""
+        """Create a path. `datagram_bytes` is a full datagram's size, as the sender counts it."""
         self._datagram_bytes = datagram_bytes
         self.rtt_us = 0
         """The smoothed round-trip time (RFC 9002, section 5.3); 0 until one was measured."""
@@ -159,36 +168,38 @@ class Path:
         self._timeouts = 0
         """Timeouts since a datagram last arrived."""
         self.may_probe = False
-        """After a timeout, one datagram may leave whatever the window says."""
+        """Whether one datagram may leave even if the window is full. A timeout sets this flag."""
         self.window_bytes = FIRST_WINDOW_DATAGRAMS * datagram_bytes
         """The bytes that may be in flight."""
         self._pipe_bytes = self.window_bytes // 2
         self._cycle = _Cycle(0, self._pipe_bytes)
         self._previous = _Cycle(0, self._pipe_bytes)
         self._batch_us = self._batch_bytes = 0
-        """The latest time at which something was acknowledged, and how much."""
+        """The time of the latest acknowledgement, and the bytes acknowledged at that time."""
         self._is_starting = True
-        """The path seems to have much room, so the window doubles in each round trip."""
+        """Whether the window doubles in each round trip, as the path seems to have much room."""
         self._ceiling_bytes = self._ceiling_us = self._ceiling_cycles = 0
         """The window after the latest congestion, or 0; its time; and the full cycles since."""
         self._clean_cycles = 0
         """Full cycles in a row without a loss."""
         self._excused_cycles = 0
         self._run_bytes = 1
-        """The least room that a sender gets."""
+        """The minimum that `room_bytes` returns when the window and the pace allow sending."""
         self._silent_since_us = 0
         """Since when an acknowledgement is expected."""
         self._unanswered_bytes = 0
-        """What was in flight at the end of a long silence. 0 from the next cycle on."""
+        """The bytes in flight at the end of a long silence. Reset to 0 when the cycle ends."""
         self._regained_bytes = 0
-        """In the cycle after persistent congestion, repetitions raise the pipe up to this."""
+        """The size up to which acknowledged repetitions raise the pipe, in the cycle after
+        persistent congestion. Otherwise 0.
+        """
         self._drain_us = NEVER
         self._is_draining = False
         """The window is half of the pipe for one cycle, to measure the base round trip again."""
         self._measures_base = False
 
     def resize(self, datagram_bytes: int) -> None:
-        """A full datagram has this size from now on. What was measured in bytes stays true."""
+        """Set the size of a full datagram. What was measured in bytes stays true."""
         self._datagram_bytes = datagram_bytes
         if not self._base_rtt_us:
             self.window_bytes = FIRST_WINDOW_DATAGRAMS * datagram_bytes
@@ -203,11 +214,11 @@ class Path:
         ) or self.may_probe
 
     def room_bytes(self, now_us: int) -> int:
-        """How much may leave now as one run; 0 if `may_send` is false. The last datagram of the run
-        may go beyond it.
+        """The bytes that may leave now as one run; 0 if `may_send` is false. The last datagram of
+        the run may go beyond it.
 
-        It is at least what the path delivers in a millisecond. Otherwise each small acknowledgement
-        would release a small run, which gets a small acknowledgement again.
+        The result is at least what the path delivers in a millisecond. Otherwise each small
+        acknowledgement would release a small run, which gets a small acknowledgement again.
         """
         if not self.may_send(now_us):
             return 0
@@ -290,7 +301,7 @@ class Path:
 
     def sent(self, size_bytes: int, now_us: int) -> Sent:
         """Record a datagram or a run. Later, pass the result to `arrived`, `lost` or `forget`."""
-        # Such a datagram meets no queue of this sender.
+        # A datagram that leaves while nothing is in flight meets no queue of this sender.
         measures_base = not self.in_flight_bytes
         if measures_base and not self.may_probe:
             self._silent_since_us = now_us
@@ -378,7 +389,7 @@ class Path:
 
     @property
     def _queue_us(self) -> int:
-        """The queue that this sender aims for.
+        """The queueing delay that this sender aims for, in microseconds.
 
         A base that has risen counts less. It may be the queue of other senders with this rule, and
         they would drive each other up.
@@ -451,7 +462,7 @@ class Path:
             self._judge_losses(cycle, previous, now_us)
         self._clean_cycles = 0 if cycle.lost else self._clean_cycles + 1
         if self._drain_us == NEVER and not has_grown:
-            # At multiples of a power of two, so that the paths of one process drain together.
+            # Drain at multiples of a power of two, so that the paths of one process drain together.
             # Otherwise each would take the queue of the others for its base.
             bits = (DRAIN_ROUND_TRIPS * max(self._base_rtt_us, CYCLE_US_MINIMUM)).bit_length()
             self._drain_us = ((now_us >> bits) + 1) << bits
@@ -523,7 +534,7 @@ class _Cycle:
     loss_rtt_us: int = NEVER
     """The shortest round trip of the datagrams that showed a loss."""
     batch_bytes: int = 0
-    """The most that was acknowledged at one time."""
+    """The most bytes that were acknowledged at one time."""
     was_full: bool = False
     """Whether the sender filled the window."""
     arrived: int = 0

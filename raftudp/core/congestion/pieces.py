@@ -23,7 +23,7 @@ class PieceProgress:
         """All pieces below this number were sent at least once."""
         self.arrived = Ranges()
         self.lost = Ranges()
-        """Those that wait to be sent again."""
+        """The pieces that wait to be sent again."""
 
     @property
     def has_new(self) -> bool:
@@ -72,7 +72,7 @@ class Joiner:
         self.count = -(-total_bytes // piece_bytes)
         self.arrived = Ranges()
         self._data: dict[int, bytes] = {}
-        """By the number of the first piece."""
+        """The received data of each run, by the number of its first piece."""
 
     def fits(self, numbers: range, size_bytes: int) -> bool:
         """Whether these pieces exist, and have this size together."""

@@ -15,9 +15,11 @@ class Ranges:
 
     def __init__(self) -> None:
         self._bounds: list[int] = []
-        """Rising: the start of the first range, its end, the start of the second, and so on."""
+        """The bounds in rising order: the start of the first range, its end, the start of the
+        second, and so on.
+        """
         self.count = 0
-        """How many integers it has."""
+        """The number of integers in the set."""
 
     def __bool__(self) -> bool:
         return bool(self._bounds)
@@ -26,7 +28,7 @@ class Ranges:
         return bisect_right(self._bounds, number) % 2 == 1
 
     def __iter__(self) -> Iterator[range]:
-        """Its ranges in order. They don't touch each other."""
+        """Iterate over the ranges in order. They don't touch each other."""
         return map(range, self._bounds[::2], self._bounds[1::2])
 
     @property
@@ -41,7 +43,7 @@ class Ranges:
         return added
 
     def remove(self, numbers: range) -> list[range]:
-        """Remove integers, and return those that it had."""
+        """Remove integers, and return those that were in the set."""
         removed = self._set(numbers, is_member=False)
         self.count -= sum(map(len, removed))
         return removed

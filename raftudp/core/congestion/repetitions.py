@@ -9,9 +9,11 @@ from typing import Final
 
 ROUND_TRIPS: Final = 2
 SLACK_US: Final = 4_000
-"""An answer is late after so many usual round trips and this time, for which a process may wait."""
+"""The time allowed for pauses of a process. An answer is late after `ROUND_TRIPS` usual round trips
+plus this time.
+"""
 FIRST_ROUND_TRIP_US: Final = 10_000
-"""Assumed until one is measured."""
+"""The round-trip time that is assumed until one is measured."""
 CREDITS_MAXIMUM: Final = 10
 CREDITS_PER_ANSWER: Final = 1 / 96
 REFUND: Final = 1
@@ -19,15 +21,23 @@ REFUND: Final = 1
 round trip after it. With more, a network that only pauses would pay for ever more repetitions.
 """
 CREDIT_US: Final = 15_000_000
-"""One more credit comes in this time. That is 3% of what an idle watch sends."""
+"""The time in which a sender earns one credit without any answers. That is 3% of what an idle watch
+sends.
+"""
 FEW_CREDITS: Final = 5
-"""With fewer, the wait grows. So the last credits go to the answers that are most likely lost."""
+"""The number of credits below which the wait before a repetition grows. So the last credits go to
+the answers that are most likely lost.
+"""
 QUIET_US: Final = 60_000_000
-"""After so long without an answer, the round trips of an earlier overload no longer count."""
+"""The time without an answer after which the measured round trips are dropped, because they may be
+from an earlier overload.
+"""
 
 
 class RepetitionBudget:
-    """Each early repetition takes a credit. Credits come with answers, and slowly with time."""
+    """Limits the early repetitions of a sender. Each early repetition takes a credit. Credits come
+    with answers, and slowly with time.
+    """
 
     __slots__ = (
         "_answered_us",
@@ -42,7 +52,7 @@ class RepetitionBudget:
     def __init__(self) -> None:
         self._credits: float = CREDITS_MAXIMUM
         self._counted_us = 0
-        """`_credits` lacks what the time since then has earned."""
+        """When the credits that come with time were last added to `_credits`."""
         self._answered_us = self._taken_us = 0
         self._first_us = FIRST_ROUND_TRIP_US
         self._usual_us: dict[object, int] = {}
@@ -51,7 +61,9 @@ class RepetitionBudget:
         """The latest round trip of each kind, if it was late."""
 
     def assume(self, round_trip_us: int) -> None:
-        """A round trip for the kinds that are not measured yet. It counts only on a long link."""
+        """Set the round trip for kinds of messages that are not measured yet. A value below
+        `FIRST_ROUND_TRIP_US` is raised to it, so only a long link is affected.
+        """
         self._first_us = max(round_trip_us, FIRST_ROUND_TRIP_US)
 
     def wait_us(self, kind: object, now_us: int) -> int:
@@ -80,7 +92,7 @@ class RepetitionBudget:
             self._late_us[kind] = took_us
 
     def earn(self, amount: float) -> None:
-        """For an answer whose time is no round trip."""
+        """Add credits for an answer whose delay is not a round trip, such as that of a watch."""
         self._credits += amount
 
     def take(self, now_us: int) -> bool:

@@ -27,7 +27,7 @@ class Run(NamedTuple):
     message: Any
     """The first piece, but with the data of all. Its last field is `data`."""
     piece_bytes: int
-    """The data of each piece. The last one may have less, but not nothing."""
+    """The size of each piece's data. The last one may have less, but not nothing."""
 
 
 class Segments(NamedTuple):
@@ -41,12 +41,14 @@ class Segments(NamedTuple):
 
 
 def run_of(message: Any, piece_bytes: int) -> Any:
-    """What is sent for a message that has the data of one piece or more."""
+    """Wrap a message in a `Run` if its data is longer than one piece; else return it unchanged."""
     return Run(message, piece_bytes) if len(message.data) > piece_bytes else message
 
 
 def piece_of(received: Any) -> tuple[Any, int, range]:
-    """For a run or a single piece: the message, the size of its first piece, and their numbers."""
+    """Unpack a run or a single piece into its message, the size of its first piece, and the numbers
+    of its pieces.
+    """
     if type(received) is not Run:
         return received, len(received.data), range(received.number, received.number + 1)
     message, piece_bytes = received
@@ -55,12 +57,12 @@ def piece_of(received: Any) -> tuple[Any, int, range]:
 
 
 def message_of(received: Any) -> Any:
-    """For a run, its message. Anything else is returned as it is."""
+    """Return the message of a run. Anything else is returned as it is."""
     return received.message if type(received) is Run else received
 
 
 def only(received: Any, numbers: range) -> Any:
-    """These pieces of a run, or of a single piece."""
+    """Return the part of a run, or of a single piece, that has the pieces `numbers`."""
     message, piece_bytes, whole = piece_of(received)
     if numbers == whole:
         return received

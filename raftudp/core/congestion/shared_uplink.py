@@ -13,17 +13,17 @@ from raftudp.core.congestion.path import QUEUE_US_MINIMUM, Path
 
 STARTING_MAXIMUM: Final = 4
 TURN_US: Final = 1_000_000
-"""A path that has not left its place after this time loses it, if another one waits. Its receiver
-is gone, or the uplink is full.
+"""The time after which a starting path loses its turn to a waiting one. If a start takes that long,
+the receiver is gone, or the uplink is full.
 """
 
 
 class SharedUplink:
-    """Knows the paths that have something to send."""
+    """Limits how many of the paths on one uplink start sending at the same time."""
 
     def __init__(self) -> None:
         self._starting: dict[Path, int] = {}
-        """Since when each of these paths may use its window; the earliest one first."""
+        """The starting paths, with the time at which each one's turn began; the earliest first."""
         self._started: set[Path] = set()
         self._least_rtt_us: dict[Path, int] = {}
 
@@ -49,7 +49,7 @@ class SharedUplink:
         return True
 
     def release(self, path: Path) -> None:
-        """Called when the path has nothing more to send."""
+        """Forget a path that has nothing more to send."""
         self._starting.pop(path, None)
         self._least_rtt_us.pop(path, None)
         self._started.discard(path)

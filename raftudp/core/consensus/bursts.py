@@ -28,7 +28,7 @@ def joined(state: State, inputs: Sequence[Input]) -> Iterator[Input]:
 
 
 def _burst_at(state: State, inputs: Sequence[Input], start: int) -> tuple[Input, int]:
-    """The input that stands for those from `start` on, and their number."""
+    """Join the burst that begins at `start`. Returns one input, and how many inputs it replaces."""
     log, leader = state.log, state.leader
     if leader is None or state.replication.reorder_buffer.size_bytes:
         return inputs[start], 1

@@ -88,7 +88,7 @@ class DiscoveryState:
     deadline_us: int = NEVER
     """The earliest time for the next discovery messages."""
     cluster_seen: Cluster | None = None
-    """For an empty server: the cluster whose member answered it."""
+    """The cluster whose member answered this server while this server was empty."""
     leader_seen: tuple[str, str] | None = None
     """Name and `host:port` of the leader, as reported by a member."""
     is_dismissed: bool = False
@@ -134,7 +134,7 @@ class RollbackCheck:
     answered: set[str] = field(default_factory=set)
     """The names of the members that answered."""
     vote_requested_us: int = NEVER
-    """When it was first asked for a vote."""
+    """When the restarted server was first asked for a vote."""
 
 
 @dataclass(slots=True)
@@ -144,7 +144,7 @@ class RollbackState:
     is_resumed: bool = False
     """Whether this process continues an instance from disk."""
     check: RollbackCheck | None = None
-    """While it is set, this server neither starts elections nor votes."""
+    """The check in progress, if any. During it, this server neither starts elections nor votes."""
     observed_states: dict[ServerId, ObservedState] = field(default_factory=dict)
     """What this server observed of other members."""
 
@@ -156,13 +156,13 @@ class ShutdownState:
     is_leaving: bool = False
     """This server is removed by scaling down, and asks the leader to remove it."""
     leave_deadline_us: int = NEVER
-    """When it asks the leader again."""
+    """When this server next asks the leader to remove it."""
     is_stopping: bool = False
     """This server will stop and be restarted later, and asks for permission."""
     may_stop: bool = False
     """The leader of the current term gave permission to stop."""
     stop_deadline_us: int = NEVER
-    """When it asks for permission again."""
+    """When this server next asks for permission to stop."""
 
 
 @dataclass(slots=True)
@@ -172,7 +172,7 @@ class LevelState:
     too_old_peers: frozenset[str] = frozenset()
     """The latest `TooOldPeersChanged`, without the members that were heard since."""
     too_old_reported: frozenset[str] = frozenset()
-    """Those of them that this server has reported as a leader."""
+    """The names in `too_old_peers` that this server has reported as a leader."""
     left_behind_in: Cluster | None = None
     """The recovery epoch whose committed level this version does not support, if any."""
 
@@ -182,9 +182,10 @@ class SkippingState:
     """How far a user's state machine has applied the log, and may apply it. Unused without one."""
 
     applied_index: Index = 0
-    """The store has applied the log up to here."""
+    """The index of the last entry that the store has applied."""
     failed_index: Index = 0
-    """The command for which the store has not enough memory; 0 if there is none."""
+    """The log index of the command for which the store has not enough memory; 0 if there is none.
+    """
     decided_index: Index = 0
     """A reported commit index that this server has reached. The log has the SKIP entries of all
     commands up to here.

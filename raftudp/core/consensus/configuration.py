@@ -13,7 +13,7 @@ from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES
 HEARTBEAT_MS = 50
 ELECTION_TIMEOUT_MS_MINIMUM = 300
 ELECTION_TIMEOUT_MS_MAXIMUM = 600
-"""The defaults of real replicas and of simulated ones."""
+"""The default timings of real replicas and of simulated ones."""
 DISCOVERY_INTERVAL_HEARTBEATS = 5
 
 
@@ -41,10 +41,13 @@ class ServerConfiguration(NamedTuple):
     membership_bytes: int = 0
     """The largest message with a membership, if that is more than `body_bytes`. It is never cut."""
     floor: int = FLOOR
-    """A leader raises its log to this level, or to `level` if that is lower. Only tests change it.
+    """The feature level to which a leader raises its log, unless `level` is lower. Only tests
+    change it.
     """
     has_early_heartbeats: bool = True
-    """False for scripts that name each message."""
+    """Whether a follower whose answer is late gets an early heartbeat. False for scripts that name
+    each message.
+    """
 
     @property
     def membership_bytes_maximum(self) -> int:

@@ -24,7 +24,7 @@ from raftudp.core.consensus.vocabulary import (
 from raftudp.limits import MEMBERS_MAXIMUM
 
 FRESH_INTERVALS = 12
-"""Information is valid for this many intervals between discovery messages."""
+"""The number of discovery intervals for which news about another server stays valid."""
 
 
 def is_due(state: State, now_us: int) -> bool:

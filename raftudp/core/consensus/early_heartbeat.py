@@ -19,13 +19,15 @@ class EarlyHeartbeat:
     def __init__(self) -> None:
         self._budget = RepetitionBudget()
         self.round = 0
-        """0 if no answer is expected."""
+        """The round whose answer is expected; 0 if there is none."""
         self.due_us = NEVER
         self._sent_us = self._repeated_round = 0
         self._has_entries = False
 
     def expect(self, round_: int, has_entries: bool, now_us: int) -> None:
-        """`has_entries`: whether some are unacknowledged. Then the answer waits for a disk."""
+        """Start waiting for the answer to `round_`. `has_entries` says whether entries are
+        unacknowledged, in which case the answer waits for the follower's disk.
+        """
         self.round, self._has_entries, self._sent_us = round_, has_entries, now_us
         self.due_us = now_us + self._budget.wait_us(has_entries, now_us)
 

@@ -29,7 +29,9 @@ from raftudp.limits import (
 
 WATCHED_ROUNDS_MAXIMUM: Final = 64
 KEYS_PER_MESSAGE: Final = ENTRY_PIECES_MAXIMUM + 1
-"""One is never used, so that no range of lost keys reaches into the next message."""
+"""The number of `Flight` keys that are reserved for each message. One is never used, so that no
+range of lost keys reaches into the next message.
+"""
 
 
 def key_of(previous: Index, number: int = 0) -> int:
@@ -54,19 +56,19 @@ class SentMessage:
     def __init__(self, previous: Index, last: Index, size_bytes: int, piece_bytes: int = 0) -> None:
         self.previous, self.last, self.size_bytes = previous, last, size_bytes
         self.piece_bytes = piece_bytes
-        """0 if it is whole."""
+        """The size of each piece; 0 if the message travels in one datagram."""
         self.count = -(-size_bytes // piece_bytes) if piece_bytes else 1
-        """Its datagrams."""
+        """The number of datagrams in which the message travels."""
         self.sent_below = 0
         """The datagrams below this number were sent at least once."""
         self.missing = self.count
-        """How many of them are not known to have arrived."""
+        """The number of the message's datagrams that are not known to have arrived."""
         self.round = NEVER
-        """The round in which its last datagram was first sent."""
+        """The round in which the message's last datagram was first sent."""
 
     @property
     def body_bytes(self) -> int:
-        """The room that it needs in a datagram."""
+        """The bytes that the message, or one of its pieces, needs in a datagram."""
         if self.piece_bytes:
             return self.piece_bytes + ENTRY_PIECE_OVERHEAD_BYTES
         return self.size_bytes + APPEND_ENTRIES_OVERHEAD_BYTES
@@ -92,13 +94,14 @@ class EntryTransfer:
 
     def __init__(self, path: Path) -> None:
         self.flight = Flight(path)
-        """Has the datagrams with entries (`key_of`), and each watched round under its negative
-        number.
+        """The datagrams in flight: those with entries (`key_of`), and each watched round under its
+        negative number.
         """
         self._messages: OrderedDict[Index, SentMessage] = OrderedDict()
-        """In the order of the log."""
+        """The unacknowledged messages by `previous_log_index`, in the order of the log."""
         self.unacknowledged_bytes = 0
-        """The size of these messages. After a loss, the follower must buffer nearly that much."""
+        """The total size of `_messages`. After a loss, the follower must buffer nearly that much.
+        """
         self.lost = Ranges()
         """The keys of the datagrams that wait to be sent again."""
         self._watched: dict[int, int] = {}
@@ -133,7 +136,7 @@ class EntryTransfer:
         return None if first is None else first.previous + 1
 
     def fits(self, body_bytes: int) -> bool:
-        """Whether datagrams with this room carry all messages that are not acknowledged."""
+        """Whether all unacknowledged messages fit into datagrams with a body of `body_bytes`."""
         messages = self._messages.values() if self._lone is None else [self._lone]
         return all(message.body_bytes <= body_bytes for message in messages)
 
@@ -184,7 +187,7 @@ class EntryTransfer:
         return range(begin, end)
 
     def watch(self, round_: int, answers: int, now_us: int) -> None:
-        """Expect so many answers to this round. If one is missing, a datagram was lost."""
+        """Expect `answers` answers to `round_`. If one is missing, a datagram was lost."""
         if self._lone is not None:
             self._record_lone()
         if len(self._watched) == WATCHED_ROUNDS_MAXIMUM:

@@ -38,10 +38,12 @@ class IncomingEntries:
     _entries: dict[Index, _Incomplete] = field(default_factory=dict)
     _term: Term = 0
     size_bytes: int = 0
-    """What they will take when they are complete. At most REORDER_BYTES_MAXIMUM."""
+    """The memory that the incomplete entries will take when they are complete. At most
+    REORDER_BYTES_MAXIMUM.
+    """
 
     def add(self, piece: EntryPiece, numbers: range) -> AppendEntries | EntryPiecesReceived:
-        """Add a piece that has the data of these numbers. Returns the whole message if it is
+        """Add the pieces `numbers`, whose data is in `piece`. Returns the whole message if it is
         complete now, and otherwise the answer for the leader.
         """
         if len(piece.data) == piece.entry_bytes:

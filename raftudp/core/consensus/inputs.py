@@ -154,9 +154,9 @@ class SnapshotProduced(NamedTuple):
     index: Index  # type: ignore[assignment]  # hides tuple.index
     """The last index that the snapshot includes."""
     size_bytes: int
-    """The bytes that are ready."""
+    """The number of bytes of the snapshot that are ready to send."""
     piece_bytes_maximum: int
-    """No piece is larger, whatever the path carries."""
+    """The maximum size of a piece, even if the path carries larger ones."""
     is_complete: bool
 
 
@@ -204,7 +204,7 @@ class VoteSaving(NamedTuple):
 
 
 class ProcessPaused(NamedTuple):
-    """The process did not run, or did not read its socket, for this long."""
+    """The process did not run, or did not read its socket, for `duration_us`."""
 
     duration_us: int
 
@@ -214,7 +214,7 @@ class PathMeasured(NamedTuple):
 
     name: str
     body_bytes: int
-    """The largest encoded message that fits into one."""
+    """The largest encoded message that fits into one datagram."""
 
 
 class TooOldPeersChanged(NamedTuple):
@@ -252,4 +252,6 @@ RuntimeInput: TypeAlias = (
 )
 """Inputs that come from the server's own runtime."""
 Input: TypeAlias = AddressedMessage | RuntimeInput
-"""A message is authenticated. It may be for another instance: the core checks that."""
+"""Any input of a server. A message is authenticated. It may be for another instance: the core
+checks that.
+"""

@@ -17,7 +17,7 @@ from raftudp.core.consensus.trace import DISK_BEHIND, Action
 from raftudp.core.consensus.vocabulary import Role, ServerId
 
 DISK_LAG_US_MAXIMUM: Final = 10_000_000
-"""A leader whose disk has lacked a committed entry for this long hands over."""
+"""How long a leader's disk may lack a committed entry before the leader hands over."""
 
 
 def begin(state: State, target: str | None, now_us: int, detail: str = "") -> Refusal | None:

@@ -15,11 +15,11 @@ from raftudp.core.consensus.vocabulary import ANY_INSTANCE, ServerId
 from raftudp.core.state_machines.numbers import can_replace
 
 FIRST_WAIT_US: Final = 2_000_000
-"""After its election, the leader of a new cluster waits so long for silent members."""
+"""How long after its election the leader of a new cluster waits for members to say their levels."""
 
 
 def is_committed(state: State, level: int) -> bool:
-    """Whether the log has this level for good."""
+    """Whether the committed part of the log has at least this feature level."""
     return state.log.level_at(state.commit_index) >= level
 
 

@@ -326,7 +326,7 @@ class Log:
         return next((level for i, level in reversed(self._levels) if i <= index), self.base.level)
 
     def may_have_recovery(self) -> bool:
-        """False if no entry is from a recovery.
+        """Whether the log may contain an entry from a recovery.
 
         A leader begins its term with a NOOP. After the first term, only a recovery begins one with
         a membership.

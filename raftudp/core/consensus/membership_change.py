@@ -33,9 +33,11 @@ from raftudp.core.consensus.vocabulary import Entry, EntryKind, Member, Membersh
 from raftudp.limits import VOTERS_MAXIMUM
 
 REQUEST_ELECTION_TIMEOUTS = 16
-"""A removal is refused if it was not safe within this time."""
+"""The number of election timeouts after which a removal that is still unsafe is refused."""
 LEAVE_ELECTION_TIMEOUTS = 4
-"""A server that leaves repeats its request much more often than this."""
+"""The number of election timeouts for which a request to leave stays valid. The leaving server
+repeats its request much more often.
+"""
 
 
 class NextMembership(NamedTuple):
@@ -269,8 +271,8 @@ def _change_for(state: State, newcomer: Newcomer, now_us: int) -> NextMembership
     progress = leadership.progress.get(identity)
     healthy_since_us = now_us - state.configuration.election_timeout_us_minimum
     if (
-        # It must have answered a challenge after it caught up. An answer from before the long
-        # catch-up does not show that it still runs, or that it was never a member.
+        # The newcomer must have answered a challenge after it caught up. An answer from before the
+        # long catch-up does not show that it still runs, or that it was never a member.
         not newcomer.caught_up_us <= newcomer.proved_us
         or progress is None
         or progress.caught_up_us is None
@@ -279,8 +281,8 @@ def _change_for(state: State, newcomer: Newcomer, now_us: int) -> NextMembership
     ):
         return None
     if member is not None:
-        # It may read its own VACATE in the log, and discard its data while it counts as a member
-        # (README.md#fill-a-vacated-instance-again).
+        # A vacated instance may read its own VACATE in the log, and discard its data while it
+        # counts as a member (README.md#fill-a-vacated-instance-again).
         if member.vacated == identity.instance_id:
             return None
         resulting = membership.filled(present, identity, newcomer.address)
@@ -327,7 +329,7 @@ def _vacate(
 
 
 def _answered_round_us(state: State, identity: ServerId) -> int:
-    """When the latest round that it answered was sent, or when this server became leader."""
+    """When the latest round that a member answered was sent, or when this server became leader."""
     leadership = state.as_leader
     progress = leadership.progress.get(identity)
     if progress is None or progress.last_heard_us is None:

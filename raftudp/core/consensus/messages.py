@@ -98,7 +98,7 @@ class DiscoveryResponse(NamedTuple):
 
     leader: ServerId | None
     leader_address: str
-    """`host:port`. Empty if no leader is known."""
+    """The leader's `host:port`. Empty if no leader is known."""
     is_dismissed: bool
     """An administrator removed this name. It can't join until an administrator allows it."""
     is_quorum_lost: bool
@@ -125,7 +125,7 @@ class ChallengeResponse(NamedTuple):
     """The sender's `host:port`."""
     membership_position: MembershipPosition
     wants_to_join: bool
-    """False if the sender is about to stop."""
+    """Whether the sender wants to become a member. False if the sender is about to stop."""
 
 
 class Leave(NamedTuple):
@@ -134,7 +134,7 @@ class Leave(NamedTuple):
     membership_term: Term
     """The term of the sender's latest membership."""
     membership_index: Index
-    """The index of that membership."""
+    """The index of the sender's latest membership."""
 
 
 class Stopping(NamedTuple):
@@ -236,7 +236,9 @@ class AddressedMessage(NamedTuple):
 
     sender: ServerId
     receiver: ServerId
-    """Has `ANY_INSTANCE` only in a DiscoveryMessage, whose sender can't know the instance."""
+    """The server that the message is for. It has `ANY_INSTANCE` only in a DiscoveryMessage, whose
+    sender can't know the instance.
+    """
     cluster: Cluster | None
-    """None if the sender belongs to no cluster. Only possible in a DiscoveryMessage."""
+    """The sender's cluster. None if it has none, which is possible only in a DiscoveryMessage."""
     message: Message

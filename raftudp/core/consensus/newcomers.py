@@ -15,7 +15,7 @@ from raftudp.core.consensus.vocabulary import MembershipPosition, Role, ServerId
 from raftudp.limits import LEARNERS_MAXIMUM
 
 SILENCE_ELECTION_TIMEOUTS = 10
-"""A newcomer that was silent for this long is dropped."""
+"""The number of election timeouts of silence after which a newcomer is dropped."""
 
 
 def handle_discovery_message(
@@ -57,7 +57,8 @@ def handle_challenge_response(
         drop(state, known)
         return
     known.address = message.address
-    # From when the challenge was sent, not from now: the answer may have been delayed for long.
+    # The proof counts from when the challenge was sent, not from now: the answer may have been
+    # delayed for long.
     known.proved_us = known.challenged_us
     took_us = now_us - known.challenged_us
     known.delay_us, known.answered_after_us = min(took_us, known.answered_after_us), took_us
@@ -145,8 +146,8 @@ def _check_caught_up(state: State, newcomer: Newcomer) -> None:
         and progress is not None
         and progress.mode is Mode.REPLICATE
         and progress.caught_up_us is not None
-        # It must have the latest membership. Only then its next answer says whether it was a member
-        # before.
+        # The newcomer must have the latest membership. Only then its next answer says whether it
+        # was a member before.
         and state.log.membership_index <= min(state.commit_index, progress.match_index)
     ):
         newcomer.caught_up_us = progress.caught_up_us
@@ -154,7 +155,7 @@ def _check_caught_up(state: State, newcomer: Newcomer) -> None:
 
 
 def _needs_challenge(state: State, newcomer: Newcomer, now_us: int) -> bool:
-    """Whether to challenge it now: it has not answered a challenge yet, or not since it
+    """Whether to challenge the newcomer now: it has not answered a challenge yet, or not since it
     caught up.
     """
     if newcomer.identity in state.as_leader.progress and not (
@@ -166,7 +167,7 @@ def _needs_challenge(state: State, newcomer: Newcomer, now_us: int) -> bool:
 
 
 def _is_challenge_outdated(newcomer: Newcomer) -> bool:
-    """Whether it has caught up since its latest challenge."""
+    """Whether the newcomer has caught up since its latest challenge."""
     return newcomer.challenged_us < newcomer.caught_up_us < NEVER
 
 
@@ -179,7 +180,7 @@ def _is_silent(state: State, newcomer: Newcomer, now_us: int) -> bool:
 
 
 def _has_answered_recently(state: State, newcomer: Newcomer, now_us: int) -> bool:
-    """Whether it has answered a challenge recently."""
+    """Whether the newcomer has answered a challenge recently."""
     progress = state.as_leader.progress.get(newcomer.identity)
     if progress is not None and state.is_answering(progress, now_us):
         return True

@@ -171,24 +171,29 @@ class FollowerStatus(NamedTuple):
     name: str
     match_index: Index
     lag_entries: int
-    """The entries that it lacks. Until it answers this leader, only those since the election."""
+    """The number of entries that the follower lacks. Until it answers this leader, only those since
+    the election.
+    """
     rtt_us: int | None
     """The round-trip time. None until the follower has answered."""
     last_heard_us: int | None
-    """The age of the latest round that it answered."""
+    """The age of the latest round that the follower answered."""
     smoothed_rtt_us: int = 0
-    """An average of the latest round trips; 0 until it has answered."""
+    """An average of the latest round trips; 0 until the follower has answered."""
     loss: float = 0.0
     """The share of the latest messages that were lost, or whose answers were; from 0 to 1."""
     lag_bytes: int = 0
-    """The size of the committed entries that it lacks, as far as the log still has them."""
+    """The size of the committed entries that the follower lacks, as far as the log still has them.
+    """
     is_left_behind: bool = False
-    """See `State.is_left_behind`."""
+    """Whether the follower is known not to support the committed feature level."""
     is_stopping: bool = False
-    """It has asked for permission to stop, and is not back yet."""
+    """Whether the follower has asked for permission to stop, and is not back yet."""
     arrived_count: int = 0
     lost_count: int = 0
-    """The datagrams that it has acknowledged to this leader, and those that counted as lost."""
+    """The numbers of datagrams that the follower has acknowledged to this leader, and that counted
+    as lost.
+    """
 
 
 class ServerStatus(NamedTuple):
@@ -215,7 +220,7 @@ class ServerStatus(NamedTuple):
     is_quorum_lost: bool
     """No quorum is left without the vacant members and the members that lost their data."""
     is_everyone_empty: bool
-    """For an empty server: all expected replicas answer, and are empty too."""
+    """Whether this server is empty, and all expected replicas answer that they are empty too."""
     may_stop: bool
     """The leader gave this server permission to stop."""
     is_dismissed: bool
@@ -223,7 +228,7 @@ class ServerStatus(NamedTuple):
     followers: tuple[FollowerStatus, ...]
     """The progress of each follower. Empty unless this server leads."""
     cluster_seen: Cluster | None
-    """For an empty server: the cluster of the member that answered its discovery message."""
+    """The cluster of the member that answered a discovery message of this empty server."""
     leader_seen: tuple[str, str] | None
     """Name and `host:port` of the leader, as a member told this server, which has none."""
     long_round_trip: tuple[int, int] | None = None
@@ -233,7 +238,7 @@ class ServerStatus(NamedTuple):
     level: int = 0
     """The feature level of the log, with the entries that are not committed yet."""
     too_old_members: tuple[str, ...] = ()
-    """See `levels.too_old_members`."""
+    """The names of the running members whose version is too old (`levels.too_old_members`)."""
     opened_at: Index = 0
     """The index of the OPEN entry (`State.opened_at`). The store may not have applied it yet."""
     is_left_behind: bool = False

@@ -63,27 +63,34 @@ class Progress:
         self.mode = Mode.PROBE
         self.match_index: Index = 0
         self.next_index = next_index
-        """An entry that travels in pieces stays the next one until all of them have left."""
+        """The index of the next entry to send. An entry that travels in pieces stays the next one
+        until all of them have left.
+        """
         self.level: int | None = None
-        """The highest feature level that it supports, as its latest answer says."""
+        """The highest feature level that the follower supports, as its latest answer says."""
         self.machine: int | None = None
-        """The number of the state machine that it runs, as its latest answer says; 0 for none."""
+        """The number of the state machine that the follower runs, as its latest answer says; 0 for
+        none.
+        """
         self.is_outdated = False
-        """Whether it was reported that it does not support the log's feature level."""
+        """Whether the leader has reported that the follower lacks the log's feature level."""
         self.sent_commit_index: Index = 0
-        """The commit index in the latest message for it."""
+        """The commit index in the latest message to the follower."""
         self.notice_us: int | None = None
-        """When it gets a message only to learn a higher one."""
+        """When the follower gets a message only to learn a higher commit index, if one is planned.
+        """
         self.probe_sent = False
         """In probe mode: a message was sent. Wait for its answer or the next heartbeat."""
         self.acknowledged_round = 0
-        """The latest round that it answered."""
+        """The latest round that the follower answered."""
         self.last_heard_us: int | None = None
-        """When the latest round that it answered was *sent*."""
+        """When the latest round that the follower answered was *sent*."""
         self.rtt_us: int | None = None
-        """How long it took to answer that round, or to give a sign of life."""
+        """How long the follower took to answer `acknowledged_round`, or to give a sign of life."""
         self.delay_us = 0
-        """How long its answers take at present, with its disk. The leader waits so much longer."""
+        """How long the follower's answers take at present, including its disk. The leader adds this
+        time to its timeouts for the follower.
+        """
         self.caught_up_us: int | None = None
         """When the latest round was *sent* whose answer showed that the follower had all entries
         committed then.
@@ -91,7 +98,9 @@ class Progress:
         self.matched_round = 0
         """The latest round that was sent when `match_index` last increased."""
         self.has_lost_data = False
-        """It lost entries that it had acknowledged. Its answers don't count any more."""
+        """Whether the follower lost entries that it had acknowledged. If so, its answers don't
+        count any more.
+        """
         self.snapshot: SnapshotTransfer | None = None
         """In snapshot mode: the snapshot that is being sent."""
         self.body_bytes = body_bytes
@@ -103,20 +112,21 @@ class Progress:
         """In replicate mode: the messages that are not acknowledged yet."""
         self.early = EarlyHeartbeat()
         self.rewound_at_round = next_round
-        """Ignore rejections of earlier rounds.
+        """The first round whose rejections count.
 
-        They answer messages from before the last rewind, or from before this leadership.
+        Rejections of earlier rounds answer messages from before the last rewind, or from before
+        this leadership.
         """
 
     def can_read(self, level: int) -> bool:
-        """Whether it is known to support the feature level of the log. Everyone supports level
-        0.
+        """Whether the follower is known to support the feature level of the log. Everyone supports
+        level 0.
         """
         return not level or (self.level is not None and self.level >= level)
 
     @property
     def has_unacknowledged(self) -> bool:
-        """Whether entries are on their way to it."""
+        """Whether entries are on their way to the follower."""
         return self.mode is Mode.REPLICATE and self.match_index + 1 < self.next_index
 
     def is_buffer_full(self, size_bytes: int) -> bool:

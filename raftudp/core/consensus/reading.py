@@ -17,7 +17,9 @@ from raftudp.core.consensus.state import NEVER, State
 from raftudp.core.consensus.vocabulary import ServerId
 
 ROUND_WAIT_US: Final = 3_000
-"""A round that takes longer is late. Reads then no longer wait for it alone."""
+"""How long reads wait for a round that went only to the fastest quorum. After that, all followers
+are asked.
+"""
 
 
 def accept(leadership: Leadership, token: Hashable) -> None:
@@ -77,7 +79,7 @@ def answered_round(state: State, leadership: Leadership) -> int:
     rounds = {
         identity: p.acknowledged_round
         for identity, p in leadership.progress.items()
-        # Such a follower may also have forgotten a vote for a later leader.
+        # A follower that lost data may also have forgotten a vote for a later leader.
         if not p.has_lost_data
     }
     rounds[state.identity] = state.replication.round

@@ -26,7 +26,7 @@ class ReorderBuffer:
     _messages: dict[Index, tuple[AppendEntries, int]] = field(default_factory=dict)
     _term: Term = 0
     size_bytes: int = 0
-    """At most REORDER_BYTES_MAXIMUM."""
+    """The total size of the buffered entries. At most REORDER_BYTES_MAXIMUM."""
 
     def __len__(self) -> int:
         return len(self._messages)

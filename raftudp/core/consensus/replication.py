@@ -41,7 +41,7 @@ from raftudp.limits import (
 )
 
 ToFollower: TypeAlias = AppendEntries | EntryPiece | LeftBehind
-"""In place of an EntryPiece there may be a `Run` of them."""
+"""A message from `flush` to a follower. In place of an EntryPiece there may be a `Run` of them."""
 _Built: TypeAlias = dict[tuple[Index, Index, int, range], ToFollower]
 """The messages of one step, by their entries and their pieces."""
 
@@ -88,7 +88,7 @@ def handle_append_entries(state: State, message: AppendEntries) -> AppendEntries
     buffer, last_index = state.replication.reorder_buffer, state.log.last_index
     answer = append_from_leader(state, message)
     if not answer.success:
-        # Otherwise the logs conflict there, and waiting would not help.
+        # Buffer only after a gap. Otherwise the logs conflict, and waiting would not help.
         if message.previous_log_index > last_index:
             buffer.keep(message)
         return answer
@@ -105,8 +105,9 @@ def handle_append_entries(state: State, message: AppendEntries) -> AppendEntries
 def join_pieces(
     state: State, piece: EntryPiece, numbers: range
 ) -> AppendEntries | EntryPiecesReceived:
-    """Take a piece of the current term's leader, with the data of these numbers. Returns a message
-    that this leader could have sent in its place, or the answer if the entry is still incomplete.
+    """Take a piece of the current term's leader, with the data of the pieces `numbers`. Returns a
+    message that this leader could have sent in its place, or the answer if the entry is still
+    incomplete.
     """
     log, previous = state.log, piece.previous_log_index
     if log.matches(previous + 1, piece.entry_term):  # the log has the entry
@@ -405,8 +406,8 @@ def _without_entries(
     """The message of the next round for a follower that gets no entries in it."""
     round_, previous = state.replication.round + 1, progress.next_index - 1
     if not progress.can_read(state.log.level) and _is_member_left_behind(state, follower):
-        # One that is too old has said no level, and gets nothing. If it supports this level, it
-        # would take the message for a heartbeat, and be ready.
+        # A follower that is too old has said no level, and gets nothing. If it supports this level,
+        # it would take the message for a heartbeat, and be ready.
         if progress.level is None:
             return []
         return [LeftBehind(state.current_term, round_, state.log.level_at(state.commit_index))]
@@ -544,7 +545,7 @@ def _build(state: State, previous: Index, last: Index) -> AppendEntries:
 
 
 def _build_pieces(state: State, message: SentMessage, numbers: range) -> EntryPiece:
-    """These pieces of a message, in the next round."""
+    """Build the pieces `numbers` of a message for the next round."""
     entry_term, kind, command = state.log.entry_at(message.last)
     assert kind is EntryKind.COMMAND and type(command) is bytes
     piece_bytes = message.piece_bytes

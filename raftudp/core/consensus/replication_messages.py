@@ -105,7 +105,9 @@ class EntryPiecesReceived(NamedTuple):
     previous_log_index: Index
     piece_bytes: int
     runs: tuple[int, ...]
-    """Pairs of a first number and an end: (0, 4, 6, 7) means 0 to 3, and 6."""
+    """The pieces that have arrived, as pairs of a first number and an end: (0, 4, 6, 7) means 0 to
+    3, and 6.
+    """
 
 
 class InstallSnapshot(NamedTuple):

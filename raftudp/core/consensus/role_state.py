@@ -21,7 +21,9 @@ from raftudp.core.consensus.vocabulary import (
 )
 
 ROUNDS_KEPT = 32_768
-"""A leader knows when so many of its latest rounds were sent: seconds under the highest load."""
+"""The number of recent rounds whose sending time a leader keeps. They cover seconds under the
+highest load.
+"""
 
 
 @dataclass(slots=True)
@@ -29,17 +31,19 @@ class Candidacy:
     """The attempt of a pre-candidate or candidate to be elected."""
 
     votes_granted: set[ServerId] = field(default_factory=set)
-    """Only members of the latest membership. Each vote is for these ballots, or for the term."""
+    """The members of the latest membership that granted their vote: a pre-vote since
+    `first_ballot`, or a vote in this term.
+    """
     votes_answered: set[ServerId] = field(default_factory=set)
     resend_deadline_us: int = NEVER
     """When the request goes to the members that have not answered."""
     first_ballot: int = 0
     """The first of the pre-votes that this server has begun in a row, without another role."""
     voted_us: int = 0
-    """When it last voted for itself."""
+    """When this server last voted for itself."""
     votes_of_term: set[ServerId] = field(default_factory=set)
-    """For a pre-candidate that was a candidate of this term until its timeout: the votes that it
-    had then. Otherwise empty.
+    """The votes that this pre-candidate had as a candidate of this term, when it timed out.
+    Otherwise empty.
     """
 
 
@@ -70,7 +74,7 @@ class Leadership:
     rounds_sent_us: deque[int] = field(default_factory=lambda: deque(maxlen=ROUNDS_KEPT))
     """When the latest rounds were sent. The last entry is for `ReplicationState.round`."""
     rounds_committed: deque[Index] = field(default_factory=lambda: deque(maxlen=ROUNDS_KEPT))
-    """The commit index when each of these rounds was sent."""
+    """The commit index when each of the rounds in `rounds_sent_us` was sent."""
     heartbeat_deadline_us: int
     send_deadline_us: int = NEVER
     """When the pace of a path allows more, a datagram counts as lost, or an answer is late."""
@@ -79,7 +83,9 @@ class Leadership:
     # The beginning and the end of the leadership
     elected_us: int
     quorum_heard_us: int
-    """Since when a quorum had answered, at the latest heartbeat. Pauses of the process move it."""
+    """When a quorum was last heard from, as computed at the latest heartbeat. Pauses of the process
+    move it.
+    """
     transfer: LeadershipTransfer | None = None
     disk_transfer_us: int = -NEVER
     """When this leader last began a transfer because of `disk_lag`."""
@@ -93,13 +99,13 @@ class Leadership:
 
     # Membership changes
     newcomers: dict[str, Newcomer] = field(default_factory=dict)
-    """By name. At most LEARNERS_MAXIMUM."""
+    """The servers that want to become members, by name. At most LEARNERS_MAXIMUM."""
     removals: dict[str, Removal] = field(default_factory=dict)
-    """By name. Only members."""
+    """The pending removals of members, by name."""
     membership_tokens: list[Hashable] = field(default_factory=list)
     """Requests that are answered when the latest membership is committed."""
     unconfirmed_answers: list[UnconfirmedAnswer] = field(default_factory=list)
-    """In order of their rounds."""
+    """The answers to administrators that wait for a quorum, in order of their rounds."""
 
     # Permission to stop
     stopping: dict[ServerId, int] = field(default_factory=dict)
@@ -137,25 +143,29 @@ class Newcomer:
     identity: ServerId
     address: str
     discovered_us: int
-    """When its latest discovery message arrived."""
+    """When the newcomer's latest discovery message arrived."""
     nonce: int = 0
     """The nonce of the unanswered challenge, or 0."""
     challenged_us: int = -NEVER
     """When the latest challenge was first sent."""
     repeated_us: int = -NEVER
-    """When it was last sent."""
+    """When the latest challenge was last sent."""
     answered_after_us: int = 0
     """How long the answer to the latest challenge took."""
     delay_us: int = 0
-    """The shorter of the last two such times. One late answer may have been held somewhere."""
+    """The shorter of the last two values of `answered_after_us`. One late answer may have been held
+    somewhere.
+    """
     proved_us: int = -NEVER
-    """When the latest challenge that it answered was sent."""
+    """When the latest challenge that the newcomer answered was sent."""
     first_proved_us: int = NEVER
-    """When the first challenge that it answered was sent."""
+    """When the first challenge that the newcomer answered was sent."""
     caught_up_us: int = NEVER
-    """Since when it has all committed entries. It is challenged once more after this time."""
+    """Since when the newcomer has all committed entries. It is challenged once more after this
+    time.
+    """
     is_duplicate_reported: bool = False
-    """Whether it was already reported that two servers use its name."""
+    """Whether it was already reported that two servers use the newcomer's name."""
 
 
 @dataclass(slots=True)
@@ -166,7 +176,7 @@ class Removal:
     deadline_us: int
     """When the removal is given up and `tokens` are refused."""
     is_dismissed: bool
-    """True if an administrator requested it, false if the server leaves by itself."""
+    """True if an administrator requested the removal, false if the server leaves by itself."""
     tokens: list[Hashable] = field(default_factory=list)
 
 

@@ -20,7 +20,8 @@ from raftudp.core.consensus.vocabulary import NOTHING_SEEN, ObservedState, Serve
 from raftudp.limits import MEMBERS_MAXIMUM
 
 WITHHOLD_ELECTION_TIMEOUTS = 10
-"""How long a requested vote is withheld if too few members answer."""
+"""The number of election timeouts for which a requested vote is withheld if too few members answer.
+"""
 
 # ---- the observing server
 

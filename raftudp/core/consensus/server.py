@@ -390,7 +390,8 @@ class Server:
         ):
             state.joined_members.add(sender)
         if sender.name in state.levels.too_old_peers and state.membership.is_filled_by(sender):
-            # The messages of a process that is too old are dropped. So that one only has its name.
+            # The messages of a process that is too old are dropped. So this member is another
+            # process, which only has the same name.
             state.levels.too_old_peers -= {sender.name}
         if isinstance(message, (AppendEntries, EntryPiece)):
             self._on_append_entries(addressed, message, now_us)
@@ -1218,7 +1219,7 @@ class Server:
         leadership = state.as_leader
         for member in state.membership.members:
             if change.membership.member(member.name) is None:
-                # Otherwise it would be added as a new name.
+                # Otherwise a newcomer with the removed name would be added as a new member.
                 leadership.newcomers.pop(member.name, None)
         entry = Entry(state.current_term, EntryKind.MEMBERSHIP, change.membership)
         index = replication.append(state, [entry])

@@ -39,12 +39,14 @@ class Cut(NamedTuple):
     source: int
     """The runtime's number of the snapshot."""
     snapshot: int
-    """The number in the messages. Another size needs a higher one, because the follower must not
-    mix the pieces.
+    """The snapshot's number in the messages. Another size needs a higher one, because the follower
+    must not mix the pieces.
     """
     piece_bytes: int
     may_grow: bool
-    """False after the path has shrunk. So a size that keeps changing can't prevent the end."""
+    """Whether the transfer may begin again with larger pieces. False after the path has shrunk. So
+    a size that keeps changing can't prevent the end.
+    """
 
 
 class SnapshotTransfer:
@@ -63,7 +65,7 @@ class SnapshotTransfer:
 
     def __init__(self, snapshot: int, index: Index, path: Path) -> None:
         self.snapshot = snapshot
-        """The number in the messages."""
+        """The snapshot's number in the messages."""
         self.index = index
         """The last index that the snapshot includes."""
         self.flight = Flight(path)

@@ -41,7 +41,7 @@ from raftudp.core.consensus.vocabulary import (
 NONCE_BITS = 62
 """The size of the random numbers that identify a question."""
 RELEASE_ELECTION_TIMEOUTS = 4
-"""A server that got permission to stop has stopped after this time."""
+"""The number of election timeouts within which a server with permission is expected to stop."""
 HEALTHY_DISK_LAG_US = 5_000_000
 """The longest lag of its own disk with which a leader counts itself as healthy. Under steady
 writes, a disk whose syncs take 2 s is up to 4 s behind.
@@ -77,19 +77,23 @@ class State:
     leader: ServerId | None = None
     """The leader of `current_term`, if known."""
     candidacy: Candidacy | None = None
-    """None unless the role is PRE_CANDIDATE or CANDIDATE."""
+    """The state of this server's attempt to be elected. None unless the role is PRE_CANDIDATE or
+    CANDIDATE.
+    """
 
     # This instance and its cluster. `cluster` and `was_member` are persistent.
     identity: ServerId = field(init=False)
     """The identity from the configuration."""
     cluster: Cluster | None = None
-    """None if and only if the role is EMPTY."""
+    """The cluster of this instance. None if and only if the role is EMPTY."""
     was_member: bool = False
     """Whether any membership in the log, committed or not, contained this instance."""
     is_open: bool = False
     """Whether a committed OPEN entry names this epoch."""
     opened_at: Index = 0
-    """The index of that entry. 0 if there is none, or if it came in a snapshot."""
+    """The index of this epoch's committed OPEN entry. 0 if there is none, or if it came in a
+    snapshot.
+    """
     joined_members: set[ServerId] = field(default_factory=set)
     """Members that have shown that they joined this cluster."""
     instance_ended: bool = False

@@ -16,13 +16,13 @@ from raftudp.core.consensus.vocabulary import Role
 
 BALLOTS_KEPT: Final = 32
 SPREAD_ROUND_TRIPS: Final = 4
-"""Servers split the vote if they start within half a round trip. So they wait for a random time of
-up to so many round trips more.
+"""The range of the random extra wait before an election, in round trips. Servers split the vote if
+they start within half a round trip.
 """
 DOUBLINGS_MAXIMUM: Final = 4
 SILENCE_REMEMBERED_US: Final = 60_000_000
 SILENCE_US_MAXIMUM: Final = 12_000_000
-"""A leader does not wait longer for a quorum, unless the settings say so."""
+"""The longest time that a leader waits for a quorum, unless the settings ask for more."""
 
 
 # ---- servers without a leader
@@ -114,8 +114,8 @@ def is_quorum_silent(state: State, heard_us: int, now_us: int) -> bool:
 
 def discount_pause(state: State, duration_us: int, now_us: int) -> None:
     """Postpone the timeouts by the time in which the process stood still."""
-    # That time is not the silence of others: their messages may wait in the socket, or they may
-    # have stood still too.
+    # A pause is not the silence of others: their messages may wait in the socket, or they may have
+    # stood still too.
     if state.election.deadline_us != NEVER:
         latest_us = max(state.election.deadline_us, now_us + state.election.timeout_us)
         state.election.deadline_us = min(state.election.deadline_us + duration_us, latest_us)

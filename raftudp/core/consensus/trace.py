@@ -66,7 +66,9 @@ class Action(StrEnum):
     """The server learned who leads the current term."""
     UPDATE_TERM = "UpdateTerm"
     GRANT_VOTE = "GrantVote"
-    """`detail` is `HANDOVER` if the leader has asked for this election."""
+    """The server voted for `other`. `detail` is `HANDOVER` if the leader has asked for this
+    election.
+    """
     REFUSE_VOTE = "RefuseVote"
     """A server refused a vote or a pre-vote. `detail` is the reason."""
     TRUNCATE = "Truncate"

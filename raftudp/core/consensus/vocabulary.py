@@ -43,7 +43,8 @@ class Cluster(NamedTuple):
 
     cluster_id: bytes
     epoch: int
-    """`FIRST_EPOCH` until the first recovery. It also rises after a total loss."""
+    """The recovery epoch. `FIRST_EPOCH` until the first recovery. It also rises after a total loss.
+    """
     epoch_id: bytes
 
 
@@ -100,9 +101,11 @@ class Member(NamedTuple):
 
     name: str
     address: str
-    """`host:port`. The name is stored, not the resolved IP address."""
+    """The member's `host:port`. The name is stored, not the resolved IP address."""
     instance_id: InstanceId | None
-    """None if vacant: no running instance is a member under this name."""
+    """The ID of the member's instance. None if the member is vacant: no running instance is a
+    member under this name.
+    """
     vacated: InstanceId | None = None
     """The instance that was removed last by a VACATE. It can never be this member again."""
 
@@ -135,7 +138,7 @@ class Membership:
         filled = (s for s in members if s.instance_id is not None)
         self._identities = tuple(ServerId(s.name, s.instance_id or b"") for s in filled)
         self._others: dict[ServerId, tuple[ServerId, ...]] = {}
-        """Derived from the members and cached, because every step needs it."""
+        """The cached results of `others`, which every step needs."""
 
     def __setattr__(self, name: str, value: object) -> None:
         assert not hasattr(self, name), "a membership never changes"
@@ -181,13 +184,13 @@ class MembershipPosition(NamedTuple):
     """What a server's own log says about its membership."""
 
     was_member: bool
-    """Whether any membership in its log contained this instance. If so, and it is not a member
-    now, it was vacated or removed.
+    """Whether any membership in the server's log contained this instance. If so, and it is not a
+    member now, it was vacated or removed.
     """
     membership_term: Term
-    """The term of its latest membership entry, or 0."""
+    """The term of the server's latest membership entry, or 0."""
     membership_index: Index
-    """The index of that entry, or 0."""
+    """The index of the server's latest membership entry, or 0."""
 
 
 class Entry(NamedTuple):
@@ -196,8 +199,8 @@ class Entry(NamedTuple):
     term: Term
     kind: EntryKind
     data: bytes | Membership | Cluster | int | Skip
-    """Depends on the kind: the bytes of a command, a membership, the cluster that an OPEN entry
-    opens, a feature level, or empty for a NOOP.
+    """The content, which depends on the kind: the bytes of a command, a membership, the cluster
+    that an OPEN entry opens, a feature level, a `Skip`, or empty for a NOOP.
     """
 
 
@@ -207,7 +210,7 @@ class SnapshotHead(NamedTuple):
     index: Index  # type: ignore[assignment]  # hides tuple.index
     """The last entry that the snapshot includes."""
     term: Term
-    """The term of that entry."""
+    """The term of the last entry that the snapshot includes."""
     membership: Membership
     """The latest membership up to `index`."""
     membership_index: Index
@@ -228,9 +231,11 @@ class ObservedState(NamedTuple):
 
     term: Term
     voted_for: ServerId | None
-    """None: its vote in that term is unknown."""
+    """The candidate for which the observed server voted in `term`; None if that is unknown."""
     match_index: Index
-    """The last index it acknowledged to this server, if this server led that term. Otherwise 0."""
+    """The last index that the observed server acknowledged to this server, if this server led
+    `term`. Otherwise 0.
+    """
 
 
 NOTHING_SEEN: Final = ObservedState(0, None, 0)

@@ -24,7 +24,8 @@ def find_machine(name: str) -> Callable[[], StateMachine]:
     module_name, colon, class_name = name.partition(":")
     if not colon or not class_name.isidentifier() or not _is_module_name(module_name):
         raise ConfigurationError(f"{name!r} names no class; {HOW}")
-    # It comes last, so that a file such as queue.py does not replace a module of Python.
+    # The working directory comes last, so that a file such as queue.py does not replace a module of
+    # Python.
     here = str(Path.cwd())
     if here not in sys.path:
         sys.path.append(here)

@@ -53,7 +53,7 @@ class Transaction(NamedTuple):
     """
 
     expected: tuple[tuple[bytes, bytes | int], ...]
-    """For each key its value, or its revision. Revision 0 means that the key is absent."""
+    """Keys, each with its expected value or revision. Revision 0 means that the key is absent."""
     puts: tuple[tuple[bytes, bytes], ...]
     """Keys and their new values."""
     deletes: tuple[bytes, ...]
@@ -68,12 +68,12 @@ class PutWithTtl(NamedTuple):
     ttl_ms: int
     """The time to live."""
     expected: bytes | int | None
-    """Its current value, or its revision. Revision 0 means that the key is absent, and None that
-    anything is replaced.
+    """The value or revision that the key must have now. Revision 0 means that the key is absent,
+    and None that anything is replaced.
     """
     token_minimum: int | None
-    """With a number, the value gets a new fencing token in front, which is not below this number.
-    The leader raises it to its time of day, so that tokens rise even if data was lost.
+    """The lowest fencing token to put in front of the value; None if the value gets no token. The
+    leader raises it to its time of day, so that tokens rise even if data was lost.
     """
 
 
@@ -82,7 +82,7 @@ class RenewTtl(NamedTuple):
 
     key: bytes
     expected: bytes | int
-    """Its value, or its revision."""
+    """The value or revision that the key must have now."""
     ttl_ms: int
 
 
@@ -121,7 +121,9 @@ class CompareMachines(NamedTuple):
     compared_at: int
     """The log index of the comparison before; 0 if there is none."""
     digest: bytes
-    """What the leader computed there. Empty if it did not execute all commands."""
+    """The digest that the leader computed at `compared_at`. Empty if it did not execute all
+    commands.
+    """
     with_state: bool
     """Whether the next digest includes the state, and not only the results."""
 
@@ -133,11 +135,15 @@ class RestoreMachine(NamedTuple):
     number: int
     """The position of the piece. 0 drops the pieces before."""
     version: int
-    """0, and with the last piece the version that saved the state."""
+    """The version that saved the state, in the last piece; 0 in all other pieces."""
     expected: bytes
-    """With the last piece, the SHA-256 of the present state. Empty: that of a new machine."""
+    """The SHA-256 that the present state must have, in the last piece. If empty, the state must be
+    that of a new machine.
+    """
     data: bytes
-    """The last piece ends with the SHA-256 of all of them, so that two restores can't be mixed."""
+    """The bytes of the piece. The last piece ends with the SHA-256 of all of them, so that two
+    restores can't be mixed.
+    """
 
 
 Operation: TypeAlias = (
@@ -222,7 +228,9 @@ class Command(NamedTuple):
     opened_at: int
     """The index of the entry that opened the session; 0 in an OpenSession."""
     sequence: int
-    """1, 2, 3, ... in one session; 0 in an OpenSession, and in what a leader appends by itself."""
+    """The command's number in its session, from 1; 0 in an OpenSession, and in what a leader
+    appends by itself.
+    """
     first_incomplete: int
     """The client has the results of all lower sequences, so the store may drop them."""
     operation: Operation
@@ -263,7 +271,7 @@ class CallStatus(IntEnum):
     REJECTED = 1
     """The state machine raised `Rejected`."""
     FAILED = 2
-    """It raised another exception, or its result was not valid."""
+    """The state machine raised another exception than `Rejected`, or its result was not valid."""
 
 
 class CallAnswer(NamedTuple):
@@ -276,7 +284,7 @@ class CallAnswer(NamedTuple):
 
 RESTORED: Final = b"restored"
 CHANGED: Final = b"changed"
-"""The answers to a RestoreMachine. The second one: the present state is not as expected."""
+"""The answers to a RestoreMachine. `CHANGED` means that the present state is not as expected."""
 
 
 class Result(NamedTuple):

@@ -60,8 +60,9 @@ def is_release(operation: commands.Operation, keeping: Keeping, store: KeyValueS
 
 
 def is_executed(operation: commands.Operation, *, is_closed: bool) -> bool:
-    """Whether any other command is executed during a restore. `is_closed`: data can't be read
-    either, so no outcome may say that a key, a lease or a revision is absent.
+    """Whether a command is executed during a restore, apart from the cases of `revoked_token` and
+    `is_release`. `is_closed`: data can't be read either, so no outcome may say that a key, a lease
+    or a revision is absent.
     """
     match operation:
         case commands.RenewTtl(key):

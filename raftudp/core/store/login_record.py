@@ -19,14 +19,15 @@ class LoginRecord:
     """Which logins and sessions of one name have ended. It has no secrets."""
 
     counters: Mapping[tuple[str, str], int] = field(default_factory=dict)
-    """By the ID of a password, and the ID of the users file that has it. Half of a counter says how
-    often the logins have ended. It is odd while the password is in use.
+    """The counters of ended logins, by the ID of a password, and the ID of the users file that has
+    it. Half of a counter says how often the logins have ended. It is odd while the password is in
+    use.
     """
     signed_out: tuple[int, ...] = ()
     """The latest sessions that were ended, sorted. A session's ID is its end time."""
 
     def counter(self, passwords: Collection[str]) -> int:
-        """The highest counter of these IDs."""
+        """The highest counter of these password IDs."""
         return max(
             (count for key, count in self.counters.items() if key[0] in passwords), default=0
         )
@@ -39,7 +40,7 @@ class LoginRecord:
         return session in ended or (len(ended) >= SIGN_OUTS_MAXIMUM and session < ended[0])
 
     def merged(self, other: LoginRecord) -> LoginRecord:
-        """All that one of the two says."""
+        """Combine two records: the higher of each counter, and the latest sign-outs of both."""
         higher = {key: max(one, self.counters.get(key, 0)) for key, one in other.counters.items()}
         sessions = sorted({*self.signed_out, *other.signed_out})[-SIGN_OUTS_MAXIMUM:]
         return LoginRecord({**self.counters, **higher}, tuple(sessions))

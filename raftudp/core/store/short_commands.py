@@ -108,7 +108,7 @@ def _put_with_ttl(store: KeyValueStore, operation: PutWithTtl) -> _Translation:
 
 
 def _with_token(store: KeyValueStore, put: _Translation, minimum: int, index: int) -> _Translation:
-    """An attempt to take a lock. The value begins with a new fencing token."""
+    """Put a new fencing token in front of the value, if an attempt to take a lock succeeds."""
     if not isinstance(put, KeyWrites):
         if store.revisions.since:
             store.changed_at = index  # this revision is its place in the lock's queue

@@ -23,7 +23,7 @@ from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import CALL_RESULT_BYTES_MAXIMUM
 
 _LARGEST_RESULT: Final = bytes(1 + CALL_RESULT_BYTES_MAXIMUM)
-"""With the byte of the status."""
+"""A call result of the maximum size, including the status byte."""
 
 
 class SkipCheck(ReplicatedState):
@@ -32,7 +32,7 @@ class SkipCheck(ReplicatedState):
     """
 
     def __init__(self, store: ReplicatedState) -> None:
-        """The next entry of `store` is the call to skip."""
+        """Start a check of `store`, whose next entry is the call to skip."""
         super().__init__(store._decode)
         self.level = LEVEL_SUPPORTED  # each later command counts, also a large one
         self.load(store._parts_slice())

@@ -32,14 +32,14 @@ _LENGTH_BYTES: Final = 8
 
 
 class StateDigest:
-    """Takes all slices of a state machine, in their order."""
+    """Computes the digest from all slices of a state machine, which are added in their order."""
 
     def __init__(self) -> None:
         self._sessions = hashlib.sha256()
         self._records = hashlib.sha256()
         self._parts = hashlib.sha256()
         self._machine: hashlib._Hash | None = None
-        """Of a user's own state machine; None if there is none."""
+        """The hash of a user's own state machine; None if there is none."""
         self._call_results = hashlib.sha256()
         self._ttls = hashlib.sha256()
         self._latest_token = 0

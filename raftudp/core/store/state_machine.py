@@ -128,7 +128,9 @@ class ReplicatedState:
         self.restore: PendingRestore | None = None
         """The restore that has begun, until its switch."""
         self.kept_changes: KeptChanges | None = None
-        """Of the latest switch, if this process has applied it, and it has kept prefixes."""
+        """The last changes before the latest switch, if this process has applied that switch and it
+        kept prefixes.
+        """
         self.switched_at = 0
         """The log index of the latest switch that this object has applied; 0 if there is none."""
         self.dropped: Final = DroppedData()
@@ -139,8 +141,8 @@ class ReplicatedState:
 
     @contextmanager
     def skipping_next(self) -> Iterator[None]:
-        """The next entry is answered as failed. Later commands for the user's state machine in this
-        block are left out: they count as a use of their session, but get no result.
+        """Skip the next entry, which is answered as failed. Later commands for the user's state
+        machine in this block are left out: they count as a use of their session, but get no result.
         """
         self._skipped = self.last_applied + 1
         yield
@@ -376,7 +378,7 @@ class ReplicatedState:
         return None if result is None else CallAnswer(CallStatus(result[0]), result[1:])
 
     def has_session(self, client_id: bytes, opened_at: int) -> bool:
-        """False if the session has expired."""
+        """Whether the session exists. False if it has expired."""
         session = self._sessions.by_client.get(client_id)
         return session is not None and session.opened_at == opened_at
 

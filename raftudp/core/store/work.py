@@ -18,21 +18,21 @@ The store may change between two steps of a read. No step is larger than `limits
 """
 
 BYTES_PER_KEY: Final = 1_024
-"""So many bytes count as one key, if they are copied or sent."""
+"""The number of bytes that are copied or sent in one unit of work."""
 PASSED_PER_KEY: Final = 8
-"""So many keys count as one, if they are only compared, sorted or freed."""
+"""The number of keys that are compared, sorted or freed in one unit of work."""
 CHANGE_WORK: Final = 4
-"""To write or delete a key."""
+"""The units of work to write or delete a key."""
 COMMAND_WORK: Final = 16
-"""To decode and execute a command, or to handle a request, without its keys."""
+"""The units of work to decode and execute a command, or to handle a request, without its keys."""
 REFUSAL_WORK: Final = 2
-"""To refuse a request, and to report that."""
+"""The units of work to refuse a request, and to report that."""
 STEP_WORK: Final = 1_024
 """Work that can be cut anywhere is cut into steps of about this size."""
 
 
 def work_of(keys: int, size_bytes: int = 0) -> int:
-    """The work for so many keys, whose names and values have this size."""
+    """The units of work for `keys` keys, whose names and values have `size_bytes` in all."""
     return keys + size_bytes // BYTES_PER_KEY
 
 

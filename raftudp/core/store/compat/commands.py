@@ -68,7 +68,9 @@ def exceeds_old_limits(operation: Operation, size_bytes: int) -> bool:
 
 
 def _has_large_field(part: object) -> bool:
-    """`part` is an operation, or a comparison or step of a transaction."""
+    """Whether a key or value in `part` exceeds the old limits. `part` is an operation, or a
+    comparison or step of a transaction.
+    """
     if type(part) is Txn:
         return any(map(_has_large_field, (*part.compares, *part.success, *part.failure)))
     key_maximum, value_maximum = KEY_BYTES_OLD, VALUE_BYTES_OLD

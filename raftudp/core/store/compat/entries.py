@@ -23,9 +23,9 @@ class CommandParts:
 
     def __init__(self, term: int = 0, size_bytes: int = 0, joined: bytes = b"") -> None:
         self.term = term
-        """0 if there are none."""
+        """The term of the collected parts; 0 if there are none."""
         self._size_bytes = size_bytes
-        """It includes parts that were dropped because the command is too large."""
+        """The total size of the parts, including those dropped because the command is too large."""
         self._parts = [joined]
 
     def frozen(self) -> PartsSlice:
@@ -33,7 +33,7 @@ class CommandParts:
         return PartsSlice(self.term, self._size_bytes, b"".join(self._parts))
 
     def add(self, term: int, data: bytes, level: int) -> None:
-        """Take the next entry."""
+        """Add the data of the next entry. A new term drops the earlier parts."""
         if term != self.term:
             self.term, self._size_bytes, self._parts = term, 0, []
         self._size_bytes += len(data)

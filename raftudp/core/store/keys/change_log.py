@@ -19,9 +19,11 @@ from raftudp.core.store.work import PASSED_PER_KEY, STEP_WORK, work_of
 CHANGE_OVERHEAD_BYTES: Final = 128
 """The memory of a change besides its key and record: two objects, references and the index."""
 UNSORTED_MAXIMUM: Final = 256
-"""So many changes of a block are searched one by one, without the index."""
+"""The most changes of a block that are searched one by one, without the index."""
 DROPPED_BLOCKS_MAXIMUM: Final = 2
-"""For each new block. So the surplus after a very large command is freed gradually."""
+"""The most old blocks that are dropped for each new block. So the surplus after a very large
+command is freed gradually.
+"""
 _FIRST: Final = attrgetter("first")
 _LAST_REVISION: Final = attrgetter("last_revision")
 
@@ -56,14 +58,20 @@ class Block:
         self, first: int, keys: Sequence[bytes], records: Sequence[bytes], previous: Sequence[bytes]
     ) -> None:
         self.first = first
-        """The position of its first change. Positions count all changes since the log began."""
+        """The position of the block's first change. Positions count all changes since the log
+        began.
+        """
         self.keys, self.records = keys, records
         self.previous: Sequence[bytes] | None = previous
-        """The record of each key before; empty if it was absent. None once they are dropped."""
+        """The record of each key before its change; empty if it was absent. None once they are
+        dropped.
+        """
         self.ranges: tuple[int, ...] = ()
         """Which of the entries stand for a whole range of keys. Each search finds them."""
         self.last_revision = self.size_bytes = self.previous_bytes = 0
-        """These are set when the block is complete."""
+        """The block's last revision, its memory without previous records, and the size of those
+        records. All three are set when the block is complete.
+        """
         self._sorted_keys: tuple[bytes, ...] = ()
         self._order: Sequence[int] = ()
         """The index: for each of the sorted keys, the number of its entry."""
@@ -98,7 +106,7 @@ class FoundChanges(NamedTuple):
 
     block: Block
     entries: list[int]
-    """The numbers of its entries that were found, in order. There may be none."""
+    """The numbers of the block's entries that were found, in order. There may be none."""
     position: int
     """Where the search continues."""
     work: int
@@ -112,17 +120,17 @@ class ChangeLog:
     ) -> None:
         self._bytes_maximum = bytes_maximum
         self.block_changes, self.block_bytes = block_changes, block_bytes
-        """A block is complete when it has reached one of these."""
+        """The number of changes and the size in bytes, either of which completes a block."""
         self.begins_after = begins_after
-        """All changes with a higher revision are here."""
+        """The revision after which this log has all changes."""
         self.blocks: Final[list[Block]] = []
-        """The complete ones."""
+        """The complete blocks, oldest first."""
         self.size_bytes = 0
-        """Their memory, without previous records."""
+        """The memory of the complete blocks, without previous records."""
         self.previous_bytes = 0
-        """The size of their previous records."""
+        """The size of the previous records in the complete blocks."""
         self._without_previous = 0
-        """How many of the oldest blocks have none."""
+        """The number of oldest blocks whose previous records were dropped."""
         self._begin_block(0)
 
     def _begin_block(self, first: int) -> None:
@@ -131,7 +139,7 @@ class ChangeLog:
         self.records: list[bytes] = []
         self.previous: list[bytes] = []
         self.open_bytes = 0
-        """The size of all that these three lists have."""
+        """The total size of `keys`, `records` and `previous` in the open block."""
         self._open = Block(first, self.keys, self.records, self.previous)
 
     # ---- recording
@@ -172,8 +180,8 @@ class ChangeLog:
             self._drop_oldest()
 
     def drop_up_to(self, revision: int, kept_bytes: int) -> int:
-        """Drop the oldest block, if it has no later revision and so many bytes remain. Returns the
-        work; 0 if nothing was dropped.
+        """Drop the oldest block, if it has no later revision and at least `kept_bytes` remain.
+        Returns the work; 0 if nothing was dropped.
         """
         if not self.blocks or self.blocks[0].last_revision > revision:
             return 0
@@ -197,7 +205,7 @@ class ChangeLog:
         return self.blocks[self._without_previous] if has_one else None
 
     def drop_previous(self) -> int:
-        """Drop the previous records of that block. Returns the work."""
+        """Drop the previous records of `oldest_with_previous`. Returns the work."""
         block = self.blocks[self._without_previous]
         self._without_previous += 1
         self.previous_bytes -= block.previous_bytes

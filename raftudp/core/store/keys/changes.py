@@ -12,25 +12,25 @@ class KeyChange(NamedTuple):
 
     key: bytes
     value: bytes | None
-    """None if the key was deleted."""
+    """The new value; None if the key was deleted."""
     revision: int
-    """Changes of one command have the same revision."""
+    """The revision of the change. Changes of one command have the same revision."""
     create_revision: int = 0
     version: int = 0
     lease: int = 0
     previous: KeyValue | None = None
-    """The key before, if it existed and the watch has asked for that."""
+    """The key as it was before the change, if it existed and the watch has asked for that."""
 
 
 class Place(NamedTuple):
     """A place in the history. It is the same on all replicas."""
 
     after: int
-    """It is after all changes up to this revision."""
+    """The last revision whose changes are all before this place."""
     entries: int = 0
-    """And after so many entries of the next revision."""
+    """The number of entries of the next revision that are before this place."""
     key: bytes | None = None
-    """If the next entry is a deleted range: and after its keys up to this one."""
+    """The last key before this place, if the place is inside the entry of a deleted range."""
 
 
 class Loss(IntEnum):
@@ -38,17 +38,17 @@ class Loss(IntEnum):
 
     NONE = 0
     DROPPED = 1
-    """Later changes have pushed them out of its history."""
+    """Later changes have pushed the needed ones out of the replica's history."""
     NOT_APPLIED = 2
-    """It was started after them, or has got them as part of a snapshot."""
+    """The replica was started after the changes, or has got them as part of a snapshot."""
     DELETED_RANGE = 3
-    """Its history has no room for the keys of a deleted range."""
+    """The replica's history has no room for the keys of a deleted range."""
     RESTORED = 4
     """A restore has replaced the data."""
 
 
 def change_of(event: StoredEvent) -> KeyChange:
-    """All that an event says about its key."""
+    """Decode a stored event into a `KeyChange`."""
     revision, key, record, previous = event
     before = key_value_of(key, previous) if previous else None
     if not record:

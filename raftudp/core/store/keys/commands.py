@@ -48,7 +48,7 @@ class Target(IntEnum):
 
 
 FIELDS: Final = (0, 4, 2, 3, 1, 5)
-"""For each target, its position in a `KeyValue`."""
+"""The position of each `Target` among the fields of a `KeyValue`."""
 
 
 class Relation(IntEnum):
@@ -61,8 +61,8 @@ class Relation(IntEnum):
 
 
 class Compare(NamedTuple):
-    """True if it holds for all keys of the range. Without keys, the numbers are 0, and a comparison
-    of values is false.
+    """A condition of a transaction, which must hold for all keys of a range. Without keys, the
+    numbers are 0, and a comparison of values is false.
     """
 
     key: bytes
@@ -70,7 +70,7 @@ class Compare(NamedTuple):
     target: Target
     relation: Relation
     operand: int | bytes
-    """Bytes for `Target.VALUE`."""
+    """What the field is compared with: bytes for `Target.VALUE`, otherwise a number."""
 
 
 class GetRange(NamedTuple):
@@ -79,7 +79,7 @@ class GetRange(NamedTuple):
     key: bytes
     end: bytes = b""
     limit: int | None = None
-    """None: all keys. 0: only count them."""
+    """The most keys to return. None: all keys. 0: only count them."""
     keys_only: bool = False
 
 
@@ -90,9 +90,9 @@ class PutKey(NamedTuple):
     value: bytes = b""
     lease: int = 0
     keeps_value: bool = False
-    """Keep its present value. The key must exist."""
+    """Keep the key's present value. The key must exist."""
     keeps_lease: bool = False
-    """Keep its lease, or begin its own time to live again. The key must exist."""
+    """Keep the key's lease, or begin its own time to live again. The key must exist."""
 
 
 class DeleteRange(NamedTuple):
@@ -124,8 +124,8 @@ class Txn(NamedTuple):
     success: "tuple[Step | Txn, ...]" = ()
     failure: "tuple[Step | Txn, ...]" = ()
     within: Prefixes | None = None
-    """The transaction fails if one of its `leases` has a key without one of these prefixes. Only
-    the outermost one can have them.
+    """The prefixes to which the keys of `leases` are restricted. The transaction fails if such a
+    key has none of them. Only the outermost transaction can have prefixes.
     """
 
     @property
@@ -138,7 +138,7 @@ class Txn(NamedTuple):
 
     @property
     def size(self) -> int:
-        """The number of its comparisons and steps, in all branches."""
+        """The number of the transaction's comparisons and steps, in all branches."""
         size = len(self.compares)
         for step in (*self.success, *self.failure):
             size += 1 + step.size if type(step) is Txn else 1
@@ -146,12 +146,12 @@ class Txn(NamedTuple):
 
     @property
     def leases(self) -> list[int]:
-        """The leases that its puts name, in all branches."""
+        """The leases that the transaction's puts name, in all branches."""
         named = [part.lease for part in self.parts() if isinstance(part, PutKey) and part.lease]
         return [*dict.fromkeys(named)]
 
     def parts(self) -> Iterator[Compare | Step]:
-        """Its comparisons and steps, in all branches."""
+        """The transaction's comparisons and steps, in all branches."""
         yield from self.compares
         for step in (*self.success, *self.failure):
             if isinstance(step, Txn):
@@ -190,12 +190,12 @@ class Increment(NamedTuple):
     key: bytes
     by: int
     lease: int = 0
-    """A random ID, for feature level 9. There, an absent key gets this lease in place of a window,
-    other keys get no expiry, and the command fails for a key with its own time to live.
+    """A random lease ID, for feature level 9. There, an absent key gets this lease in place of a
+    window, other keys get no expiry, and the command fails for a key with its own time to live.
     """
     ttl_ms: int = 0
-    """Unless this or `lease` is 0, no time begins again, and a key without an expiry gets this time
-    to live as a window (`TimeToLive.is_window`).
+    """The time to live that a key without an expiry gets as a window (`TimeToLive.is_window`). An
+    existing time then does not begin again. Ignored if this field or `lease` is 0.
     """
 
 
@@ -217,11 +217,11 @@ class RevokeLease(NamedTuple):
 
     lease: int
     within: Prefixes | None = None
-    """As for a `Txn`."""
+    """The prefixes to which the lease's keys are restricted, as in `Txn.within`."""
 
     @property
     def leases(self) -> list[int]:
-        """Its only lease."""
+        """The revoked lease as a list, like `Txn.leases`."""
         return [self.lease]
 
 
@@ -253,8 +253,8 @@ class Compact(NamedTuple):
 
 
 class AdvanceRevision(NamedTuple):
-    """Continue at `minimum` or above. A restore sends it. The leader raises the minimum by its
-    time of day.
+    """Raise the revision to `minimum` or above. A restore sends it. The leader raises the minimum
+    by its time of day.
     """
 
     minimum: int
@@ -285,7 +285,7 @@ class RestoreKey(NamedTuple):
     ttl_ms: int = 0
     """The key's own time to live; 0 if it has none."""
     mod_revision: int = 0
-    """The revision that the key had in etcd, from the same level on. With 0 it gets a new one."""
+    """The revision that the key had in etcd, from feature level 6 on. With 0 it gets a new one."""
 
 
 class FinishRestore(NamedTuple):
@@ -297,7 +297,7 @@ class FinishRestore(NamedTuple):
 
     revision: int
     checksum: int
-    """Of the snapshot's keys in their order; see `records.checksum_with`."""
+    """The checksum of the snapshot's keys in their order; see `records.checksum_with`."""
 
 
 _OfClients: TypeAlias = (
@@ -313,7 +313,7 @@ _OfClients: TypeAlias = (
     | FinishRestore
 )
 KeyspaceWrite: TypeAlias = _OfClients | PlainPut
-"""What clients send."""
+"""The commands of this module that clients can send."""
 WithReceipt: TypeAlias = _OfClients | ExpireLease | AdvanceEpoch | LogRenewal | Tick
 KeyspaceOperation: TypeAlias = WithReceipt | PlainPut
 KEYSPACE_OPERATIONS: Final = frozenset(get_args(KeyspaceOperation))
@@ -340,20 +340,21 @@ FieldKind: TypeAlias = Literal[
     "ttl of lease",
     "ttl of key",
 ]
-"""`formats.encoding.keyspace` has the limits of each kind."""
+"""The kinds of a command's fields. `formats.encoding.keyspace` has the limits of each kind."""
 
 
 class Declaration(NamedTuple):
     """What the encoding, the client and a replica's guards need to know about a command."""
 
     code: int
-    """Its number in the log and on the wire. It never changes."""
+    """The command's number in the log and on the wire. It never changes."""
     level: int
-    """The feature level that it needs. 0 if it needs no check."""
+    """The feature level that the command needs. 0 if it needs no check."""
     fields: tuple[FieldKind, ...]
-    """Limits, rights, the audit log and the data limit follow from these."""
+    """The kind of each field. Limits, rights, the audit log and the data limit follow from these.
+    """
     for_applications: bool = False
-    """Whether the application key may send it, for the keys that it may use."""
+    """Whether the application key may send the command, for the keys that it may use."""
 
 
 DECLARATIONS: Final[dict[type[Any], Declaration]] = {
@@ -402,15 +403,15 @@ class Receipt(NamedTuple):
 
     failure: Failure
     before: int
-    """The revision before it."""
+    """The store's revision before the command."""
     revision: int
-    """The revision after it."""
+    """The store's revision after the command."""
     succeeded: tuple[bool, ...] = ()
-    """For each transaction on the way, whether its comparisons held."""
+    """Whether the comparisons held, for the transaction and each nested one that was executed."""
     changes: tuple[int, ...] = ()
-    """For each step, how many entries the command had added to the history after it."""
+    """The number of entries that the command had added to the history after each step."""
     numbers: tuple[int, ...] = ()
-    """For each step, how many keys it deleted. For a KeepLease, the time to live. For an
+    """The number of keys that each step deleted. For a KeepLease, the time to live. For an
     Increment, see `counters.to_receipt`.
     """
 
@@ -434,7 +435,7 @@ class Page(NamedTuple):
     """The number of keys in the whole range."""
     keys: tuple[bytes, ...]
     records: tuple[bytes, ...]
-    """See `core.store.keys.records`."""
+    """The record of each key (`core.store.keys.records`)."""
 
 
 class StoredEvent(NamedTuple):
@@ -443,6 +444,6 @@ class StoredEvent(NamedTuple):
     revision: int
     key: bytes
     record: bytes
-    """Empty if the key was deleted."""
+    """The key's new record. Empty if the key was deleted."""
     previous: bytes
-    """The record before. Empty if there was none, or if it is not wanted."""
+    """The key's record before the change. Empty if there was none, or if it is not wanted."""

@@ -28,7 +28,7 @@ def sum_of(record: bytes | None, by: int) -> int | None:
 
 
 def to_receipt(number: int) -> int:
-    """A receipt has no negative numbers."""
+    """Shift a counter's value for a receipt, which can't hold negative numbers."""
     return number + COUNTER_MAXIMUM
 
 

@@ -20,9 +20,11 @@ class DeletedRange:
     def __init__(self, records: OrderedRecords) -> None:
         self.records = records
         self.has_values = True
-        """False: only the keys are kept, for watches. Their records must not be read."""
+        """Whether the values are still kept. If not, only the keys are kept, for watches. Their
+        records must not be read.
+        """
         self.name = b""
-        """The record of its entry in the history."""
+        """The record of the range's entry in the history."""
         self.size_bytes = 0
         """The size of the keys and records that were visited so far."""
         self.keys_bytes = 0
@@ -41,7 +43,7 @@ class Leftovers:
         """Records whose values are not needed, each with the next block that still has them."""
 
     def add(self, deleted: DeletedRange) -> None:
-        """Called when a range was deleted."""
+        """Queue a deleted range, so that its keys are visited later."""
         self.unvisited.append(deleted)
         self.unvisited_keys += len(deleted.records)
 

@@ -26,7 +26,9 @@ from raftudp.limits import (
 )
 
 REVISION_BYTES_MAXIMUM: Final = 4 * WATCH_ANSWER_BYTES
-"""`read_revisions` returns a larger revision only if it has no more changes than a transaction."""
+"""The size limit of one revision's events. `read_revisions` returns a larger revision only if it
+has no more changes than a transaction.
+"""
 
 
 def read_events(

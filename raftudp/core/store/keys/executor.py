@@ -76,7 +76,7 @@ from raftudp.limits import (
 )
 
 _RELATIONS: Final[tuple[Any, ...]] = (operator.eq, operator.gt, operator.lt, operator.ne)
-"""In the order of `Relation`."""
+"""The comparison functions, in the order of `Relation`."""
 _NUMBER_OF: Final = {
     Target.VERSION: version_of,
     Target.CREATE: create_revision_of,
@@ -84,16 +84,18 @@ _NUMBER_OF: Final = {
     Target.LEASE: lease_of,
 }
 COMPARISON_WORK: Final = 3
-"""For a comparison, besides its keys."""
+"""The units of work for a comparison, besides its keys."""
 CUT_WORK: Final = 4 * SEEK_WORK
-"""To delete a range, besides the keys that are deleted one by one."""
+"""The units of work to delete a range, besides the keys that are deleted one by one."""
 CHECKED_KEY_WORK: Final = 3
-"""To add a key to a checksum."""
+"""The units of work to add a key to a checksum."""
 LEASED_KEY_WORK: Final = 2 * CHANGE_WORK
-"""To delete a key, and to take it off its lease."""
+"""The units of work to delete a key, and to take it off its lease."""
 DELETED_PER_STEP: Final = STEP_WORK // LEASED_KEY_WORK
 FORESEEN_PARTS_MAXIMUM: Final = 512
-"""For the data limit, the leader makes the comparisons of a transaction up to this size."""
+"""The largest `Txn.size` for which the leader evaluates the comparisons in advance, to check the
+data limit.
+"""
 
 
 class KeyWrites(NamedTuple):
@@ -103,7 +105,9 @@ class KeyWrites(NamedTuple):
     """Keys and values. The keys lose their lease and their time to live."""
     deletes: Sequence[bytes] = ()
     times_to_live: Sequence[tuple[bytes, int]] = ()
-    """Keys whose own time to live begins after that, with its milliseconds."""
+    """Keys whose own time to live begins after the puts and deletes, each with that time in
+    milliseconds.
+    """
 
 
 class _Comparisons:
@@ -116,7 +120,7 @@ class _Comparisons:
         self._after = store.changed_at
         self._compared = 0
         self.succeeded: list[bool] = []
-        """The outcome of each transaction on the way."""
+        """Whether the comparisons held, for each transaction evaluated so far, nested ones too."""
 
     def steps_of(self, txn: Txn) -> Stepwise[list[Step]]:
         """The steps to execute. The only one is a refusal if the comparisons must look at too many
@@ -197,9 +201,9 @@ class KeyspaceExecutor:
 
     def __init__(self, store: KeyValueStore) -> None:
         self.store = store
-        """A restore replaces it. The receipts stay."""
+        """The store that commands change. A restore replaces the store, but the receipts stay."""
         self._receipts: dict[int, Receipt] = {}
-        """By log index."""
+        """The receipts of the latest commands, by log index."""
         self._older_receipts: dict[int, Receipt] = {}
         self._numbers_kept = 0
 
@@ -280,7 +284,7 @@ class KeyspaceExecutor:
                 return CHANGE_WORK
 
     def _work_of_leased(self, count: int) -> int:
-        """To find so many keys of a lease in one block of the index, and to delete them."""
+        """The work to find `count` keys of a lease in one block of the index, and delete them."""
         seeking = min(INDEX_BLOCK_KEYS, len(self.store.leases.index)) // PASSED_PER_KEY
         return CHANGE_WORK + seeking + LEASED_KEY_WORK * count
 
@@ -360,7 +364,7 @@ class KeyspaceExecutor:
             yield CHANGE_WORK
 
     def growth_of_changes(self, changes: KeyWrites) -> int:
-        """How much memory they would add now. Negative if they would free some."""
+        """How much memory the changes would add now. Negative if they would free some."""
         added = sum(starmap(self.store.growth_of_put, changes.puts))
         return added - sum(map(self.store.memory_of, changes.deletes))
 

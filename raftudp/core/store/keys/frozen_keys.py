@@ -13,7 +13,9 @@ from raftudp.core.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM, OrderedR
 from raftudp.core.store.keys.slices import RecordsSlice
 
 _ABSENT = b""
-"""Saved for a key that did not exist at the freeze. A real record is never empty."""
+"""The record that is saved for a key that did not exist at the freeze. A real record is never
+empty.
+"""
 _START, _END = itemgetter(0), itemgetter(1)
 
 

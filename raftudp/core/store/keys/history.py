@@ -29,13 +29,15 @@ from raftudp.limits import (
 RANGE_KEY: Final = ABOVE_ALL_KEYS
 """The key of an entry that stands for a whole deleted range. Compare it with `is`."""
 _DELETED: Final = 1 << (8 * REVISION_BYTES - 1)
-"""Added to the revision in the record of a deletion. Revisions are smaller."""
+"""The bit that is set in the revision of a record to mark a deletion. Revisions are smaller."""
 _RANGE_HEAD: Final = struct.Struct(">QIH")
 """The record of a range has the revision, the number of the entry in this revision, and the length
 of the first key. The first key and the end follow.
 """
 _BLOCKS_MINIMUM: Final = 16
-"""A small history has smaller blocks, so that dropping one loses only a small part."""
+"""The minimum number of blocks into which the memory for changes is divided. A small history has
+smaller blocks, so that dropping one loses only a small part.
+"""
 
 
 def is_deletion(record: bytes) -> bool:
@@ -58,21 +60,23 @@ class HistoryLimits(NamedTuple):
     """How long a history may be."""
 
     size_bytes: int = HISTORY_BYTES_DEFAULT_MINIMUM
-    """All its memory. Two fifths are for the changes, two for the values that were replaced or
-    deleted, and one for the names of deleted keys.
+    """The total memory of the history. Two fifths are for the changes, two for the values that were
+    replaced or deleted, and one for the names of deleted keys.
     """
     block_changes: int = HISTORY_BLOCK_CHANGES
     """The oldest changes are dropped in blocks of at most this length."""
     single_deletions: int = SINGLY_DELETED_KEYS_MAXIMUM
-    """A deleted range with more keys is one entry. All replicas need the same number."""
+    """The most keys of a deleted range that are recorded one by one. A larger range is one entry.
+    All replicas need the same number.
+    """
 
 
 class HistoryReach(NamedTuple):
-    """How much a history has."""
+    """The size of a history, and how far back it reaches."""
 
     size_bytes: int
     oldest_revision: int
-    """Reads and watches can start here."""
+    """The oldest revision at which reads and watches can start."""
     oldest_index: int
 
 
@@ -85,14 +89,14 @@ class ChangeHistory:
         block = limits.block_changes, min(HISTORY_BLOCK_BYTES, 2 * fifth // _BLOCKS_MINIMUM)
         self.changes: Final = ChangeLog(2 * fifth, *block, begins_after)
         self.deletions: Final = ChangeLog(fifth, *block, begins_after)
-        """A key's record says when it was written last. So only deletions must be remembered to
-        know that keys have not changed.
+        """The deleted keys, without their values. A key's record says when it was written last. So
+        only deletions must be remembered to know that keys have not changed.
         """
         self._old_values_bytes_maximum = 2 * fifth
         self._ranges: OrderedDict[bytes, DeletedRange] = OrderedDict()
         """The deleted ranges that are still kept, oldest first, by the record of their entry."""
         self._ranges_bytes = 0
-        """The memory of those that were counted."""
+        """The memory of the ranges in `_ranges` that `count_range` has counted."""
         self._range_deleted_at = 0
         self.given_up = 0
         """`Compact` has given up the changes below this revision. The replica frees them."""
@@ -103,7 +107,7 @@ class ChangeHistory:
 
     @property
     def begins_after(self) -> int:
-        """All changes with a higher revision are here."""
+        """The revision after which the history has all changes."""
         return self.changes.begins_after
 
     @property
@@ -134,8 +138,8 @@ class ChangeHistory:
     # ---- old values
 
     def count_range(self, deleted: DeletedRange, leftovers: Leftovers) -> None:
-        """Called when the size of a deleted range is known now. One that is too large by itself
-        must not push out all other values. Only its keys are kept then, if they fit.
+        """Count the memory of a deleted range, once its size is known. A range that is too large by
+        itself must not push out all other values. Only its keys are kept then, if they fit.
         """
         bytes_maximum = self._old_values_bytes_maximum
         if deleted.keys_bytes + KEY_MEMORY_BYTES * len(deleted.records) > bytes_maximum:

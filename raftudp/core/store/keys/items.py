@@ -23,7 +23,7 @@ class KeyNumbers:
 
     @property
     def version(self) -> int:
-        """How often the key was written since then: 1 for a new key."""
+        """How often the key was written since it was created: 1 for a new key."""
         return self._numbers[1] if self._numbers else 1
 
     @property

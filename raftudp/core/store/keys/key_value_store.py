@@ -46,16 +46,22 @@ class KeyValueStore:
     ) -> None:
         self.clock: Final = clock or LogClock()
         self.records: Final = OrderedRecords()
-        """See `keys.records`. Only this class and the native module change them."""
+        """The record of each key (`keys.records`). Only this class and the native module change
+        them.
+        """
         self.history = ChangeHistory(history_limits)
         """The latest changes. Each change of a key is recorded there, in order."""
         self.ttls = TimesToLive(self.clock)
         """The keys that have a time to live. An ordinary change ends it."""
         self.leases: Final = Leases(self.records, self.clock)
         self.counts_versions = False
-        """False only while entries of the first levels are applied: their records are short."""
+        """Whether writes record versions and create revisions. False only while entries of the
+        first levels are applied: their records are short.
+        """
         self.has_windows = False
-        """False below feature level 10, where a counter that expires gets a lease."""
+        """Whether a counter can have its own time to live (`TimeToLive.is_window`). False below
+        feature level 10, where a counter that expires gets a lease.
+        """
         self.revisions = Revisions()
         self.changed_at = 0
         """The log index of the current revision. No key has changed since."""
@@ -82,7 +88,7 @@ class KeyValueStore:
 
     @property
     def history_reach(self) -> HistoryReach:
-        """How much the history has."""
+        """The size of the history, and how far back it reaches."""
         history, revisions = self.history, self.revisions
         oldest = max(history.begins_after + revisions.offset, revisions.compacted)
         return HistoryReach(history.size_bytes, oldest, oldest - revisions.offset)
@@ -301,7 +307,9 @@ class KeyValueStore:
         return new
 
     def finish_loading(self, revision: int) -> None:
-        """All keys are loaded, as they were at `revision`. Earlier changes are not known."""
+        """Record that all keys are loaded, as they were at `revision`. Earlier changes are not
+        known.
+        """
         self.history = self.history.started_after(revision)
         self.changed_at = revision
 

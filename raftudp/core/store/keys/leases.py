@@ -15,10 +15,11 @@ from raftudp.core.store.work import PASSED_PER_KEY, Stepwise
 from raftudp.limits import LEASE_ID_BYTES
 
 FIND_WORK: Final = BLOCK_KEYS_MAXIMUM // PASSED_PER_KEY
-"""To find the next key of a lease in the index."""
+"""The units of work to find the next key of a lease in the index."""
 INDEX_BLOCK_KEYS: Final = 84
-"""The end of a lease searches a block of the index. With the usual blocks, that would take longer
-than to create the lease, and expiry would fall behind. A dict with 128 slots holds so many keys.
+"""The most keys in a block of the index of leases. The end of a lease searches a block of the
+index. With the usual blocks, that would take longer than to create the lease, and expiry would fall
+behind. A dict with 128 slots holds 84 keys.
 """
 _STALE_PER_STEP: Final = 256
 
@@ -41,23 +42,23 @@ class Leases:
     """
 
     def __init__(self, records: OrderedRecords, clock: LogClock) -> None:
-        """`records` are those of all keys."""
+        """Start without leases. `records` has the records of all keys in the store."""
         self._records = records
         self.times: Final = TimesToLive(clock)
-        """By `lease_name`."""
+        """The time to live of each lease, by `lease_name`."""
         self.index: Final = OrderedRecords(INDEX_BLOCK_KEYS)
-        """Its keys are the name of a lease, followed by a key."""
+        """The index of leased keys. Each entry is the name of a lease, followed by a key."""
 
     def get(self, lease: int) -> TimeToLive | None:
         """The time to live of a lease, or None if there is no such lease."""
         return self.times.get(lease_name(lease))
 
     def attach(self, lease: int, key: bytes) -> None:
-        """Called when the key was written with this lease."""
+        """Add a key to the index, after it was written with this lease."""
         self.index.put(lease_name(lease) + key, b"")
 
     def detach(self, lease: int, key: bytes) -> None:
-        """Called when a record of the key with this lease was replaced or deleted."""
+        """Remove a replaced or deleted key from the index, unless it still has this lease."""
         if not self._has(key, lease):
             self.index.delete(lease_name(lease) + key)
 

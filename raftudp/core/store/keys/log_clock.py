@@ -11,16 +11,18 @@ from dataclasses import dataclass
 from typing import Final
 
 LONG_TTL_MS: Final = 300_000
-"""A time to live is *long* if it is above this. Only long ones use the clock."""
+"""The threshold above which a time to live is *long*. Only long ones use the clock."""
 TICK_US_MAXIMUM: Final = 10_000_000
-"""No tick advances the clock further."""
+"""The most that one tick advances the clock."""
 UNCERTAIN_US: Final = 2 * TICK_US_MAXIMUM
-"""The first two ticks after an entry may include time from before its commit."""
+"""The margin that is subtracted from the time that has passed. The first two ticks after an entry
+may include time from before its commit.
+"""
 
 
 @dataclass(slots=True)
 class LogClock:
-    """One object serves keys and leases, and outlasts a restore."""
+    """The state of the log's clock. One object serves keys and leases, and outlasts a restore."""
 
     reading_us: int = 0
     recovered_us: int = 0

@@ -19,8 +19,8 @@ from raftudp.core.store.untracked import untracked
 from raftudp.core.store.work import PASSED_PER_KEY
 
 BLOCK_KEYS_MAXIMUM: Final = 682
-"""A dict with 1,024 slots holds this many keys before it grows. Half of them fit exactly into 512
-slots.
+"""The most keys in a block. A dict with 1,024 slots holds this many keys before it grows. Half of
+them fit exactly into 512 slots.
 """
 
 
@@ -33,8 +33,8 @@ class OrderedRecords:
         self.block_keys: Final = min(block_keys, BLOCK_KEYS_MAXIMUM)
         """The most keys in a block."""
         self.blocks: list[dict[bytes, bytes]] = [untracked({})]
-        """In key order. Keys inside a block are not sorted. A block is empty only if it is the only
-        one.
+        """The blocks of records, in key order. Keys inside a block are not sorted. A block is empty
+        only if it is the only one.
         """
         self.lower_bounds: list[bytes] = [b""]
         """The lowest key that belongs into each block. A key is in the last block whose entry is
@@ -133,7 +133,9 @@ class OrderedRecords:
             yield from sorted(block if first < position < last else _inside(block, start, end))
 
     def first_between(self, start: bytes, end: bytes) -> bytes | None:
-        """The lowest of these keys, or None. Up to two blocks are visited, and none is sorted."""
+        """The lowest key from `start` up to before `end`, or None. Up to two blocks are visited,
+        and none is sorted.
+        """
         first, last = self._positions(start, end)
         for position in range(first, last + 1):
             if keys := _inside(self.blocks[position], start, end):
@@ -152,7 +154,9 @@ class OrderedRecords:
             yield zip(keys, map(block.__getitem__, keys), strict=True)
 
     def count(self, start: bytes, end: bytes) -> int:
-        """The number of these keys. Only the keys of the first and last block are visited."""
+        """The number of keys from `start` up to before `end`. Only the keys of the first and last
+        block are visited.
+        """
         first, last = self._positions(start, end)
         at_edges = sum(
             len(_inside(self.blocks[edge], start, end)) for edge in sorted({first, last})
@@ -160,12 +164,13 @@ class OrderedRecords:
         return at_edges + sum(map(len, self.blocks[first + 1 : last]))
 
     def count_roughly(self, start: bytes, end: bytes) -> int:
-        """An upper limit of that number. No key is visited."""
+        """An upper limit of `count(start, end)`. No key is visited."""
         first, last = self._positions(start, end)
         return min(self.key_count, (last + 1 - first) * self.block_keys)
 
     def cut(self, start: bytes, end: bytes) -> OrderedRecords:
-        """Remove these keys and return them. Only the keys of the first and last block are visited.
+        """Remove and return the keys from `start` up to before `end`. Only the keys of the first
+        and last block are visited.
 
         So `size_bytes` still includes them. The caller must subtract their size.
         """

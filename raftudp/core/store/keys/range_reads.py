@@ -26,9 +26,9 @@ from raftudp.limits import LIST_BYTES_MAXIMUM, LIST_ITEMS_MAXIMUM, SMALL_WORK
 ITEM_OVERHEAD_BYTES: Final = 24
 """An upper limit for what the encoding adds to a key and its records."""
 WINDOW_KEYS: Final = 512
-"""A range is read in windows of about so many keys."""
+"""The approximate number of keys that one step of a range read takes."""
 SEEK_WORK: Final = BLOCK_KEYS_MAXIMUM // (2 * PASSED_PER_KEY)
-"""To find the beginning of a range among the keys of a block."""
+"""The units of work to find the beginning of a range among the keys of a block."""
 
 
 class KeyWindow(NamedTuple):
@@ -37,7 +37,7 @@ class KeyWindow(NamedTuple):
     items: list[tuple[bytes, bytes]]
     """Keys and records, in order. There may be none, although more follow."""
     end: bytes
-    """These are all keys below this one."""
+    """The exclusive end of the window. `items` has all keys of the interval below it."""
 
 
 def read_page(

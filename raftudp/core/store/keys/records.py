@@ -15,7 +15,9 @@ from typing import Final, NamedTuple
 from raftudp.limits import REVISION_BYTES, VALUE_BYTES_MAXIMUM
 
 LONG_FLAG: Final = 0x40
-"""In the first byte. The history of changes uses the bit above it."""
+"""The bit in a record's first byte that marks a long record. The history of changes uses the bit
+above it.
+"""
 _LONG_HEAD: Final = struct.Struct(">QQQQq")
 _NUMBER: Final = struct.Struct(">Q")
 _created_and_version: Final = struct.Struct(">16xQQ").unpack_from
@@ -44,7 +46,7 @@ class KeyValue(NamedTuple):
     version: int
     """The number of writes since the key was created."""
     lease: int
-    """The ID of its lease; 0 if it has none."""
+    """The ID of the key's lease; 0 if it has none."""
 
 
 def record_of(index: int, item: KeyValue) -> bytes:
@@ -69,7 +71,7 @@ def next_record(previous: bytes | None, value: bytes, index: int, offset: int, l
 
 
 def key_value_of(key: bytes, record: bytes) -> KeyValue:
-    """All that a record says about its key."""
+    """Decode a record into a `KeyValue`."""
     if record[0] & LONG_FLAG:
         _, modified, created, version, lease = _LONG_HEAD.unpack_from(record)
         value = record[LONG_HEAD_BYTES:]
@@ -79,7 +81,7 @@ def key_value_of(key: bytes, record: bytes) -> KeyValue:
 
 
 def checksum_with(checksum: int, item: KeyValue) -> int:
-    """The CRC-32 of some keys with their values and numbers, after one more. That of none is 0."""
+    """Add a key with its value and numbers to a running CRC-32, which starts at 0."""
     key, value, created, modified, version, lease = item
     numbers = _CHECKED.pack(len(key), len(value), created, modified, version, lease)
     return zlib.crc32(value, zlib.crc32(numbers + key, checksum))
@@ -184,8 +186,8 @@ def are_valid(records: Sequence[bytes]) -> bool:
 
 
 def restamped(records: Sequence[bytes], index: int, revision: int | None) -> list[bytes]:
-    """Long records with this log index and revision. With None each keeps its revision. Values,
-    create revisions, versions and leases stay.
+    """Rewrite records as long ones with this log index and revision. With None each keeps its
+    revision. Values, create revisions, versions and leases stay.
     """
     head = long_start(index) + (b"" if revision is None else _NUMBER.pack(revision))
     head_end, kept_revisions = len(head), 2 if revision is None else 1
@@ -201,7 +203,7 @@ def restamped(records: Sequence[bytes], index: int, revision: int | None) -> lis
 
 
 def earlier_if_same(earlier: Iterable[bytes | None], long_records: Sequence[bytes]) -> list[bytes]:
-    """For each long record, the earlier one if that has the same lease and value."""
+    """Replace each long record by its earlier record, if that has the same lease and value."""
     return [
         old
         if old is not None

@@ -17,14 +17,17 @@ from raftudp.core.store.keys.records import index_of, revision_of
 from raftudp.limits import ADVANCES_KEPT, REVISION_MINIMUM_MAXIMUM
 
 STEP: Final = 1 << 20
-"""Revisions advance by at least this much for each event, also if the leader's clock is wrong."""
+"""The minimum by which a recovery or another advance raises the revisions, also if the leader's
+clock is wrong.
+"""
 ETCD_LEAD: Final = 1 << 32
-"""etcd may have gone on after its snapshot. Revisions continue at least so far above it, even if
-the leader's clock is wrong. That is more than a month of 1,000 writes a second.
+"""The minimum by which revisions continue above a restored snapshot of etcd, even if the leader's
+clock is wrong. etcd may have gone on after its snapshot. The lead covers more than a month of 1,000
+writes a second.
 """
 _CLOCK_START_US: Final = 1_735_689_600_000_000
-"""The beginning of 2025. Revisions then stay below 10^14 for 30 years. Lua, which APISIX uses,
-prints larger numbers in another form.
+"""The time from which `revision_by_clock` counts: the beginning of 2025. Revisions then stay below
+10^14 for 30 years. Lua, which APISIX uses, prints larger numbers in another form.
 """
 _US_PER_REVISION: Final = 10
 
@@ -42,12 +45,13 @@ class Revisions(NamedTuple):
     since: int = 0
     """The log index of the entry that raised the log to level 6; 0 before."""
     advances: tuple[tuple[int, int], ...] = ()
-    """From then on: the log index and the new offset of the latest advances, oldest first."""
+    """The log index and the new offset of the latest advances, oldest first. Empty below level 6.
+    """
     restored: int = 0
     """A revision of etcd at which the keys were the same as at `before_advance + 1`; or 0."""
 
     def advanced(self, index: int, minimum: int, epoch: int) -> Revisions:
-        """After an advance at this log index. Its own revision is at least `minimum`."""
+        """The revisions after an advance at `index`, whose own revision is at least `minimum`."""
         stepped = index + self.offset + STEP * max(1, epoch - self.epoch)
         revision = max(stepped, minimum)
         offset = revision - index
@@ -57,8 +61,8 @@ class Revisions(NamedTuple):
         )
 
     def after_restore(self, index: int, restored: int) -> Revisions:
-        """After the end of a restore at this log index. The keys are now as etcd had them at the
-        revision `restored`, unless that is 0.
+        """The revisions after the end of a restore at this log index. The keys are now as etcd had
+        them at the revision `restored`, unless that is 0.
         """
         revision = index + self.offset
         if self.of_index(self.index_of(restored)) == restored:

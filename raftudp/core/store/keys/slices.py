@@ -29,4 +29,4 @@ class LeasesSlice(NamedTuple):
 
     names: Sequence[bytes]
     records: Sequence[bytes]
-    """As in `TtlsSlice`."""
+    """The time to live of each lease, encoded as in `TtlsSlice.records`."""

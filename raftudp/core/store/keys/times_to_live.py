@@ -18,12 +18,12 @@ from raftudp.core.store.keys.slices import TtlsSlice
 _PLAIN: Final = struct.Struct(">QQ")
 """The first two fields of `TimeToLive`, if the others have their defaults."""
 _WHOLE: Final = struct.Struct(">QQQ?")
-"""All its fields, from feature level 10 on."""
+"""The encoding of all fields of `TimeToLive`, from feature level 10 on."""
 PLAIN_TTL_BYTES: Final = _PLAIN.size
 WHOLE_TTL_BYTES: Final = _WHOLE.size
 _WINDOW_IN_BACKUP: Final = 1
-"""Backups have only plain records, so that old clients can read them. There, this index marks a
-window. No renewal has it, because a log begins with its members.
+"""The `renewed_at` that marks a window in a backup. Backups have only plain records, so that old
+clients can read them. No renewal has this index, because a log begins with its members.
 """
 
 
@@ -34,7 +34,7 @@ class TimeToLive(NamedTuple):
     """The log index of the latest renewal, or of the write."""
     ttl_ms: int
     began_us: int = 0
-    """For a long time, the reading of the log's clock at `renewed_at`."""
+    """The reading of the log's clock at `renewed_at`, if the time to live is long; otherwise 0."""
     is_window: bool = False
     """Whether this is the time of a counter. A write that keeps it does not start it again."""
 
@@ -53,7 +53,7 @@ class TimesToLive:
     def __init__(self, clock: LogClock) -> None:
         self._clock = clock
         self.records: Final = OrderedRecords()
-        """`ttl_from` decodes them."""
+        """The encoded time to live of each key. `ttl_from` decodes it."""
         self.latest_token = 0
         """The highest fencing token that was given out. It never decreases."""
         self._renewed: dict[bytes, None] = {}
@@ -89,7 +89,7 @@ class TimesToLive:
         return _PLAIN.pack(index, ttl_ms)
 
     def end(self, key: bytes) -> None:
-        """Called when the key was deleted, or written without a time to live."""
+        """Drop the time to live of a key that was deleted, or written without one."""
         if not self.records.key_count:
             return
         if self._frozen is not None:
@@ -98,8 +98,8 @@ class TimesToLive:
             self._renewed.pop(key, None)
 
     def end_between(self, start: bytes, end: bytes) -> OrderedRecords:
-        """Called when a large range of keys was deleted. Returns their records, which the caller
-        frees.
+        """Drop the times to live of a large deleted range of keys. Returns their records, which the
+        caller frees.
         """
         ended = self.records.cut(start, end)
         if self._frozen is not None and len(ended):
@@ -141,7 +141,7 @@ class TimesToLive:
         self._frozen = None
 
     def load(self, loaded: TtlsSlice) -> None:
-        """Append loaded ones. Their keys must follow all that are already stored."""
+        """Append loaded times to live. Their keys must follow all that are already stored."""
         self.latest_token = loaded.latest_token
         self.records.append(loaded.keys, loaded.records)
 

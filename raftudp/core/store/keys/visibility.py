@@ -12,7 +12,9 @@ from raftudp.core.store.keys.intervals import ABOVE_ALL_KEYS, NO_END, Interval, 
 from raftudp.limits import LOCK_PREFIX, RESERVED_PREFIX, SYSTEM_PREFIX
 
 RESTORE_LOCK: Final = LOCK_PREFIX + b"raftudp-restore"
-"""An application that changes this lock could prevent a restore, or let two run at once."""
+"""The key of the lock that a restore holds. An application that changes this lock could prevent a
+restore, or let two run at once.
+"""
 
 
 class View:
@@ -48,11 +50,11 @@ class View:
 
 
 ALL_KEYS: Final = View()
-"""For a client with the cluster key."""
+"""The view for a client with the cluster key."""
 APPLICATION_KEYS: Final = View(SYSTEM_PREFIX)
-"""For a client with the application key, and for the administrator's token."""
+"""The view for a client with the application key, and for the administrator's token."""
 USER_KEYS: Final = View(RESERVED_PREFIX)
-"""For etcd's API, and for all other tokens. Only these keys can have a lease."""
+"""The view for etcd's API, and for all other tokens. Only these keys can have a lease."""
 
 
 def view_of(*, is_application: bool) -> View:

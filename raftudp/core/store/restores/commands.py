@@ -25,11 +25,11 @@ class LeaseRule(IntEnum):
     """Which leases a store has after a restore. The names are the values of `--leases`."""
 
     BACKUP = 0
-    """Those of the backup, with all their keys."""
+    """The leases of the backup, with all their keys."""
     LIVE = 1
-    """The living ones with their present keys, and the other ones of the backup."""
+    """The living leases with their present keys, and the other ones of the backup."""
     NONE = 2
-    """Only the living ones, with their present keys."""
+    """Only the living leases, with their present keys."""
 
 
 class Keeping(NamedTuple):
@@ -55,14 +55,14 @@ class BeginRestore(NamedTuple):
     """
 
     restore_id: int
-    """A random number above 0."""
+    """The ID of the restore: a random number above 0."""
     name: str
-    """Of the file, for messages."""
+    """The name of the backup file, for messages."""
     source: Source
     keys: int
-    """How many will come. It only serves to show the progress."""
+    """The number of keys that the restore will send. It only serves to show the progress."""
     memory_bytes: int
-    """What they count for the data limit."""
+    """The memory that the restored data counts for the data limit."""
     expects_empty: bool
     """Begin only if the restore would replace no data. Reads are then refused too."""
     machine: str = ""
@@ -71,18 +71,24 @@ class BeginRestore(NamedTuple):
     revision: int = 0
     """The revision of the backup. A recovery that has lost the switch needs it too."""
     epoch: int = 1
-    """Its recovery epoch."""
+    """The recovery epoch of the backup."""
     keeping: Keeping = NOTHING_KEPT
-    """Any other value needs the feature level `KEPT_LEASES`."""
+    """The present keys and leases to keep. Any value but the default needs the feature level
+    `KEPT_LEASES`.
+    """
 
     def flattened(self) -> tuple[int | str | bytes, ...]:
-        """Its fields in logs, snapshots and digests. Level 7 has only those before `keeping`."""
+        """The command's fields in logs, snapshots and digests. Level 7 has only those before
+        `keeping`.
+        """
         leases, prefixes = self.keeping
         return self[:-1] if self.keeping == NOTHING_KEPT else (*self[:-1], leases, *prefixes)
 
 
 PLACEHOLDER: Final = BeginRestore(1, "a backup", Source.OTHER_CLUSTER, 0, 0, expects_empty=True)
-"""A leader appends this before it opens a cluster for a restore. The real Begin replaces it."""
+"""The `BeginRestore` that a leader appends before it opens a cluster for a restore. The real Begin
+replaces it.
+"""
 
 
 class RestoreBlock(NamedTuple):
@@ -98,12 +104,14 @@ class RestoreBlock(NamedTuple):
 
     @property
     def records(self) -> int:
-        """The number of its keys and leases."""
+        """The number of keys, times to live and leases in the block."""
         return sum(len(one.records) for one in self.slices if not isinstance(one, MachineSlice))
 
     @property
     def work(self) -> int:
-        """The work to decode it, or to count its keys (`core.store.work`), without its bytes."""
+        """The work to decode the block, or to count its keys (`core.store.work`), without its
+        bytes.
+        """
         return 4 * len(self.slices) + self.records // 4
 
 
@@ -116,18 +124,18 @@ class SwitchRestore(NamedTuple):
 
     restore_id: int
     blocks: int
-    """How many were sent."""
+    """The number of blocks that were sent."""
     latest_token: int
     """The latest fencing token of the backup."""
     clock_revision: int = 0
-    """The leader sets it to `revision_by_clock`."""
+    """The revision for the time of day. The leader sets it to `revision_by_clock`."""
 
 
 class CancelRestore(NamedTuple):
     """Drop the pending restore. Outcomes: DONE, and ABSENT if this restore is not pending."""
 
     restore_id: int = 0
-    """0: any restore."""
+    """The ID of the restore to cancel; 0 for any restore."""
 
 
 RestoreOperation: TypeAlias = BeginRestore | RestoreBlock | SwitchRestore | CancelRestore

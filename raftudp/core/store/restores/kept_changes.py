@@ -13,7 +13,9 @@ from raftudp.core.store.keys.visibility import USER_KEYS
 from raftudp.limits import MIB
 
 KEPT_CHANGES_BYTES: Final = 4 * MIB
-"""Watches catch up while a restore refuses writes, so they need only the last changes."""
+"""The size of the history that is kept across a switch. Watches catch up while a restore refuses
+writes, so they need only the last changes.
+"""
 
 
 class KeptChanges:
@@ -22,7 +24,9 @@ class KeptChanges:
     def __init__(self, replaced: KeyValueStore, prefixes: Iterable[bytes], index: int) -> None:
         self.index: Final = index
         store = self.store = KeyValueStore()
-        """It has no keys, only the revisions and the end of the history of the replaced store."""
+        """A store without keys. It has only the revisions and the end of the history of the
+        replaced store.
+        """
         store.history.changes.share_end_of(replaced.history.changes, KEPT_CHANGES_BYTES)
         store.revisions, store.changed_at = replaced.revisions, replaced.changed_at
         self._intervals: list[Interval] = []

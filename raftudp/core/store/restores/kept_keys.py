@@ -21,7 +21,9 @@ from raftudp.limits import (
 )
 
 OPEN_PREFIXES: Final = (LOCK_PREFIX, ACCESS_PREFIX, *PROCESS_RECORD_PREFIXES)
-"""These keys are not data. They can be written during a restore, and the switch keeps them."""
+"""The prefixes of the keys that are not data. They can be written during a restore, and the switch
+keeps them.
+"""
 _DATA_KEYS: Final = View(*OPEN_PREFIXES)
 
 
@@ -60,7 +62,9 @@ def has_data(store: KeyValueStore, source: Source) -> bool:
 
 
 def merged_access(key: bytes, present: bytes, saved: bytes) -> bytes:
-    """A record of ended access with the endings of both. Either alone could give rights back."""
+    """Merge the present and the saved record of ended access, so that the endings of both stay.
+    Either alone could give rights back.
+    """
     if not key.startswith(LOGIN_RECORD_PREFIX):
         return present
     return encode_logins(_logins(present).merged(_logins(saved)))

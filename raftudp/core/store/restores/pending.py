@@ -39,16 +39,18 @@ class PendingRestore:
         self.begun_at: Final = begun_at
         """The log index of `begin`."""
         self.is_closed: Final = is_closed
-        """Whether the store had no data then. Readers must not take that for the truth."""
+        """Whether reads are refused too, because the store had no data when the restore began.
+        Readers must not take the empty store for the truth.
+        """
         self.revoked: Final = dict.fromkeys(revoked)
         """The keys of the tokens that were revoked meanwhile. The switch does not restore them."""
         self._revoked_bytes = sum(map(len, self.revoked))
         self.blocks: dict[int, RestoreBlock] = {}
-        """By number, in the order of the log."""
+        """The blocks that have arrived, by number, in the order of the log."""
         self.keys = 0
-        """How many have arrived."""
+        """The number of keys that have arrived."""
         self.memory_bytes = 0
-        """What they count for the data limit."""
+        """What the blocks that have arrived count for the data limit."""
         self.highest_revision = 0
         self._with_leases: set[bytes] = set()
         """The first key of each slice in which a key has a lease."""
@@ -67,7 +69,7 @@ class PendingRestore:
                     self._with_leases.add(one.keys[0])
 
     def has_leases(self, one: RecordsSlice) -> bool:
-        """Whether a key of one of its slices has a lease. That is found out when the block
+        """Whether a key in this slice of the restore has a lease. That is found out when the block
         arrives, because other commands wait during the switch.
         """
         return not self._with_leases.isdisjoint(one.keys[:1])
@@ -83,7 +85,9 @@ class PendingRestore:
             self._revoked_bytes += len(key)
 
     def is_complete(self, count: int) -> Stepwise[bool]:
-        """Whether it has exactly the blocks below `count`, with each kind of slice in order."""
+        """Whether the restore has exactly the blocks below `count`, with each kind of slice in
+        order.
+        """
         if len(self.blocks) != count or max(self.blocks, default=-1) >= count:
             return False
         last: dict[type, bytes] = {}
@@ -98,7 +102,7 @@ class PendingRestore:
         return True
 
     def slices_of(self, kind: type[_SliceT]) -> Stepwise[list[_SliceT]]:
-        """The slices of one kind, in order. It must be complete."""
+        """The slices of one kind, in order. The restore must be complete."""
         found: list[_SliceT] = []
         for number in range(len(self.blocks)):
             slices = self.blocks[number].slices

@@ -48,7 +48,7 @@ from raftudp.limits import (
 KEYS_PER_STEP: Final = 512
 _RESERVED_END: Final = prefix_end(RESERVED_PREFIX)
 _MERGED_BYTES_PER_KEY: Final = 128
-"""So many bytes of a record of logins count as one key."""
+"""The number of bytes of a login record whose merging counts as one unit of work."""
 
 
 def revisions_after(

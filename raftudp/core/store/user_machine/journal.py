@@ -8,7 +8,9 @@ from typing import Final
 from raftudp.core.store.commands import UseMachine
 
 BYTES_MINIMUM: Final = 1 << 20
-"""The state is saved again when the commands are larger than this, and larger than the state."""
+"""The minimum capacity of a journal. The state is saved again when the commands are larger than
+this, and larger than the state.
+"""
 COMMAND_OVERHEAD_BYTES: Final = 64
 
 
@@ -20,7 +22,7 @@ class MachineJournal:
     def __init__(
         self, version: UseMachine | None = None, saved: Sequence[bytes] | None = None
     ) -> None:
-        """`version` was in force when the state was saved."""
+        """Start a journal. `version` was in force when the state was saved."""
         self.version = version
         self.saved = saved
         self.steps: list[bytes | UseMachine] = []

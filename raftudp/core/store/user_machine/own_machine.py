@@ -27,7 +27,7 @@ from raftudp.errors import MachineError
 from raftudp.limits import DIGEST_BYTES
 
 COMMANDS_UNTIL_RETRY: Final = 1_000
-"""After the state could not be saved."""
+"""The number of commands to execute before a failed `save` is tried again."""
 
 
 class OwnMachine:

@@ -31,7 +31,7 @@ CHANGE_VERSION: Final = "use_version"
 """The optional method of machines that can also execute the commands of earlier versions."""
 
 WRONG_RESULT: Final = "returned"
-"""The text of an exception begins with this if a method ended, but not with valid bytes."""
+"""The first word of the exception's text if a method returned something other than valid bytes."""
 
 
 class MachineOutOfMemory(MachineError):
@@ -50,12 +50,12 @@ class MachineRunner:
     def __init__(
         self, machine: StateMachine, report: Callable[[str, Exception], None] = lambda *_: None
     ) -> None:
-        """`report` is called with the name of a method that failed, and its exception. The name is
-        empty if the machine differs from that of the leader.
+        """Wrap a user's state machine. `report` is called with the name of a method that failed,
+        and its exception. The name is empty if the machine differs from that of the leader.
         """
         self._class = type(machine)
         self._object: StateMachine | None = machine
-        """None after a MemoryError, until it is needed again."""
+        """The user's state machine. None after a MemoryError, until it is needed again."""
         self._version: UseMachine | None = None
         self._journal = MachineJournal()
         self._report = report
@@ -181,7 +181,7 @@ class MachineRunner:
         return None
 
     def continue_with(self, new: MachineRunner) -> None:
-        """Replace the object by one of `loaded`."""
+        """Continue with the object and the journal of a runner that `loaded` has returned."""
         self._object, self._journal = new._object, new._journal
 
     @contextmanager
