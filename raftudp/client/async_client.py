@@ -72,13 +72,15 @@ from raftudp.formats.wire.forks import fork_count, keep_inherited
 from raftudp.limits import INTEGER_MAXIMUM, LONG_CALLS_AT_A_TIME
 
 TIMER_S_MINIMUM: Final = 0.001
-"""Some event loops round to milliseconds. Shorter timers would end at once."""
+"""Shortest delay of a timer, in seconds. Some event loops round to milliseconds. Shorter timers
+would end at once.
+"""
 SETTLE_S: Final = 0.25
 """How long a cancelled attempt to get a lock waits until the lock is free again."""
 CLOSE_S: Final = 3.0
 """How long a client that is closed waits for answers that show whether its locks are released."""
 POLL_S: Final = 0.002
-"""How often it is checked whether they are."""
+"""Seconds between two checks whether the client's locks are released."""
 OTHER_LOOP: Final = (
     "this AsyncClient is used by another event loop, which is still open. Create a client for each"
     " loop, or share a `Client` between threads"
@@ -108,12 +110,14 @@ class AsyncClient(ClientBase):
     def _start(self) -> Link:
         self._raftudp_has_loop = False
         self._raftudp_attaching: dict[int, threading.RLock] = {}
-        """By `fork_count`. A lock of the parent process may be locked for ever."""
+        """Locks that guard the change of event loop, by `fork_count`. A lock of the parent process
+        may be locked for ever.
+        """
         self._raftudp_keeper: TaskKeeper | None = None
         self._link = self._open_link(self._wake)
         self._outcomes: dict[int, asyncio.Future[Value | ClientError]] = {}
         self._raftudp_receivers: dict[int, ResultReceiver] = {}
-        """For the operations that no task awaits."""
+        """Callbacks for the results of operations that no task awaits, by handle."""
         self._next_turn: asyncio.Handle | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._timer_due_us = 0
@@ -800,9 +804,9 @@ class AsyncClient(ClientBase):
         return self._own_locks.are_ending or self._link.session.is_ending_locks
 
     async def _wait_while(self, is_needed: Callable[[], bool], timeout_s: float) -> None:
-        """Wait for the release of locks, for so long at most. If the caller is cancelled meanwhile,
-        it learns of it after that. Otherwise `asyncio.run`, which cancels all tasks when it ends,
-        would end before the release.
+        """Wait for the release of locks, for at most `timeout_s` seconds. If the caller is
+        cancelled meanwhile, it learns of it after that. Otherwise `asyncio.run`, which cancels all
+        tasks when it ends, would end before the release.
         """
         end_s = self._loop.time() + timeout_s
         cancelled: asyncio.CancelledError | None = None
@@ -867,8 +871,8 @@ class AsyncClient(ClientBase):
             raise  # the event loop logs the traceback
 
     def _fail(self, why: str) -> None:
-        """Called when the session has failed, and no timer is set. Its calls would wait for
-        ever.
+        """Close the client after its session has failed. No timer is set then, so the pending calls
+        would wait for ever.
         """
         self._is_closed = self._is_link_closed = True
         self._why_closed = why

@@ -30,7 +30,9 @@ class BlockingBase(ClientBase):
 
     def _start(self) -> Link:
         self._raftudp_starting: dict[int, threading.RLock] = {}
-        """By `fork_count`. A lock of the parent process may be locked for ever."""
+        """Locks that guard the start of a new session thread, by `fork_count`. A lock of the parent
+        process may be locked for ever.
+        """
         self._raftudp_run_session(self._open_link)
         return self._raftudp_thread.link
 
@@ -39,7 +41,7 @@ class BlockingBase(ClientBase):
         self._finalizer = weakref.finalize(self, _warn_if_not_closed, thread)
         self._finalizer.atexit = False
         self._raftudp_thread = thread
-        """It may belong to the parent process."""
+        """The latest session thread. After a fork, it may belong to the parent process."""
 
     @property
     def _thread(self) -> SessionThread:
@@ -102,5 +104,5 @@ def _warn_if_not_closed(thread: SessionThread) -> None:
 
 
 def has_application_key(client: BlockingBase) -> bool:
-    """Whether its key allows no administration."""
+    """Whether the client has an application key, which allows no administration."""
     return client._thread.link.has_application_key

@@ -759,7 +759,8 @@ class Client(LowLevelMethods):
 
     @property
     def _raftudp_keys(self) -> Keyspace:
-        # It is not kept: in a cycle of references, a dropped client would not end its thread.
+        # The Keyspace is not cached: in a cycle of references, a dropped client would not end its
+        # thread.
         return Keyspace(
             self._result_of, self._timeout_s, self._cluster, results_of=self._results_of
         )

@@ -37,13 +37,19 @@ ValueT = TypeVar("ValueT", bound=Value)
 TIMEOUT_S: Final = 10.0
 LOCK_TTL_S: Final = 10.0
 TIMEOUT_S_MAXIMUM: Final = 1e9
-"""Infinity means the same: 30 years."""
+"""Longest timeout in seconds, about 30 years. An infinite timeout is reduced to this value."""
 DIAGNOSIS_TIMEOUT_S: Final = 0.3
-"""A running replica answers at once."""
+"""Default timeout of `ask_diagnosis` and `ask_history`, in seconds. A running replica answers at
+once.
+"""
 STATUS_TIMEOUT_S: Final = 1.0
-"""`status` is mostly called when a server is down, so it must not wait long."""
+"""Default timeout of status requests, in seconds. `status` is mostly called when a server is down,
+so it must not wait long.
+"""
 MEMBER_TIMEOUT_S: Final = 20.0
-"""A leader tries for about ten seconds to change the membership, before it refuses the change."""
+"""Default timeout for adding or removing a member, in seconds. A leader tries for about ten seconds
+to change the membership, before it refuses the change.
+"""
 
 CLOSED: Final = "the client is closed"
 BEGUN_ANEW: Final = "the client was reset by begin_anew()"
@@ -214,12 +220,12 @@ def compare_and_set(
 
 
 def call(command: str | bytes) -> Call:
-    """Execute a command of the user's own state machine."""
+    """Build the request to execute a command of the user's own state machine."""
     return Call(in_bytes(command))
 
 
 def ask(query: str | bytes, *, stale: bool) -> AskMachine:
-    """Ask the user's own state machine."""
+    """Build the request for a query to the user's own state machine."""
     return AskMachine(in_bytes(query), bool(stale))
 
 
@@ -243,9 +249,9 @@ class NoCondition(Enum):
 
 
 NO_CONDITION: Final = NoCondition.NO_CONDITION
-"""No condition. None is different: the key must be absent."""
+"""The value of `expected` for an unconditional write. None would require an absent key."""
 Expected: TypeAlias = str | bytes | int | None
-"""A value, a revision, or None: the key is absent."""
+"""What a conditional write expects: a value, a revision, or None for an absent key."""
 
 
 def transact(
@@ -293,11 +299,13 @@ class Driver(Protocol):
     """Runs the operations of a session."""
 
     _timeout_s: float
-    """For calls without their own."""
+    """Timeout in seconds for calls that have none of their own."""
 
     @property
     def _result_of(self) -> Callable[[ClientOperation, float], Awaitable[Value | ClientError]]:
-        """Checks the limits of an operation, submits it, and waits for so many seconds."""
+        """The function that checks the limits of an operation, submits it, and waits for its
+        result. The second argument is the timeout in seconds.
+        """
 
 
 async def run(

@@ -59,11 +59,13 @@ class ClientBase(NotCopied):
     delete: Overridable[Deleted]
     compare_and_set: Overridable[Swapped]
     _raftudp_up: FollowedUp | None = None
-    """Only if the client has found a `raftudp up` by itself."""
+    """The `raftudp up` that the client follows. None unless the client has found it by itself."""
     _raftudp_pytest: FollowedRun | None = None
-    """Only under pytest, and if the client was given no servers."""
+    """Moves the client to the test cluster. Set only under pytest, if no servers were given."""
     _raftudp_ask_level_s = -inf
-    """Until this time, `increment` assumes that the cluster still lacks its command."""
+    """Monotonic time until which `increment` assumes that the cluster lacks the `Increment`
+    command.
+    """
 
     def __init__(
         self,
@@ -153,7 +155,7 @@ class ClientBase(NotCopied):
     def _begin_anew(self) -> None:
         """See `begin_anew`."""
 
-    # The coroutines of `methods` wait only through these. Those of `Client` block.
+    # The coroutines of `methods` wait only through the methods below, which block in `Client`.
 
     @abstractmethod
     async def _result_of(self, operation: ClientOperation, timeout_s: float) -> Value | ClientError:
@@ -186,7 +188,7 @@ class ClientBase(NotCopied):
         return monotonic_s()
 
     def _raftudp_random(self) -> float:
-        """A number from 0 to 1. Forked processes get different ones."""
+        """A random number from 0 to 1. Forked processes get different ones."""
         return SystemRandom().random()
 
     @abstractmethod
@@ -242,7 +244,7 @@ def settings_of(client: ClientBase) -> tuple[Places, float]:
 
 
 def begin_anew(client: ClientBase) -> None:
-    """The method of this name, for other parts of raftudp."""
+    """Do what `ClientBase.begin_anew` does. Other parts of raftudp call this function."""
     client._begin_anew()
 
 

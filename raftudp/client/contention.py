@@ -21,17 +21,18 @@ from raftudp.formats.wire.forks import fork_count
 
 T = TypeVar("T")
 RESERVE_S: Final = 1.0
-"""After a conflict, an attempt needs so much time left, or half of a short timeout. With less, a
-write could end as unknown although the cluster works.
+"""Seconds that must be left for another attempt after a conflict, at most half of the timeout. With
+less, a write could end as unknown although the cluster works.
 """
 RESERVED_ATTEMPTS: Final = 3
-"""If attempts are slow, the reserve has time for so many."""
+"""Number of attempts that the reserved time must cover, if attempts are slow."""
 PAUSED_ATTEMPTS: Final = 8
 """The longest pause after the first conflict, as a multiple of the duration of an attempt."""
 PAUSE_S_MAXIMUM: Final = 0.5
 PATIENCE_S: Final = 2.0
-"""If no attempt of a line ends for so long, or for a quarter of a short timeout, the waiting calls
-try without their turn. If such an attempt ends first, the call that had the turn loses it.
+"""Seconds without a finished attempt, after which the calls in a `CallLine` try without their turn.
+A quarter of the timeout is used if that is shorter. If such an attempt ends first, the call that
+had the turn loses it.
 """
 
 
@@ -75,7 +76,9 @@ class CallLines:
 
     def __init__(self) -> None:
         self._by_process: dict[int, tuple[threading.RLock, dict[str, CallLine]]] = {}
-        """By `fork_count`. The calls and the lock of a parent process would never end."""
+        """The lock and the lines of each process, by `fork_count`. The calls and the lock of a
+        parent process would never end.
+        """
 
     def _own(self) -> tuple[threading.RLock, dict[str, CallLine]]:
         return self._by_process.setdefault(fork_count(), (threading.RLock(), {}))
@@ -113,7 +116,7 @@ class CallLines:
                     other.turn.set()
 
     def wait_again(self, line: CallLine, call: ContendedCall) -> None:
-        """Called after a conflict, which ends an early attempt."""
+        """Make a call wait for its turn again, after its early attempt had a conflict."""
         lock, _ = self._own()
         with lock:
             if call in line.calls and next(iter(line.calls)) is not call:
@@ -132,12 +135,16 @@ class ContendedCall:
 
     def __init__(self, waiter: WaitingClient, key: object, timeout_s: float) -> None:
         self.key: Final = key.decode(errors="backslashreplace") if type(key) is bytes else str(key)
-        """The name of its line. The client's `get` checks the key, and a subclass may change it."""
+        """The key as text, which names the call's line. The client's `get` checks the key, and a
+        subclass may change it.
+        """
         self.turn: Any = None
-        """The event that is set when this call is first in its line. None if it was at once."""
+        """The event that is set when this call is first in its line. None if the call was first
+        from the start.
+        """
         self.had_early_attempt = False
         self.advice = "Try again with a longer timeout, or spread the data over more keys"
-        """Ends the error about too much contention."""
+        """The advice at the end of the error about too much contention."""
         self._waiter = waiter
         self._timeout_s = timeout_s
         self._end_s = waiter._raftudp_now_s() + timeout_s
@@ -155,7 +162,9 @@ class ContendedCall:
         return left_s
 
     def changes_nothing(self) -> None:
-        """Called by an attempt that does not write. Calls like it need no turns."""
+        """Let the waiting calls try at once, because this attempt does not write. Calls that don't
+        write need no turns.
+        """
         self._waiter._raftudp_lines.let_all_try(self)
 
     def _spare_s(self) -> float:
@@ -193,7 +202,9 @@ class ContendedCall:
             waiter._raftudp_lines.leave(self)
 
     async def _wait_for_turn(self, line: CallLine) -> bool:
-        """Returns False if the call must try without its turn."""
+        """Wait until this call is first in its line. Returns False if the call must try without its
+        turn.
+        """
         waiter = self._waiter
         while self.turn is not None and not self.turn.is_set():
             patience_s = line.moved_s + self._patience_s - waiter._raftudp_now_s()

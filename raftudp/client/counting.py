@@ -32,7 +32,7 @@ from raftudp.formats.wire.client_messages import LifetimeAnswer
 from raftudp.limits import COUNTER_MAXIMUM, RESERVED_PREFIX, TTL_MS_MINIMUM
 
 ASK_LEVEL_AGAIN_S: Final = 5.0
-"""While the feature level is too low, one call in this time asks whether it was raised."""
+"""Seconds between two checks whether the feature level was raised, while it is too low."""
 _FINISH_UPGRADE: Final = (
     "Increments conflict only because the feature level of the cluster is too low: the last step"
     f" of an upgrade is open. {RAISE_LEVEL}"
@@ -42,7 +42,7 @@ _INTEGER: Final = re.compile(rb"\s*-?\d{1,4000}\s*")
 
 
 async def count(client: ClientBase, prefix: bytes, timeout: float | None) -> int:
-    """The leader counts, and sends no keys."""
+    """Count the keys with a prefix. The leader counts, and sends no keys."""
     check_limits(ListKeys(prefix))
     read = ReadRange(GetRange(*range_after(prefix, None), 0))
     found = await calls.run(client, read, RangeKeys, timeout)
@@ -85,7 +85,9 @@ async def increment(
 
 
 async def _by_command(client: ClientBase, command: Increment, timeout_s: float) -> int | None:
-    """The new value. None if the command can't be used, and has changed nothing."""
+    """Run the `Increment` command, and return the new value. Returns None if the command can't be
+    used, and has changed nothing.
+    """
     outcome = await client._result_of(command, timeout_s)
     if type(outcome) is NotDone and str(outcome) == LEVEL_TOO_LOW:
         client._raftudp_ask_level_s = client._raftudp_now_s() + ASK_LEVEL_AGAIN_S

@@ -25,7 +25,9 @@ class ListCursor:
     def __init__(
         self, after: bytes | None = None, revision: int | None = None, *, is_one_moment: bool = True
     ) -> None:
-        """Without `is_one_moment`, each page has the present keys, so the list needs no history."""
+        """Start a list after the key `after`. Without `is_one_moment`, each page has the present
+        keys, so the list needs no history.
+        """
         self.after = self._start = after
         self.revision = revision
         self.more = True

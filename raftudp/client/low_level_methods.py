@@ -118,7 +118,9 @@ class LowLevelMethods(BlockingBase):
         return run_blocking(run, self, advance, Executed, timeout).receipt.revision
 
     def finish_restore(self, revision: int, checksum: int, *, timeout: float) -> None:
-        """All keys of etcd's snapshot with this revision and checksum are written."""
+        """Tell the cluster that all keys of etcd's snapshot with this revision and checksum are
+        written.
+        """
         run_blocking(run, self, FinishRestore(revision, checksum), Executed, timeout)
 
     def grant_leases(self, ttls_ms: Mapping[int, int], *, timeout: float) -> None:

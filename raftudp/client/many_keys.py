@@ -27,7 +27,7 @@ TRANSACTIONS_TIMEOUT_S: Final = 3.0
 """How long to wait for members whose version is not known."""
 CHANGES_AT_A_TIME: Final = SESSION_OUTSTANDING_MAXIMUM
 CHANGES_BYTES_AT_A_TIME: Final = (128 * KIB, 16 * MIB)
-"""At first, and at most."""
+"""The initial and the highest limit for the total size of the changes in flight."""
 
 
 def keys_with_ttl(
@@ -63,7 +63,7 @@ def change_all(
     under_way: deque[tuple[ConditionalChange, ClientOperation, ResultQueue]] = deque()
     under_way_bytes, backlog = 0, Backlog(*CHANGES_BYTES_AT_A_TIME)
     has_transactions: bool | None = None
-    """None before the first deletion."""
+    """Whether all members support transactions. None before the first deletion."""
     thread = client._thread
 
     def begin(change: ConditionalChange, operation: ClientOperation) -> None:

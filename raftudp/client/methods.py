@@ -71,7 +71,9 @@ from raftudp.limits import INTEGER_MAXIMUM
 T = TypeVar("T")
 LIFETIMES_AT_A_TIME: Final = 64
 ATTEMPT_S_MAXIMUM: Final = 4.0
-"""Longer attempts reach a slow server, but each also waits for those that are down."""
+"""Longest timeout of one `status` call in `wait_for_answer`, in seconds. Longer attempts reach a
+slow server, but each also waits for those that are down.
+"""
 
 
 # ---- keys and values
@@ -479,7 +481,7 @@ def _has_answer(reports: Sequence[ServerReport], server: str | None) -> bool:
 
 async def explain(client: ClientBase, *, timeout: float | None) -> Explanation:
     """Ask all servers, and judge their answers."""
-    # It loads `ssl`, which gevent must patch first.
+    # The import is deferred because it loads `ssl`, which gevent must patch first.
     from raftudp.client.inspection import explanation
 
     deadline = monotonic_s() + explanation.ELECTION_S
@@ -570,7 +572,7 @@ async def compare(client: ClientBase, *, timeout: float | None) -> Comparison:
 async def ask_status(
     client: ClientBase, servers: Sequence[str], *, timeout: float
 ) -> Mapping[str, Reported | ClientError]:
-    """Ask only these servers."""
+    """Ask only the given servers for their status."""
     outcomes = await client._ask_servers(_to_each(servers, Status(0), timeout))
     client._directory.learn(outcomes)
     return calls.reported(outcomes)

@@ -22,7 +22,7 @@ from raftudp.errors import ClientError
 from raftudp.system.network.addresses import look_up_for
 
 READ_TIMEOUT_S: Final = 3.0
-"""Longer than an election."""
+"""Timeout of the test read, in seconds. It is longer than an election."""
 DNS_TIMEOUT_S: Final = 2.0
 ANY_KEY: Final = b"raftudp/why"
 

@@ -85,13 +85,17 @@ class Release(NamedTuple):
     """The end of a lock or a lease. It is executed also if its caller stops waiting."""
 
     write: Transaction | RenewTtl | RevokeLease
-    """It names the exact value, revision or lease that this client has written."""
+    """The write that ends the lock or lease. It names the exact value, revision or lease that this
+    client has written.
+    """
     cluster: Cluster | None
-    """If it names a revision: the recovery epoch to which this belongs. The release is not executed
-    in another one.
+    """The recovery epoch of the revision that `write` names, if it names one. The release is not
+    executed in another one.
     """
     outlives_timeout: bool = True
-    """False if it names something that can be another client's after the timeout."""
+    """Whether the release goes on after its timeout. False if it names something that can be
+    another client's after the timeout.
+    """
 
 
 class Get(NamedTuple):
@@ -99,7 +103,7 @@ class Get(NamedTuple):
 
     key: bytes
     stale: bool = False
-    """True: from any replica. False: linearizable."""
+    """Whether any replica may answer. Otherwise the read is linearizable."""
 
 
 class ConditionalChange(NamedTuple):
@@ -107,15 +111,15 @@ class ConditionalChange(NamedTuple):
 
     key: bytes
     before: bytes | None
-    """Its value; None if it is absent."""
+    """The expected value of the key, or None if the key must be absent."""
     after: bytes | None
-    """None: it is deleted."""
+    """The new value of the key, or None to delete the key."""
     restored: KeyValue | None = None
     """The key in a backup, if it must also get its create revision, version and lease."""
     ttl_ms: int = 0
     """The key's own time to live. It starts again if the key has the value `after` already."""
     keeps_revision: bool = False
-    """Whether it must get the revision of `restored` too."""
+    """Whether the key must get the revision of `restored` too."""
 
     @property
     def size_bytes(self) -> int:
@@ -136,7 +140,7 @@ class ListKeys(NamedTuple):
 
     prefix: bytes = b""
     after: bytes | None = None
-    """Only keys after this one."""
+    """The key after which the list begins."""
     limit: int | None = None
     """The maximum number of keys. None: all."""
     stale: bool = False
@@ -149,7 +153,7 @@ class ListKeys(NamedTuple):
     watch: WatchKey | None = None
     """The watch that begins with these keys."""
     revision: int = 0
-    """0: the current one."""
+    """The revision at which the keys are read. 0 means the current one."""
     is_one_key: bool = False
     """Whether only the key `prefix` is wanted."""
     keys_only: bool = False
@@ -157,7 +161,7 @@ class ListKeys(NamedTuple):
 
     @property
     def continues(self) -> bool:
-        """Whether it reads a later page at the revision of an earlier one."""
+        """Whether this request reads a later page at the revision of an earlier one."""
         return bool(self.revision) and self.is_one_page and self.after is not None
 
 
@@ -182,16 +186,18 @@ class ReadRange(NamedTuple):
 
     fetch: GetRange
     revision: int = 0
-    """0: the current one."""
+    """The revision at which the keys are read. 0 means the current one."""
     entries: int | None = None
-    """Not None if it continues an earlier read. See `RangePages`."""
+    """Number of changes after `revision` that the read also sees. None unless the read continues an
+    earlier one. See `RangePages`.
+    """
     stale: bool = False
     server: str | None = None
     """Only with `stale`: the address of the server to ask."""
     size_bytes: int | None = None
-    """End with the page with which keys and values reach this size. None: read all."""
+    """Total size of keys and values after which no further page is read. None reads all pages."""
     sink: PageSink | None = None
-    """It gets the keys, and the result has none."""
+    """Receives the keys as they arrive. The result then contains no keys."""
 
 
 class AskMachine(NamedTuple):
@@ -208,7 +214,7 @@ class WatchedRange(NamedTuple):
     end: bytes
     with_previous: bool = False
     is_new: bool = True
-    """A compaction stops only new watches."""
+    """Whether the watch has had no answer yet. A compaction stops only new watches."""
 
 
 class ReadChanges(NamedTuple):
@@ -220,7 +226,7 @@ class ReadChanges(NamedTuple):
     cluster: Cluster
     """The cluster and the recovery epoch that `after` belongs to."""
     after: int
-    """Only changes after this revision."""
+    """The revision after which changes are wanted."""
     wait_ms: int
     """How long the replica may wait for a change."""
     is_for_lock: bool = False
@@ -228,21 +234,23 @@ class ReadChanges(NamedTuple):
     answers when it is this client's turn.
     """
     range: WatchedRange | None = None
-    """For a watch of etcd's API, in place of `prefix`. If the replica reports a failure, the result
-    is its answer.
+    """The range of a watch of etcd's API, in place of `prefix`. If the replica reports a failure,
+    the result is its answer.
     """
     watch: WatchKey | None = None
     is_one_key: bool = False
     """Whether only the key `prefix` is wanted."""
     prefers_leader: bool = False
-    """A follower learns of a commit a few milliseconds later."""
+    """Whether to ask the leader if possible. A follower learns of a commit a few milliseconds
+    later.
+    """
 
 
 class Question(NamedTuple):
     """A message from the table of requests that changes nothing. Its result is the answer."""
 
     message: Request
-    """With the number 0. The session gives it another one."""
+    """The message to send, with the request number 0. The session gives it another number."""
     server: str | None = None
     """The address of the only server to ask. None: the table says who is asked."""
 
@@ -375,7 +383,7 @@ def _check_keyspace(operation: KeyspaceWrite) -> None:
             raise InvalidRequest(
                 f"a transaction has at most {TRANSACTION_KEYS_MAXIMUM:,} parts, not {count:,}"
             )
-        # A command has room for twice that, so most need no check.
+        # A command has room for twice `VALUE_BYTES_MAXIMUM`, so most transactions need no check.
         if size_bytes + PART_OVERHEAD_BYTES * count > VALUE_BYTES_MAXIMUM:
             _check_transaction_size(operation)
         return

@@ -26,7 +26,9 @@ class Deleted(NamedTuple):
     """The result of a delete. It is true if a key was deleted."""
 
     found: bool
-    """False: the key was absent or had another value than expected, and nothing was changed."""
+    """Whether a key was deleted. If not, the key was absent or had another value than expected, and
+    nothing was changed.
+    """
     revision: int
     request_id: str
 
@@ -48,7 +50,7 @@ class Swapped(NamedTuple):
     """The result of a compare-and-set. It is true if the key was written."""
 
     swapped: bool
-    """False: the key had another value, and nothing was changed."""
+    """Whether the key was written. If not, it had another value, and nothing was changed."""
     revision: int
     request_id: str
 
@@ -60,7 +62,7 @@ class Transacted(NamedTuple):
     """The result of a transaction. It is true if the changes were made."""
 
     done: bool
-    """False: a condition was not met, and nothing was changed."""
+    """Whether the changes were made. If not, a condition was not met, and nothing was changed."""
     revision: int
     """The new revision of all keys that were written."""
     request_id: str
@@ -84,7 +86,7 @@ class Renewed(NamedTuple):
     """A renewal was executed. True if the key was renewed."""
 
     done: bool
-    """False: the key has expired, or was changed."""
+    """Whether the key was renewed. If not, it has expired, or was changed."""
     revision: int
     request_id: str
 
@@ -117,7 +119,7 @@ class Found(NamedTuple):
     """The result of a get."""
 
     item: Item | None
-    """None if the key is absent."""
+    """The key with its value and revision, or None if the key is absent."""
     applied_index: int
     """The index up to which the answering replica had applied the log."""
 
@@ -137,7 +139,9 @@ class Listing(NamedTuple):
 
     @property
     def revision(self) -> int:
-        """The keys are those of this revision. Pass it on to read the next page at the same one."""
+        """The revision at which the keys were read. Pass it on to read the next page at the same
+        one.
+        """
         return self.applied_index
 
 
@@ -147,7 +151,7 @@ class Items(list[Item]):
     def __init__(self, items: Iterable[Item] = (), revision: int = 0) -> None:
         super().__init__(items)
         self.revision: int = revision
-        """The keys are those of this revision."""
+        """The revision at which the keys were read."""
 
 
 class RangeKeys(NamedTuple):
@@ -155,7 +159,7 @@ class RangeKeys(NamedTuple):
 
     failure: Failure
     revision: int
-    """The keys are those of this revision."""
+    """The revision at which the keys were read."""
     current: int
     items: Sequence[KeyValue]
     total: int
@@ -180,7 +184,7 @@ class Administered(NamedTuple):
     """An administrative request was accepted."""
 
     server: str
-    """`host:port` of the replica that accepted it."""
+    """`host:port` of the replica that accepted the request."""
 
 
 class Reported(NamedTuple):
@@ -193,7 +197,7 @@ class Fetched(NamedTuple):
     """A block of a backup."""
 
     server: str
-    """`host:port` of the replica that has it."""
+    """`host:port` of the replica that has the backup."""
     block: BackupBlock
 
 
@@ -229,9 +233,9 @@ Value: TypeAlias = (
 class _ChangeFields(NamedTuple):
     key: bytes
     value: bytes | None
-    """None if the key was deleted."""
+    """The new value, or None if the key was deleted."""
     revision: int
-    """Changes of one command have the same revision."""
+    """The revision of the change. Changes of one command have the same revision."""
     more: bool
     """Whether the next change belongs to this one: both were made at once, or both are part of the
     contents with which the watch begins.

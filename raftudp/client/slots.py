@@ -7,7 +7,9 @@ from collections import OrderedDict
 from typing import Final
 
 OLDEST_EVERY: Final = 8
-"""In an overload the oldest call gets one of so many turns, so that none waits for ever."""
+"""In an overload, the oldest call gets one of every `OLDEST_EVERY` turns, so that no call waits for
+ever.
+"""
 
 
 class Slots:

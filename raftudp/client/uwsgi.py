@@ -20,8 +20,8 @@ END_POLL_S: Final = 0.0005
 
 
 def uwsgi_will_fork() -> bool:
-    """True in the master, always. Without a master, true until the first process becomes a worker:
-    no Python code runs between that and its forks.
+    """Whether uWSGI may still fork this process. True in the master, always. Without a master, true
+    until the first process becomes a worker: no Python code runs between that and its forks.
     """
     uwsgi = sys.modules.get("uwsgi")
     if uwsgi is None or not hasattr(uwsgi, "worker_id"):  # a module that only has this name
@@ -30,7 +30,9 @@ def uwsgi_will_fork() -> bool:
 
 
 class Pause:
-    """Where uWSGI will fork, a session's loop has a thread only while it has work."""
+    """Pauses a session's loop while it is idle. Where uWSGI will fork, a session's loop has a
+    thread only while it has work.
+    """
 
     def __init__(
         self,
@@ -41,8 +43,8 @@ class Pause:
         self._loop, self._is_needed, self._start_thread = loop, is_needed, start_thread
         self.is_allowed = uwsgi_will_fork()
         self.waiting: Final[list[Callable[[], None]]] = []
-        """Has the loop while no thread runs it. Only one `pop` succeeds, so this needs no lock,
-        which a signal handler or the garbage collector could not take.
+        """A list that holds the loop while no thread runs it. Only one `pop` succeeds, so this
+        needs no lock, which a signal handler or the garbage collector could not take.
         """
 
     def begin(self) -> bool:
@@ -62,7 +64,9 @@ class Pause:
                 self.waiting.append(loop)
 
     def take(self) -> Callable[[], None] | None:
-        """The caller that gets the loop must run it, or end the session."""
+        """Take the paused loop, or return None if it is not paused. The caller that gets the loop
+        must run it, or end the session.
+        """
         try:
             return self.waiting.pop()
         except IndexError:
@@ -79,7 +83,7 @@ class PassingThreads:
         """The outermost frame of each thread. Its ID would not do: later threads get it again."""
 
     def start(self, function: Callable[[], None]) -> None:
-        """Raises RuntimeError if no thread can start."""
+        """Run `function` in a new thread. Raises RuntimeError if no thread can start."""
 
         def run() -> None:
             self._started.add(sys._getframe())
@@ -112,7 +116,7 @@ class PassingThreads:
         running = started.intersection(map(_outermost, sys._current_frames().values()))
         self._started -= started - running
         if _outermost(sys._getframe()) in running:
-            return False  # one of them has made a call, and must not wait for itself
+            return False  # the caller is one of the threads, and must not wait for itself
         return is_starting or bool(self._starting or self._started)
 
 

@@ -28,7 +28,9 @@ class FollowedUp:
         self._next_check_s = 0.0
         self._is_switching = False
         self._locks: dict[int, threading.RLock] = {}
-        """By `fork_count`. A lock of the parent process may be locked for ever."""
+        """Locks that guard the switch to another cluster, by `fork_count`. A lock of the parent
+        process may be locked for ever.
+        """
 
     def is_used(self, up: ConnectionSettings) -> bool:
         """Whether this run has the client's directory, perhaps under another name."""

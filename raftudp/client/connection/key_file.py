@@ -46,7 +46,7 @@ class ClientKeys:
     def __init__(
         self, key: str | bytes | None, key_file: str | os.PathLike[str] | None, now_us: int = 0
     ) -> None:
-        """Raises ConfigurationError."""
+        """Load the keys from `key` or `key_file`. Raises ConfigurationError."""
         self._path = None if key_file is None else absolute_path(key_file)  # daemons chdir
         self._checked_us = now_us
         self._stamp = None if self._path is None else stamp_of(self._path)

@@ -63,15 +63,17 @@ from raftudp.system.network.paths import Paths
 from raftudp.system.network.udp import Datagram, SocketAddress, UdpSocket
 
 HELD_MAXIMUM: Final = 64
-"""Requests that are kept until their server's name is resolved for the first time."""
+"""Maximum number of requests that are kept until their server's name is resolved for the first
+time.
+"""
 
 SPARE_HELLO: Final = Hello(INTEGER_MAXIMUM)
 """The question to a spare address (see `server_addresses`). The session never uses this number."""
 
 WRITES_AT_A_TIME: Final = 100
-"""When this many operations wait to be sent, they are sent at once. The servers then work on them
-while the caller submits the others. Otherwise client and servers would take turns, and leave one of
-two processors idle.
+"""Number of unsent operations at which a new write makes the link send all of them at once. The
+servers then work on them while the caller submits the others. Otherwise client and servers would
+take turns, and leave one of two processors idle.
 """
 READS_AT_A_TIME: Final = 32
 """Like `WRITES_AT_A_TIME`, for reads. Smaller groups are worth it, because the servers need no sync
@@ -79,10 +81,13 @@ for them.
 """
 
 DEADLINE_STEP_US: Final = 1_000
-"""Deadlines are rounded up to this, because equal ones share their place in the session's heap."""
+"""Deadlines are rounded up to a multiple of this step, because equal deadlines share their place in
+the session's heap.
+"""
 
 WAIT_S_MAXIMUM: Final = 3_600.0
-"""Selectors refuse to wait for more than some days."""
+"""Longest single wait for the socket, in seconds. Selectors refuse to wait for more than some days.
+"""
 
 
 def _tell(on_recovery: Callable[[int], None], epoch: int) -> None:
@@ -123,9 +128,9 @@ class Link:
         *,
         inherited: Link | None = None,
     ) -> None:
-        """Raises ConfigurationError. `places` has the key file, and is used in the commands that
-        errors recommend. `wake` is called from another thread when `turn` must be called.
-        `on_recovery` is called within `turn`.
+        """Open the socket and create the session. Raises ConfigurationError. `places` has the key
+        file, and is used in the commands that errors recommend. `wake` is called from another
+        thread when `turn` must be called. `on_recovery` is called within `turn`.
 
         `inherited` is the link of the parent process. Its shared keys are used, because a worker
         often runs as a user who can't read the key file.
@@ -144,7 +149,7 @@ class Link:
         self._paths: Paths[SocketAddress] | None = None
         self._held: list[Outgoing] = []
         self._unsent = 0
-        """Operations that were submitted since the last `send`."""
+        """Number of operations that were submitted since the last `send`."""
         self.session = FastPathSession(
             self.servers,
             # Logs show the same ID for reads and writes. The rest is secret, unlike the process ID,

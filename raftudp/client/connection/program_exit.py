@@ -13,7 +13,7 @@ from raftudp.common.clock import monotonic_us
 BLOCKS_END_US: Final = 2_000_000
 """How long a program that ends waits for blocks of daemon threads that hold a lock."""
 LOCKS_POLL_S: Final = 0.01
-"""How often it is checked whether they have ended."""
+"""Seconds between two checks whether the blocks that hold a lock have ended."""
 
 
 class RunningThread(Protocol):
@@ -44,8 +44,9 @@ def _release_locks_at_exit() -> None:
 
 
 class _FreezeAtExit:
-    """Before version 3.14, Python ends daemon threads wherever they are. Within cbor2, that aborts
-    the process. So the threads are frozen first.
+    """Freezes the session threads when the program ends. Before version 3.14, Python ends daemon
+    threads wherever they are. Within cbor2, that aborts the process. So the threads are frozen
+    first.
 
     Other `atexit` functions may still use clients. Python drops this object after the last of them.
     """

@@ -37,7 +37,9 @@ class Syncable(Protocol):
 
 
 runs: Final[list[PytestRun]] = []
-"""The last one is the current run. A test can start another one in the same process."""
+"""The active pytest runs, with the current run last. A test can start another run in the same
+process.
+"""
 mirrors: Final[WeakValueDictionary[int, Syncable]] = WeakValueDictionary()
 """The blocking mirrors of the clients that follow a run, by `id`. Each test syncs them first."""
 
@@ -59,10 +61,14 @@ class FollowedRun:
         self._seen = (runs[-1], runs[-1].tests) if runs else None
         self._is_switching = False
         self._locks: dict[int, threading.RLock] = {}
-        """By `fork_count`. A lock of the parent process may be locked for ever."""
+        """Locks that guard the switch to another cluster, by `fork_count`. A lock of the parent
+        process may be locked for ever.
+        """
 
     def add_mirror(self, mirror: Syncable) -> None:
-        """Let no test see what an earlier one has written."""
+        """Register a mirror to be synced before each test, so that no test sees what an earlier one
+        wrote.
+        """
         mirrors[id(mirror)] = mirror
 
     def follow(self, switch: Callable[[ConnectionSettings], None]) -> None:

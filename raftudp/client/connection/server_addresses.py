@@ -89,9 +89,9 @@ class _ServerAddress:
 
     def __init__(self) -> None:
         self.addresses: list[SocketAddress] = []
-        """The client uses the first one."""
+        """The server's socket addresses. The client uses the first one."""
         self.is_reported = False
-        """Whether another server reported them. Otherwise they come from DNS."""
+        """Whether another server reported `addresses`. Otherwise they come from DNS."""
         self.spare: list[SocketAddress] = []
         """The addresses from the other source: from DNS if `is_reported`, or else from a report."""
         self.problem = NOT_ANSWERED
@@ -115,11 +115,13 @@ class ServerAddresses:
         self._start = start
         self._places: dict[str, _ServerAddress] = {}
         self._servers: dict[tuple[str, int], str] = {}
-        """By host and port."""
+        """The server that each socket address belongs to, by IP address and port."""
         self._found: deque[_Found] = deque()
-        """Other threads add to it, `refresh` empties it. That is safe for a deque."""
+        """Unprocessed results of lookups, and reported addresses. Other threads append to the deque
+        while `refresh` empties it, which is thread-safe.
+        """
         self.spares_to_try: dict[str, SocketAddress] = {}
-        """By server: the spare addresses that must get a Hello. The link empties it."""
+        """The spare addresses that must get a Hello, by server. The link empties this dict."""
         self.moved: set[str] = set()
         """The servers whose address in use was replaced. The link empties it."""
 
@@ -165,7 +167,7 @@ class ServerAddresses:
         if _is_numeric(host):
             addresses, _ = self._look_up_safely(host, port)
             if all(_is_loopback(found) for found in addresses) and not self.is_loopback(reporter):
-                return  # it means the reporter's machine, and not this one
+                return  # this loopback address belongs to the reporter's machine
             self._found.append(_Found(server, addresses, is_reported=True))
 
     def fell_silent(self, servers: Iterable[str], now_us: int) -> None:

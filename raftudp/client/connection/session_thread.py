@@ -41,11 +41,12 @@ TURN_END_S: Final = 5.0
 """How long a program that ends waits for the thread's current turn."""
 STANDSTILL_CHECK_S: Final = 0.25
 STANDSTILL_CHECKS: Final = 4
-"""After its timeout, a caller gives up if the thread made no turn during so many checks in a row.
-One long wait would not do: after a pause of the whole process, it can end before the thread runs.
+"""Number of checks in a row without a turn of the thread, after which a caller that is past its
+timeout gives up. One long wait would not do: after a pause of the whole process, it can end before
+the thread runs.
 """
 WAIT_S_MAXIMUM: Final = 3_600.0
-"""Queues refuse to wait for more than some years."""
+"""Longest single wait for a result, in seconds. Queues refuse to wait for more than some years."""
 STANDS_STILL: Final = (
     "the client's thread does not run. A debugger may have paused it, or the call was made in"
     " `on_recovery`, which runs in that thread"
@@ -60,7 +61,9 @@ interrupted, it may stay locked, and this thread would block for ever.
 
 
 class _Callback(NamedTuple):
-    """Gets a result instead of a queue. It runs in this thread, so it must not block or fail."""
+    """A callback that gets a result in place of a queue. It runs in the session thread, so it must
+    not block or fail.
+    """
 
     put: Callable[[Value | ClientError], None]
 
@@ -89,10 +92,12 @@ class SessionThread:
     def __init__(
         self, open_link: Callable[[Callable[[], None]], Link], own_locks: OwnLocks
     ) -> None:
-        """`open_link` gets a function that wakes the thread. Its exceptions are passed on, and
-        OSError. The thread releases the locks of `own_locks` before it ends.
+        """Open the link and start the thread. `open_link` gets a function that wakes the thread.
+        Its exceptions are passed on, and OSError. The thread releases the locks of `own_locks`
+        before it ends.
         """
-        # gevent can replace these at any time. They must be of the same kind as this thread.
+        # gevent can replace `SimpleQueue` and `start_new_thread` at any time. They are saved here,
+        # because they must be of the same kind as this thread.
         self.new_queue: Final[Callable[[], SimpleQueue[Any]]] = queue.SimpleQueue
         self._threads = PassingThreads(_thread.start_new_thread)
         self.start_thread: Final = self._threads.start
@@ -220,8 +225,8 @@ class SessionThread:
         return lambda: self.interrupt(outcome)
 
     def _enqueue(self, submission: _Submission) -> bool:
-        """Add a submission. Returns whether the thread must be woken: it is, if others are waiting
-        already.
+        """Add a submission. Returns whether the thread must be woken. If other submissions are
+        waiting, the thread was woken already.
         """
         with self._lock:
             self._require_open(submission.operation)
@@ -300,7 +305,7 @@ class SessionThread:
         try:
             self._waker.send(b"\0")
         except OSError:
-            return  # full: it will wake; closed: it has ended
+            return  # if the socket is full, the thread will wake; if closed, it has ended
 
     def _require_open(self, operation: ClientOperation | None) -> None:
         """Raise ClientError if the client is closed. Locks can still be released."""
@@ -424,8 +429,9 @@ class SessionThread:
             shared.detach()
 
     def _stop_in_child(self) -> None:
-        """With gevent, this thread and its callers survive a fork. It must not take the parent's
-        datagrams. It can't end either: `threading` may have forgotten it, and would print an error.
+        """Fail the pending calls in a forked process, and block this thread for ever. With gevent,
+        this thread and its callers survive a fork. It must not take the parent's datagrams. It
+        can't end either: `threading` may have forgotten it, and would print an error.
         """
         for outcome in (*self._outcomes.values(), *(one.outcome for one in self._submissions)):
             outcome.put(ClientError(calls.FORKED))
@@ -453,8 +459,8 @@ class SessionThread:
 
 
 def _thread_that_debuggers_ignore(run: Callable[[], None]) -> threading.Thread:
-    """The debuggers of PyCharm and VS Code pause all other threads at a breakpoint. So calls in
-    their console work.
+    """Create a thread that keeps running when the debugger of PyCharm or VS Code pauses the others
+    at a breakpoint. Calls in the debugger's console then work.
     """
     thread = threading.Thread(target=run, name="raftudp client", daemon=True)
     vars(thread)["pydev_do_not_trace"] = True

@@ -20,14 +20,16 @@ from raftudp.formats.wire.admin_messages import DigestAnswer, DigestRequest
 from raftudp.version import parse_reported_version
 
 ANSWER_TIMEOUT_S: Final = 1.0
-"""A running replica answers at once."""
+"""Timeout of one request for a digest, in seconds. A running replica answers at once."""
 PAUSE_S: Final = 0.02
-"""Between two questions for a digest that is not computed yet."""
+"""Seconds between two questions for a digest that is not computed yet."""
 FIRST_LEAD: Final = 16
-"""How many entries a later index is ahead at first."""
+"""Number of entries by which the compared index is ahead of the replicas at the first retry."""
 LEAD_FACTOR: Final = 4
 PATIENCE_US: Final = 500_000
-"""If no replica has reached a later index within this time, the writes have stopped."""
+"""How long to wait for any replica to reach a future index. After that, the comparison assumes that
+the writes have stopped.
+"""
 
 
 class ServerDigest(NamedTuple):
@@ -47,9 +49,11 @@ class Comparison(NamedTuple):
     """Whether all replicas hold the same data."""
 
     equal: bool | None
-    """None: those that were compared do, but some could not be compared."""
+    """Whether all replicas are equal. None if the compared ones are, but some could not be
+    compared.
+    """
     index: int  # type: ignore[assignment]  # hides tuple.index, which is not used
-    """The log index at which they were compared."""
+    """The log index at which the replicas were compared."""
     different: tuple[str, ...]
     """The names of the servers that differ from the majority; all names if there is none."""
     servers: tuple[ServerDigest, ...]
@@ -61,11 +65,11 @@ class ComparisonProgress:
     """
 
     def __init__(self, reports: Sequence[ServerReport], now_us: int, timeout_us: int) -> None:
-        """`reports`: the status of all servers. `timeout_us`: how long to wait for servers that are
-        behind. Raises NoAnswer if no server has data.
+        """Start a comparison. `reports`: the status of all servers. `timeout_us`: how long to wait
+        for servers that are behind. Raises NoAnswer if no server has data.
         """
         self._reports = [each for each in reports if not (each.answer and each.answer.is_dismissed)]
-        """Removed servers no longer get the data."""
+        """The status of each server, except removed servers, which no longer get the data."""
         statuses = [each.answer for each in self._reports if each.answer and each.answer.cluster]
         if not statuses:
             raise NoAnswer("no server that has data answers; 'why' shows the reason", "silent")
@@ -83,7 +87,7 @@ class ComparisonProgress:
         self._answers: dict[str, DigestAnswer] = {}
         """The latest answer of each server."""
         self._able: set[str] = set()
-        """Servers that have answered such a question before."""
+        """Servers that have answered a request for a digest before."""
 
     def questions(self) -> TimedQuestions:
         """What to ask now."""
@@ -171,7 +175,7 @@ class ComparisonProgress:
 
 
 def _different(servers: Sequence[ServerDigest]) -> tuple[str, ...]:
-    """The names of those that differ from the majority; all names if there is none."""
+    """The names of the servers that differ from the majority; all names if there is none."""
     compared = [server for server in servers if server.digest is not None]
     counts = Counter(server.digest for server in compared)
     usual = {digest for digest, count in counts.items() if 2 * count > len(compared)}

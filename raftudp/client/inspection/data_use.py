@@ -11,7 +11,9 @@ NEARLY_FULL_PERCENT = 80
 
 
 class DataUse(NamedTuple):
-    """What one server says. The names are those of its metrics and of the JSON fields."""
+    """The amount of data on one server, and its limit. The names are those of its metrics and of
+    the JSON fields.
+    """
 
     keys: int
     data_bytes: int

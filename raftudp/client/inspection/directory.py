@@ -22,9 +22,10 @@ class Directory:
 
     def __init__(self, servers: Sequence[str]) -> None:
         self.servers = tuple(servers)
-        """As the user specified them."""
+        """The addresses of the configured servers, as the user specified them."""
         self._addresses: dict[str, str] = {}
-        """By name. An address at which a server answered has priority over one from the membership.
+        """The address of each server, by name. An address at which a server answered has priority
+        over one from the membership.
         """
         self._silent: set[str] = set()
         """Addresses that did not answer the last request."""

@@ -33,7 +33,7 @@ from raftudp.system.marker.locations import marker_at
 from raftudp.system.marker.search import unused_marker
 
 ELECTION_S: Final = 2.0
-"""An election takes about a second."""
+"""Longest wait for the end of an election, in seconds. An election takes about a second."""
 PAUSE_S: Final = 0.2
 PODS_TIMEOUT_S: Final = 2.0
 CERTIFICATES_TIMEOUT_S: Final = 0.5
@@ -45,13 +45,13 @@ class DiagnosedCluster(Protocol):
 
     @property
     def cluster_id(self) -> bytes | None:
-        """The cluster that it has used."""
+        """The ID of the cluster that the client has used."""
 
     def ask_diagnosis(self, servers: Iterable[str]) -> Mapping[str, DiagnosisAnswer]:
         """What these servers know about their machines and connections."""
 
     def ask_history(self, servers: Iterable[str]) -> Mapping[str, HistoryAnswer]:
-        """Their latest events."""
+        """The latest events of the given servers."""
 
     def list(self, prefix: bytes, *, limit: int, stale: bool, timeout: float) -> Sequence[Item]:
         """The keys that begin with `prefix`."""
@@ -64,7 +64,9 @@ def unless_electing(evidence: Evidence) -> Explanation | None:
 
 
 def investigate(ask: Callable[[], Evidence]) -> tuple[Evidence, Finding]:
-    """Ask and judge. Only during an election the servers are asked again."""
+    """Collect evidence with `ask`, and judge it. Only during an election the servers are asked
+    again.
+    """
     deadline = monotonic_s() + ELECTION_S
     while True:
         has_waited = monotonic_s() >= deadline
@@ -82,7 +84,7 @@ def gather(
     *,
     votes: bool = False,
 ) -> Evidence:
-    """All evidence, from the status of the servers on.
+    """Collect the evidence for a diagnosis, given the status of the servers.
 
     `votes`: also what only `why` shows, which is refused votes and the reports of gateways.
     """

@@ -114,10 +114,11 @@ class Keyspace:
         *,
         begin: Callable[[ClientOperation, float, ResultReceiver], Callable[[], None]] | None = None,
     ) -> None:
-        """`result_of` runs an operation of a session. `timeout_s` is for calls without their own.
-        `cluster` returns the one that answered last. `long_comparisons` limits how many long
-        transactions that only read run at a time. `results_of` runs several operations at the same
-        time. `begin` starts one that nobody awaits.
+        """Wrap the functions of a client. `result_of` runs an operation of a session. `timeout_s`
+        is for calls without their own. `cluster` returns the one that answered last.
+        `long_comparisons` limits how many long transactions that only read run at a time.
+        `results_of` runs several operations at the same time. `begin` starts one that nobody
+        awaits.
         """
         self.results_of: Final = results_of or self._one_by_one
         self._begin = begin
@@ -175,11 +176,11 @@ class Keyspace:
         return ranges.result_of(wanted, found.current, found.items, found.total)
 
     async def read_into(self, sink: PageSink, read: ReadRange) -> RangeKeys:
-        """Give the keys of a range to a sink as they arrive. The result has none."""
+        """Give the keys of a range to a sink as they arrive. The result contains no keys."""
         return await self._read_range(read._replace(sink=sink), None)
 
     async def first_page(self, read: ReadRange) -> ranges.FirstPage:
-        """Begin a range. Any number of callers can finish it."""
+        """Read the first page of a range. Any number of callers can pass it to `finish_range`."""
         sink = ranges.Pages()
         found = await self._read_range(read._replace(size_bytes=0, sink=sink), None)
         page = sink.pages[0] if sink.pages else Page(found.total, (), ())
@@ -569,7 +570,7 @@ class RangeWatch:
 
 
 def _is_plain_key(wanted: Range) -> bool:
-    """Whether it reads the present value of one key, without filters. A limit changes nothing."""
+    """Whether a range reads one key's present value, without filters. A limit is ignored."""
     key, end, _limit, *options = wanted
     return not (end or any(options)) and 0 < len(key) <= KEY_BYTES_MAXIMUM and USER_KEYS.shows(key)
 

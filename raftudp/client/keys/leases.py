@@ -37,12 +37,14 @@ from raftudp.errors import ClientError, InvalidRequest, LeaseNotFound, NotDone
 from raftudp.formats.wire.client_messages import RenewalAnswer, renewal_of
 from raftudp.formats.wire.forks import fork_count
 
-if TYPE_CHECKING:  # a blocking program does not load it
+if TYPE_CHECKING:  # a blocking program does not load asyncio
     import asyncio
 
 REQUEST_TIMEOUT_S_MAXIMUM: Final = 60.0
 EXISTING_INTERVAL_US_MAXIMUM: Final = 60_000_000
-"""Between two renewals of another client's lease. So the revocation of a long one is noticed."""
+"""Longest time between two renewals of another client's lease, so that the revocation of a long
+lease is noticed.
+"""
 _GONE: Final = "it was revoked, or has expired"
 _LATE: Final = (
     "no renewal was confirmed within its `ttl`. The cluster did not answer, or this process or its"
@@ -67,7 +69,9 @@ class _Kept(NotCopied):
         self._until_us = 0
         self._why_lost = ""
         self._is_relied_on = False
-        """While a job runs. If the program ends meanwhile, the lease is left to expire."""
+        """Whether a queue's job is running under this lease. If the program ends meanwhile, the
+        lease is left to expire.
+        """
         self._fork_count = fork_count()
 
     def __repr__(self) -> str:
@@ -158,7 +162,7 @@ class _LeaseJob(KeeperJob):
         return self._lease.ttl * 1_000_000 // RENEWALS_PER_TTL
 
     def client_closed(self) -> None:
-        """Tell the block."""
+        """Tell the block that its lease is lost, because the client was closed."""
         self._lease._lose("the client was closed")
         super().client_closed()
 
@@ -187,12 +191,14 @@ class _LeaseJob(KeeperJob):
             self._confirm(sent_us)
 
     def _confirm(self, sent_us: int) -> None:
-        """Called when a request of this time has granted or renewed the lease."""
+        """Record that a request sent at `sent_us` has granted or renewed the lease."""
         self._lease._until_us = sent_us + self._lease.ttl * 1_000_000
         self._due_us = sent_us + self._interval_us
 
     def keep(self) -> JobSteps:
-        """Renew it. Leases that are due soon join those that are due, so they share requests."""
+        """Renew the lease. Leases that are due soon join those that are due, so they share
+        requests.
+        """
         lease = self._lease
         renewal = Renew(lease.id, min(lease.ttl / 2, REQUEST_TIMEOUT_S_MAXIMUM))
         while self.is_wanted:
@@ -214,7 +220,7 @@ class _LeaseJob(KeeperJob):
             yield Pause(inf)
 
     def end(self) -> JobSteps:
-        """Revoke it. Without an answer, that goes on in the background."""
+        """Revoke the lease. Without an answer, the revocation goes on in the background."""
         self._lease._lose(_ENDED)
         if self._must_revoke and not self._lease._is_relied_on:
             yield from self._revoke()

@@ -45,7 +45,7 @@ class AfterFirstPage(NamedTuple):
     first: Page
 
     def begin(self) -> None:
-        """Drop all later keys."""
+        """Drop all keys except those of the first page."""
         self.sink.begin()
         self.sink.add(self.first)
 
@@ -59,7 +59,7 @@ class FirstPage(NamedTuple):
     found: RangeKeys
     page: Page
     cluster: Cluster | None
-    """The revision belongs to this recovery epoch."""
+    """The cluster and recovery epoch that the page's revision belongs to."""
 
 
 def bounds(key: bytes, end: bytes) -> tuple[bytes, bytes]:

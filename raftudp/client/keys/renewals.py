@@ -12,7 +12,7 @@ from raftudp.errors import ClientError
 from raftudp.formats.wire.client_messages import RENEWALS_MAXIMUM
 
 REQUESTS_MAXIMUM: Final = 32
-"""So many are on their way at a time. Meanwhile the next ones fill up."""
+"""Maximum number of renewal requests in flight. Meanwhile the next batches fill up."""
 
 
 class _Batch:
@@ -34,7 +34,7 @@ class Renewals:
         self._space = space
         self._slots = asyncio.Semaphore(REQUESTS_MAXIMUM)
         self._unsent: dict[int, _Batch] = {}
-        """By lease."""
+        """The unsent batch that contains each lease, by lease ID."""
         self._filling: _Batch | None = None
 
     async def renew(self, leases: Iterable[int]) -> dict[int, LeaseInfo]:

@@ -37,7 +37,9 @@ from raftudp.formats.wire.client_messages import TxnRequest
 from raftudp.limits import RESERVED_PREFIX
 
 RangeReads: TypeAlias = dict[int, ReadRange]
-"""What reads the keys of each range that a transaction has executed, by the number of its step."""
+"""The requests that read the keys of each range that a transaction has executed, by the number of
+its step.
+"""
 
 
 def put_with_lease(
@@ -71,7 +73,9 @@ def put_with_lease(
 
 
 def as_txn(transaction: Transaction, lease: int, user: str) -> Txn:
-    """The same as one of etcd's transactions, whose puts have a lease. Raises InvalidRequest."""
+    """Convert a `Transaction` to one of etcd's transactions, whose puts have a lease. Raises
+    InvalidRequest.
+    """
     check_limits(transaction)
     expected, puts, deletes = transaction
     for key in (*dict(expected), *dict(puts), *deletes):

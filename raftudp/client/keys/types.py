@@ -46,7 +46,9 @@ class StepResult(NamedTuple):
     """What one step of a transaction did."""
 
     revision: int
-    """As in etcd, this is the new revision from the transaction's first change on."""
+    """The revision after this step. As in etcd, this is the new revision from the transaction's
+    first change on.
+    """
     items: Sequence[KeyValue]
     """The keys that a range has read."""
     total: int
@@ -58,22 +60,22 @@ class TxnResult(NamedTuple):
 
     revision: int
     outcomes: tuple[bool, ...]
-    """Whether the comparisons held: its own, then those of each nested transaction on the way."""
+    """Whether the comparisons held, for the outer transaction and then each executed nested one."""
     steps: tuple[StepResult, ...]
-    """For each step that was executed, also in nested transactions."""
+    """The result of each step that was executed, also in nested transactions."""
 
 
 class LeaseInfo(NamedTuple):
     """What the leader knows about a lease. See raftudp/docs/reference/keys.md#leases."""
 
     id: int
-    """The shell and `etcdctl` show it in hexadecimal."""
+    """The ID of the lease. The shell and `etcdctl` show it in hexadecimal."""
     ttl: int
-    """The time to live with which it was granted, in seconds."""
+    """The time to live with which the lease was granted, in seconds."""
     left_s: float
     """About how many seconds are left, if nobody renews it."""
     keys: tuple[bytes, ...]
-    """Its keys in order, if they were asked for."""
+    """The lease's keys in order, if they were asked for."""
     revision: int
     """The current revision at the time of the answer."""
 

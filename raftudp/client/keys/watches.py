@@ -33,12 +33,14 @@ from raftudp.errors import ChangesLost, InvalidRequest
 from raftudp.limits import INTEGER_MAXIMUM, RESERVED_PREFIX
 
 BUSY_WAIT_MS: Final = 100
-"""Replaces `WAIT_MS` after a change, so that a lost answer does not delay the next ones long."""
+"""How long a replica may hold the request that follows a change. This is less than `WAIT_MS`, so
+that a lost answer does not delay the next changes for long.
+"""
 
 _POSITION: Final = re.compile(r"([0-9a-f]{32})-([0-9]{1,19})-([0-9a-f]{32})-([0-9]{1,19})")
 NO_HISTORY: Final = GetRange(RESERVED_PREFIX, b"", 0, False)
-"""It can be read at any revision, without the history. But the read refuses a revision from before
-a recovery or restore, and tells the cluster. So it turns a revision into a position.
+"""A range that can be read at any revision, without the history. But the read refuses a revision
+from before a recovery or restore, and tells the cluster. So it turns a revision into a position.
 """
 
 WatchStep: TypeAlias = ListKeys | ReadChanges | ReadRange
@@ -79,8 +81,8 @@ class WatchProgress:
         *,
         is_one_key: bool = False,
     ) -> None:
-        """`watched` is a prefix or a range. Without `after`, a prefix begins with its contents. For
-        a range, the caller sets `cluster`.
+        """Start a watch. `watched` is a prefix or a range. Without `after`, a prefix begins with
+        its contents. For a range, the caller sets `cluster`.
         """
         self._watched = watched
         self._is_one_key = is_one_key
@@ -89,18 +91,20 @@ class WatchProgress:
         self.cluster = after.cluster if isinstance(after, Position) else None
         """The cluster and the recovery epoch that the revisions belong to."""
         self.revision = after.revision if isinstance(after, Position) else after
-        """All changes up to here were taken. None until the contents were."""
+        """The revision up to which the consumer has taken all changes. None until it has taken the
+        initial contents.
+        """
         self._read = self.revision or 0
-        """All changes up to here were read."""
+        """The revision up to which all changes were read from the replicas."""
         self._start: ListKeys | ReadRange | None = None
-        """What must be answered before changes are asked for."""
+        """The request that must be answered before changes are asked for."""
         if isinstance(watched, bytes) and after is None:
             self._start = ListKeys(watched, watch=self.key, is_one_key=is_one_key)
         elif isinstance(watched, bytes) and isinstance(after, int):
             self._start = ReadRange(NO_HISTORY, after, entries=0)
         self._contents: deque[Item] = deque()
         self._changes: deque[SharedChanges] = deque()
-        """These were read, and not taken yet. The changes follow the contents."""
+        """Changes that were read and not taken yet. They are delivered after `_contents`."""
         self._taken = 0
         """How many changes of the first answer in `_changes` were taken."""
         self._contents_at = 0
@@ -145,7 +149,9 @@ class WatchProgress:
             self.revision = self._read
 
     def advance(self, answer: Changes) -> None:
-        """In place of `receive`, for a caller that delivers these changes itself."""
+        """Move past an answer. A caller that delivers the changes itself uses this in place of
+        `receive`.
+        """
         self._read, self.is_current = max(self._read, answer.revision), not answer.more
         self._wait_ms = BUSY_WAIT_MS if answer.changes else min(2 * self._wait_ms, WAIT_MS)
         if isinstance(self._watched, WatchedRange) and self._watched.is_new:

@@ -24,7 +24,7 @@ class _HandoverJob(LockJob[TaskKeeper, AsyncHeld]):
     is_handed_over = False
 
     def _note_own(self) -> None:
-        """The lock is not this client's own."""
+        """Do nothing, because the lock is not this client's own."""
 
     def keep(self) -> JobSteps:
         while not self.has_left:
@@ -67,7 +67,9 @@ def _awaited(function: FunctionT) -> FunctionT:
 
 
 def _has_ended(coroutine: Callable[[], Any]) -> bool:
-    """Also true after a cancellation before its start, which runs none of its code."""
+    """Whether a weakly referenced coroutine has ended. Also true after a cancellation before its
+    start, which runs none of its code.
+    """
     return (alive := coroutine()) is None or inspect.getcoroutinestate(alive) == inspect.CORO_CLOSED
 
 

@@ -22,7 +22,7 @@ from raftudp.client.locks.keeper_job import GIVEN_UP_S, KeeperJob
 from raftudp.client.locks.thread_keeper import ThreadKeeper
 from raftudp.errors import ClientError, InvalidRequest
 
-if TYPE_CHECKING:  # a blocking program does not load it
+if TYPE_CHECKING:  # a blocking program does not load asyncio
     from raftudp.client.locks.task_keeper import TaskKeeper  # noqa: F401  # in a quoted type
 
 T = TypeVar("T")
@@ -46,8 +46,8 @@ class _OneUse(Generic[KeeperT, T]):
     def __init__(
         self, keeper: Callable[[], KeeperT], new_job: Callable[[], tuple[KeeperJob, T]]
     ) -> None:
-        """`keeper` returns the keeper of this process, and keeps the client alive. `new_job` also
-        returns what the block gets.
+        """Prepare the block. `keeper` returns the keeper of this process, and keeps the client
+        alive. `new_job` also returns what the block gets.
         """
         new_job()  # wrong arguments are refused now
         self._keeper, self._new_job = keeper, new_job

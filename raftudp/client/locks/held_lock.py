@@ -37,7 +37,7 @@ from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError, InvalidRequest, LockHeld, LockLost, OutcomeUnknown
 from raftudp.formats.wire.forks import fork_count
 
-if TYPE_CHECKING:  # a blocking program does not load it
+if TYPE_CHECKING:  # a blocking program does not load asyncio
     import asyncio
 
 
@@ -75,15 +75,19 @@ _POOL: Final = "concurrent.futures.thread"
 
 
 class NothingToRelease(ClientError, RuntimeError):
-    """`threading.Lock` and `asyncio.Lock` raise RuntimeError in this case."""
+    """The caller has no lock to release. `threading.Lock` and `asyncio.Lock` raise RuntimeError in
+    this case.
+    """
 
 
 class NotHeld(ClientError, AttributeError):
-    """`hasattr`, `inspect.getmembers` and mocks expect an AttributeError from a property."""
+    """`held` was read without the lock. `hasattr`, `inspect.getmembers` and mocks expect an
+    AttributeError from a property.
+    """
 
 
 class HeldByParent(LockLost, AttributeError):
-    """As `NotHeld`, in a forked process."""
+    """A forked process used its parent's lock. This is an AttributeError, as `NotHeld` is."""
 
 
 class _Validity(NotCopied):
@@ -104,7 +108,9 @@ class _Validity(NotCopied):
         self.progress: Final = progress
         """The state of the lock and its renewals. Only for `Lock`, not for programs."""
         self.is_released = False
-        """Set before the release is sent, for threads and tasks that outlive the block."""
+        """Whether the lock was released. Set before the release is sent, for threads and tasks that
+        outlive the block.
+        """
         self._has_expired = False
         self._why_ending = ""
         """Why the block must end although it still has the lock."""
@@ -112,8 +118,8 @@ class _Validity(NotCopied):
 
     @property
     def condition(self) -> Mapping[bytes, bytes]:
-        """For `expect` of a transaction: it is then executed only if this client still holds the
-        lock.
+        """A condition for `expect`. The transaction is then executed only if this client still
+        holds the lock.
         """
         if self.is_forked:
             raise HeldByParent(FORKED_HOLDER.format(self.name))
@@ -286,15 +292,18 @@ class AcquireCall:
     def __init__(self, lock: object, holder: KeeperJob | None) -> None:
         self.lock = ref(lock)
         self.lacks_lock = True
-        """False once the caller has the lock, by this call or a later one."""
+        """Whether the caller lacks the lock. False once the caller has the lock, by this call or a
+        later one.
+        """
         self.pool_job = _pool_job()
         self.is_poll = False
-        """Whether it has raised no error, and no `release` of its caller was refused."""
+        """Whether the call has raised no error, and no `release` of its caller was refused."""
         self.holder = ref(holder) if holder else None
         """The job that had the lock instead."""
         self.has_ended: Callable[[], bool] = lambda: True
         self.order = next(_ORDER)
-        """When it began, or when it raised its error."""
+        """The call's number from `_ORDER`, taken when the call began or when it raised its error.
+        """
 
     def lost_to(self, job: KeeperJob | None) -> bool:
         return job is not None and self.holder is not None and self.holder() is job
@@ -328,7 +337,8 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         """Returns the keeper of this process. The object may have been created in its parent."""
         self._jobs: dict[LockUser | None, LockJob[KeeperT, HeldT]] = {}
         self._inside: dict[int, LockUser] = {}
-        """The one whose block runs, by `fork_count`: a forked process has no other threads."""
+        """The `LockUser` whose block runs, by `fork_count`: a forked process has no other threads.
+        """
 
     @property
     def is_client_closed(self) -> bool:
@@ -345,7 +355,7 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
 
     @property
     def held(self) -> HeldT:
-        """After `acquire`: what a `with` block gets. Raises ClientError before that."""
+        """The held lock, as a `with` block gets it. Raises ClientError before `acquire`."""
         job, call = self._running_job, self._failed_call()
         is_of_another = call is not None and call.lost_to(job) and not self._is_holder()
         if job is None or job.held is None or is_of_another:
@@ -367,7 +377,7 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         return threading.current_thread()
 
     def _new_job(self, kind: type[HeldT], timeout: float | None = None) -> LockJob[KeeperT, HeldT]:
-        """`timeout` replaces that of the lock."""
+        """Create the keeper's job for one block. `timeout` overrides the lock's own timeout."""
         keeper = self._keeper()
         wanted = self._wanted(keeper.own_locks)
         if timeout is not None:
@@ -412,7 +422,7 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
             is_taken = await self._try(partial(enter, (fork_count(), call)), blocking, timeout)
         except BaseException as error:
             call.order = next(_ORDER)
-            # It may be raised again in another thread or task, which then calls `release`.
+            # The error may be raised again in another thread or task, which then calls `release`.
             vars(error)[_FAILED_LOCK] = {id(self): call.order}
             raise
         finally:
@@ -447,7 +457,8 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         return True
 
     def _may_release(self, *, is_whole_job: bool = False) -> bool:
-        """False, or an error, if this call of `release` belongs to an `acquire` that has failed.
+        """Whether the caller may release the lock. Returns False or raises an error if this call of
+        `release` belongs to an `acquire` that has failed.
 
         `is_whole_job`: whether a pool itself made the call, as after `pool.submit(lock.release)`.
         """
@@ -471,7 +482,9 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         return not (call or self._is_from_acquire(error))
 
     def _is_from_acquire(self, error: BaseException | None) -> bool:
-        """`asyncio.wait_for` raises TimeoutError from the cancellation."""
+        """Whether this error, or its cause, comes from the caller's failed `acquire`. The cause
+        counts because `asyncio.wait_for` raises TimeoutError from the cancellation.
+        """
         own, (_, holder) = self._own_call(), self._inside.get(fork_count(), (0, None))
         for one in (error, error.__cause__) if error else ():
             if (order := getattr(one, _FAILED_LOCK, {}).get(id(self))) is not None:

@@ -30,7 +30,9 @@ from raftudp.formats.wire.client_messages import RENEWALS_MAXIMUM, RenewalAnswer
 from raftudp.formats.wire.forks import fork_count
 
 CHECK_S: Final = 1.0
-"""The keeper looks at the clock so often, because timers stand still in a suspended machine."""
+"""Longest time between two turns of the keeper, in seconds. The keeper must look at the clock,
+because timers stand still in a suspended machine.
+"""
 SEARCH_INTERVAL_US: Final = 25_000
 """The least time between two searches of all pauses."""
 
@@ -76,7 +78,7 @@ class Keeper(ABC):
         self._cancels: dict[KeeperJob, Cancel] = {}
         self._exact, self._with_slack = _Pauses(), _Pauses()
         self._renewals: list[tuple[KeeperJob, Renew]] = []
-        """They are sent at the end of the turn."""
+        """The renewals of leases that are sent at the end of the turn."""
 
     @abstractmethod
     def _wake(self) -> None:

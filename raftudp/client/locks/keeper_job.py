@@ -40,7 +40,9 @@ class Pause(NamedTuple):
 
     until_us: float
     slack_us: int = 0
-    """It may end so much earlier, together with another such pause. So jobs share requests."""
+    """How much earlier the pause may end, together with another pause that has slack. This lets
+    jobs share requests.
+    """
 
 
 JobStep: TypeAlias = AskCluster | Renew | Pause

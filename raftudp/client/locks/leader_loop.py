@@ -20,14 +20,14 @@ from raftudp.client.passing_errors import is_passing
 from raftudp.errors import ClientError, InvalidRequest, LockHeld, LockLost
 
 RETRY_S: Final = 1.0
-"""From a failed attempt to the next one."""
+"""Seconds between a failed attempt to get the lock and the next attempt."""
 BLOCKED_RUNS_MAXIMUM: Final = 3
 """How often in a row an asyncio function may lose the lock because the event loop stood still. Once
 can be a pause of the process. More often, the function blocks the loop, and would do so for ever.
 """
 STEADY_RUN_US: Final = 600_000_000
-"""After the lock was renewed for so long, the count begins again. Otherwise three pauses of a
-machine, weeks apart, would end a healthy worker.
+"""How long a lock must have been renewed for the count of blocked runs to be reset. Otherwise three
+pauses of a machine, weeks apart, would end a healthy worker.
 """
 _LOST: Final = "the lock %r was lost; waiting for it again. The reason: %s"
 _NEEDS_ASYNC: Final = "an `async def` function needs `AsyncClient.run_as_leader`"
@@ -54,7 +54,7 @@ class Candidate(ABC, Generic[LockT, HeldT]):
 
     @abstractmethod
     async def _leave(self) -> None:
-        """Release it. Raises LockLost."""
+        """Release the lock. Raises LockLost."""
 
     @abstractmethod
     async def _sleep(self, seconds: float) -> None:

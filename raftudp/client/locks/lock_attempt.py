@@ -19,9 +19,11 @@ ATTEMPT_S: Final = 0.1
 given up while it is executed.
 """
 CLOCK_TOLERANCE_S: Final = 0.01
-"""A call may end a moment before its timeout."""
+"""Seconds by which a call may end before its timeout and still count as timed out."""
 OUTDATED_S: Final = 2 * WAIT_MS / 1_000
-"""A leader answers a waiting client after `WAIT_MS`. A longer silence has another cause."""
+"""Seconds without an answer after which the state of a lock counts as unknown. A leader answers a
+waiting client after `WAIT_MS`. A longer silence has another cause.
+"""
 _PASSING: Final = (ChangesLost, OutcomeUnknown)
 """After these errors, another attempt may succeed."""
 
@@ -63,7 +65,9 @@ class LockAttempt:
         return (self._deadline_us - boot_us()) / 1_000_000
 
     def next(self) -> tuple[float, ClientOperation | None]:
-        """What to ask to get the lock, and for how long. Without a request: how long to wait."""
+        """Return a timeout in seconds and the next request for the lock. If the request is None,
+        the caller pauses for that time.
+        """
         progress = self.progress
         now_us, left_s = boot_us(), self._left_s()
         if left_s <= 0:

@@ -36,9 +36,9 @@ from raftudp.limits import LOCK_PREFIX as LOCK_PREFIX  # noqa: PLC0414  # export
 
 RENEWALS_PER_TTL: Final = 3
 RETRY_US: Final = 100_000
-"""From a failed request to the next one."""
+"""Microseconds between a failed request and the next one."""
 SPREAD_US_MAXIMUM: Final = 200_000
-"""Clients that wait try at random moments within this time after a release. Then the first one has
+"""Longest random delay before a waiting client tries to get a released lock. Then the first one has
 the lock before most others try.
 """
 SPREAD_US_MINIMUM: Final = 20_000
@@ -46,7 +46,7 @@ SPREAD_US_MINIMUM: Final = 20_000
 just came.
 """
 SPREAD_SHARE: Final = 10
-"""The time shrinks by this part of the time waited."""
+"""The longest random delay shrinks by the time already waited, divided by this number."""
 KNOWS_QUEUES: Final = 1
 """The least fencing token that a client asks for. Leaders raise it to their time of day. Version
 0.3.0 asks for 0, which tells a leader that the client does not wait in its queue.
@@ -59,7 +59,7 @@ class Holder(NamedTuple):
     """Who holds a lock."""
 
     owner: str
-    """As it was given to `lock`; by default host name and process ID."""
+    """The owner that was given to `lock`; by default host name and process ID."""
     token: int
     """The fencing token of the lock."""
 
@@ -85,11 +85,15 @@ class _Phase(Enum):
     """What the client is doing."""
 
     TRYING = auto()
-    """It writes the key if it is absent."""
+    """The client writes the key if it is absent."""
     READING = auto()
-    """It has the lock, and reads its token, because the result of the write did not have it."""
+    """The client has the lock, and reads its token, because the result of the write did not have
+    it.
+    """
     BEGINNING = auto()
-    """It has the lock, and must renew it first: the answers took long, or the lock has a hold."""
+    """The client has the lock, and must renew it first: the answers took long, or the lock has a
+    hold.
+    """
     WAITING = auto()
     """Another client has the lock."""
     HELD = auto()
@@ -106,7 +110,7 @@ class LockProgress:
     def __init__(
         self, key: bytes, owner: bytes, ttl_ms: int, random: Random, *, hold_ms: int = 0
     ) -> None:
-        """`hold_ms`: the least time for which the lock stays taken."""
+        """Prepare to get a lock. `hold_ms` is the least time for which the lock stays taken."""
         if len(owner) > OWNER_BYTES_MAXIMUM:
             raise InvalidRequest(f"the owner of a lock has at most {OWNER_BYTES_MAXIMUM} bytes")
         self.key: Final = key
@@ -114,7 +118,8 @@ class LockProgress:
         self._ttl_ms = ttl_ms
         self._hold_ms = hold_ms
         self._stays_until_us = 0
-        """The lock stays taken until then, also if it is released. 0: it has no hold."""
+        """The time until which the lock stays taken, even if it is released. 0 if it has no hold.
+        """
         self._asked_us = 0
         """The time to live in the latest request that had one."""
         self._random = random
@@ -124,17 +129,17 @@ class LockProgress:
         self._cluster: Cluster | None = None
         """The cluster of the latest attempt, in its recovery epoch. None if it is not known."""
         self._is_read_stale = False
-        """While reading the token: whether any replica may answer. It has the token if it has this
-        client's write. Otherwise the leader is asked.
+        """Whether any replica may answer the read of the token. A replica has the token if it has
+        this client's write. Otherwise the leader is asked.
         """
         self._read_up_to = 0
-        """While waiting: all changes up to this revision are known. The leader's queue is in the
-        order of these revisions.
+        """The revision up to which a waiting client knows all changes of the lock. The leader's
+        queue is in the order of these revisions.
         """
         self._is_free = False
-        """While waiting: nobody had the lock at that revision."""
+        """Whether the lock was free at revision `_read_up_to`. Used while the client waits."""
         self._try_us = 0
-        """If it is free: when to try to get it."""
+        """When to try to get the lock, if it is free."""
         self._pause_us = 0
         """How long to leave the lock to others at first, if the leader has no queue."""
         self._first_wait_us = 0
@@ -154,7 +159,7 @@ class LockProgress:
         self.due_us = 0
         """When `next_request` must be called."""
         self.until_us = 0
-        """The lock is held until then, unless it is renewed."""
+        """The time until which the lock is held, unless it is renewed."""
 
     @property
     def is_held(self) -> bool:
@@ -178,15 +183,15 @@ class LockProgress:
 
     @property
     def has_missed_renewal(self) -> bool:
-        """For a lock whose time is over: whether the client did not even try to renew it, although
-        a third of the time was left for that.
+        """Whether the client did not even try to renew a lock that has now expired, although a
+        third of the time was left for that.
         """
         in_time_us = self.until_us - self._ttl_ms * 1_000 // RENEWALS_PER_TTL
         return self.is_held and self._sent_us < self.due_us < in_time_us
 
     def wait_behind(self, earlier: LockProgress, pause_us: int, timeout_us: int) -> None:
-        """This client had the lock until now, so clients that wait for it go first. If the leader
-        has no queue, they get it in a pause of this length.
+        """Let waiting clients go first, because this client had the lock until now. If the leader
+        has no queue, this client pauses for `pause_us` so that they can get the lock.
         """
         if earlier._is_unwanted:
             return
@@ -276,8 +281,8 @@ class LockProgress:
     def _receive_attempt(self, revision: int, now_us: int, *, swapped: bool) -> None:
         if swapped:
             self.revision = revision
-            # From the sending, not from the answer. If the answer took 3 s, the leader has counted
-            # for up to 3 s already.
+            # The time to live counts from the sending, not from the answer. If the answer took 3 s,
+            # the leader has counted for up to 3 s already.
             self.until_us = self._sent_us + self._asked_us
             self._phase, self._is_read_stale = _Phase.READING, True
             return

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 TURN_US: Final = 200_000
 """For how long a client may take the same lock again and again without a pause."""
 PAUSE_US: Final = 100_000
-"""From a release to the next attempt, when the turn is over."""
+"""Microseconds between a release and the next attempt, once the client has used up `TURN_US`."""
 
 
 class _Turn(NamedTuple):
@@ -44,7 +44,9 @@ class OwnLocks:
         self._ended: dict[bytes, _Turn] = {}
         """Turns that ended a moment ago, in the order of their ends."""
         self._jobs: dict[KeeperJob, Callable[[], None]] = {}
-        """It is used without `_lock`, which may be locked for ever in a forked process."""
+        """The keeper's jobs, each with the function to call when the client closes. The dict is
+        used without `_lock`, which may be locked for ever in a forked process.
+        """
         self.is_closed = False
         self.on_end: Callable[[], None] = lambda: None
         """Called when a lock was released."""

@@ -53,9 +53,9 @@ class Presence:
         self.warn: Callable[..., None] = _LOG.warning
         self.first: Final = calls.put(key, value, ttl)
         self._revision: int | None = None
-        """Of this client's latest write of the key. None if its outcome is unknown."""
+        """The revision of this client's latest write of the key. None if its outcome is unknown."""
         self.timeout_s: Final = min(ttl_s, RELEASE_TIMEOUT_S)
-        """For all requests but the first."""
+        """Timeout in seconds for all requests but the first."""
         self.request: ClientOperation = self._renew
         self.pause_s = self._interval_s
         """How long to wait before `request` is sent."""
@@ -116,7 +116,7 @@ class PresenceJob(KeeperJob):
         self._presence.begin((yield AskCluster(self._presence.first, self.timeout_s)))
 
     def keep(self) -> JobSteps:
-        """Renew it, or create it again."""
+        """Renew the key, or create it again."""
         presence = self._presence
         while self.is_wanted:
             yield Pause(boot_us() + presence.pause_s * 1_000_000)
@@ -132,6 +132,6 @@ class PresenceJob(KeeperJob):
             yield Pause(inf)
 
     def end(self) -> JobSteps:
-        """Delete it, if it was written."""
+        """Delete the key, if it was written."""
         if self.has_begun:
             yield AskCluster(self._presence.last, self.end_s, is_cancellable=False)

@@ -28,7 +28,7 @@ class TaskKeeper(Keeper):
         require_open: Callable[[], None],
         settle: Callable[[KeeperJob], Awaitable[None]],
     ) -> None:
-        """`settle` does that wait."""
+        """Create the keeper. `settle` waits for the release after a caller was cancelled."""
         super().__init__(submit, own_locks)
         self._require_open = require_open
         self._settle = settle
@@ -50,7 +50,7 @@ class TaskKeeper(Keeper):
             raise job.error
 
     async def leave(self, job: KeeperJob, wait_s: float) -> None:
-        """End a job, and wait for that for so long at most."""
+        """End a job, and wait at most `wait_s` seconds until it has ended."""
         ended = asyncio.Event()
         job.on_end = ended.set
         if self._leave(job) and wait_s and not self._loop.is_closed():
@@ -93,11 +93,11 @@ class AsyncLostEvent(asyncio.Event):
         self._left_s = left_s
 
     def is_set(self) -> bool:
-        """Whether it is lost."""
+        """Whether the lock or lease is lost."""
         return super().is_set() or not self._left_s()
 
     async def wait(self) -> Literal[True]:
-        """Wait until it is lost."""
+        """Wait until the lock or lease is lost."""
         while not self.is_set():
             with suppress(TimeoutError):
                 async with asyncio.timeout(self._left_s()):

@@ -21,13 +21,15 @@ from raftudp.common.stop_signals import StopSignals
 from raftudp.formats.wire.forks import fork_count
 
 EARLIER_HANDLER_S: Final = 5.0
-"""An earlier handler is called after this time at the latest. The function may be waiting for it,
-for example for a flag that it sets.
+"""Longest delay before the program's earlier SIGTERM handler is called, in seconds. The function
+may be waiting for it, for example for a flag that it sets.
 """
 
 
 def drop_traceback(interrupt: BaseException) -> None:
-    """Ctrl-C is the normal end of a program that waits. Where it waited is of no use to anybody."""
+    """Remove the traceback of an interrupt. Ctrl-C is the normal end of a program that waits. Where
+    it waited is of no use to anybody.
+    """
     interrupt.__traceback__ = interrupt.__context__ = None
 
 
@@ -47,7 +49,9 @@ class SigtermHandler(ABC):
         self._fork_count = fork_count()
 
     def install(self) -> bool:
-        """Returns False if this thread may not set a handler, or the signal is ignored."""
+        """Install this handler. Returns False if this thread may not set a handler, or the signal
+        is ignored.
+        """
         is_main = threading.current_thread() is threading.main_thread()
         if not is_main or not (self._earlier is signal.SIG_DFL or callable(self._earlier)):
             return False
@@ -63,7 +67,9 @@ class SigtermHandler(ABC):
             signal.signal(signal.SIGTERM, earlier)
 
     def _while_exiting(self, number: int, _frame: FrameType | None) -> None:
-        """A copy of the signal must not cut off the program's `finally` blocks."""
+        """Handle SIGTERM while the program exits. A copy of the signal must not cut off the
+        program's `finally` blocks.
+        """
         if not self._signals.is_recent or self._fork_count != fork_count():
             signal.signal(number, signal.SIG_DFL)
             signal.raise_signal(number)
@@ -132,6 +138,6 @@ class Termination(SigtermHandler):
             with suppress(queue.Empty):
                 self._ended.get(timeout=EARLIER_HANDLER_S)
                 return
-            self._signals = StopSignals()  # the next one is no copy
+            self._signals = StopSignals()  # the next SIGTERM must not count as a duplicate
             if signal.getsignal(signal.SIGTERM) is self:  # handlers run in the main thread only
                 signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)

@@ -45,7 +45,8 @@ class ThreadKeeper(Keeper):
     """
 
     def __init__(self, thread: _SessionThread, own_locks: OwnLocks) -> None:
-        # It has no reference to the client. In a cycle, a dropped client would keep its thread.
+        # The keeper has no reference to the client. In a cycle, a dropped client would keep its
+        # thread.
         super().__init__(thread.submit_for, own_locks)
         self._thread = thread
         self._woken: SimpleQueue[None] = self._thread.new_queue()
@@ -71,7 +72,7 @@ class ThreadKeeper(Keeper):
             raise job.take_error()
 
     def leave(self, job: KeeperJob, wait_s: float) -> None:
-        """End a job, and wait for that for so long at most."""
+        """End a job, and wait at most `wait_s` seconds until it has ended."""
         ended: SimpleQueue[None] = self._thread.new_queue()
         job.on_end = partial(ended.put, None)
         still_runs = self._leave(job)
@@ -124,7 +125,7 @@ class LostEvent(threading.Event):
         self._waiters: list[SimpleQueue[None]] = []
 
     def is_set(self) -> bool:
-        """Whether it is lost."""
+        """Whether the lock or lease is lost."""
         return self._is_set or not self._left_s()
 
     def set(self) -> None:
@@ -138,7 +139,7 @@ class LostEvent(threading.Event):
         self._is_set = False
 
     def wait(self, timeout: float | None = None) -> bool:
-        """Wait until it is lost."""
+        """Wait until the lock or lease is lost."""
         end_s = inf if timeout is None else monotonic_s() + timeout
         waiter: SimpleQueue[None] = queue.SimpleQueue()  # gevent may have replaced it by now
         self._waiters.append(waiter)

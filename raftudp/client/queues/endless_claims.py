@@ -8,7 +8,9 @@ from typing import Any, Final
 from raftudp.client.queues.queue_keys import QueueKeys
 
 CHECK_INTERVAL_S: Final = 10.0
-"""A check lists all claims, so it is rarer than a survey."""
+"""Seconds between two checks for claims that can't expire. A check lists all claims, so it is rarer
+than a survey.
+"""
 
 
 class EndlessClaims:
@@ -17,7 +19,7 @@ class EndlessClaims:
     def __init__(self) -> None:
         self.due_s = -inf
         self._checked = 0
-        """The claims up to this revision can expire."""
+        """The revision up to which all claims were checked, and are known to expire."""
 
     async def drop(self, queue: QueueKeys[Any]) -> None:
         self.due_s = queue.surroundings.monotonic_s() + CHECK_INTERVAL_S

@@ -30,9 +30,9 @@ class JobFailure(NamedTuple):
     reason: str | None = None
     """The error of the last attempt."""
     time: datetime | None = None
-    """When it was put aside, in UTC, by the worker's clock."""
+    """When the job was put aside, in UTC, by the worker's clock."""
     worker: str | None = None
-    """`HOST:PROCESS` of the worker that put it aside."""
+    """`HOST:PROCESS` of the worker that put the job aside."""
     attempts: int | None = None
 
 

@@ -24,16 +24,19 @@ SURVEY_S_PER_CLAIM: Final = 0.1
 SURVEY_S_MAXIMUM: Final = 10.0
 """How often a busy worker looks for jobs whose claim has ended. Many workers share that task."""
 PAGE_KEYS: Final = 1_000
-"""With a survey, a worker learns the age of so many waiting jobs."""
+"""Number of waiting jobs whose age a worker learns with one survey."""
 WINDOW_MAXIMUM: Final = 512
-"""A worker chooses among so many of the oldest jobs at most."""
+"""Maximum number of the oldest jobs among which a worker chooses."""
 BATCH_MAXIMUM: Final = 32
 BATCH_BYTES: Final = 64 * 1_024
-"""A worker reads so many jobs with one request, if they are small and quickly done."""
+"""Limits for the number and the total size of the jobs that a worker reads with one request. A
+batch grows only if its jobs are small and quickly done.
+"""
 PAUSE_S_PER_WORKER: Final = 0.01
 PAUSE_S_MAXIMUM: Final = 2.0
-"""After a change, an idle worker pauses for each idle worker before it. So the first one has the
-job before the others look, and the rate of their reads does not grow with their number.
+"""The pause per idle worker and the longest pause, in seconds. After a change, an idle worker
+pauses for each idle worker before it. So the first one has the job before the others look, and the
+rate of their reads does not grow with their number.
 """
 
 
@@ -60,8 +63,8 @@ class JobSearch:
         self._offers: deque[JobOffer] = deque()
         self._batch = 1
         self._spread = 1.0
-        """The worker takes one of so many jobs. It grows with conflicts, so a single worker keeps
-        the order of the jobs.
+        """Number of jobs among which the worker picks one at random. It grows with conflicts, so a
+        single worker keeps the order of the jobs.
         """
         self._has_missed = False
         """Whether the latest offer could not be claimed."""

@@ -30,9 +30,9 @@ class JobState(NotCopied, Generic[LeaseT, T]):
         self.value: Final[T] = queue.values.decode(queue.running + claim.id, claim.data)
         """What was given to `put`."""
         self.id: Final[str] = key_text(claim.id)
-        """What `put` has returned. It is the same in each attempt."""
+        """The ID that `put` has returned. It is the same in each attempt."""
         self.attempt: Final[int] = claim.attempt
-        """1 for the first attempt."""
+        """The number of this attempt, starting at 1."""
         self._queue = queue
         self._claim = claim
         self._lease: LeaseT = lease
@@ -40,7 +40,9 @@ class JobState(NotCopied, Generic[LeaseT, T]):
         self._was_finish_called = False
         self._is_finished = False
         self._was_told_of_loss = False
-        """If so, the function may have returned without doing its work."""
+        """Whether the function was told that its job is lost. If so, the function may have returned
+        without doing its work.
+        """
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.id} attempt={self.attempt}>"

@@ -10,7 +10,9 @@ from raftudp.core.store.keys.records import KeyValue
 from raftudp.limits import INTEGER_MAXIMUM
 
 KNOWN_MAXIMUM: Final = 2_000
-"""Younger jobs are forgotten. A later page has them again."""
+"""Maximum number of waiting jobs that a worker remembers. Younger jobs are forgotten. A later page
+has them again.
+"""
 _ID_OF_PUT: Final = re.compile(rb"\d{19}-[0-9a-f]{12}")
 
 

@@ -60,9 +60,11 @@ class JobClaim(NamedTuple):
     token: bytes
     """The value of the claim's key. No other claim has it."""
     revision: int = 0
-    """The worker had the claim at this revision."""
+    """A revision at which the worker had the claim."""
     has_expired: bool = False
-    """Whether its lease is lost. Then it is valid until another worker claims the job."""
+    """Whether the claim's lease is lost. The claim is then valid until another worker claims the
+    job.
+    """
 
 
 class JobOffer(NamedTuple):
@@ -81,11 +83,11 @@ class QueueSurvey(NamedTuple):
     claims: int
     failed: int
     records: int
-    """Of failures."""
+    """Number of failure records below `why-failed/`."""
     idle_before: int
-    """The idle workers whose keys come before that of this worker."""
+    """Number of idle workers whose keys come before that of this worker."""
     own_idle: int
-    """1 if this worker has its key."""
+    """Number of this worker's keys below `idle/`: 1 if it is announced as idle, otherwise 0."""
 
 
 class QueueKeys(Generic[T]):
@@ -196,7 +198,7 @@ class QueueKeys(Generic[T]):
         return await keyspace_of(self.client).range(wanted)
 
     async def read(self, keys: Sequence[bytes]) -> list[KeyValue]:
-        """Those of these keys that exist."""
+        """Read the given keys. Absent keys are left out."""
         result = await keyspace_of(self.client).txn(Txn((), tuple(map(GetRange, keys))))
         return [item for step in result.steps for item in step.items]
 
@@ -278,7 +280,9 @@ class QueueKeys(Generic[T]):
         return JobOffer(JobClaim(job_id, data, attempt, token), txn)
 
     async def claim(self, offer: JobOffer) -> JobClaim | None:
-        """None if another worker was faster. It can be repeated."""
+        """Claim an offered job. Returns None if another worker was faster. The call can be
+        repeated.
+        """
         return _claim_of(offer, await keyspace_of(self.client).execute(offer.txn, None))
 
     # ---- ending a claim. These change nothing if it is lost, so they can be repeated
@@ -373,7 +377,9 @@ class QueueKeys(Generic[T]):
 
 
 def _claim_of(offer: JobOffer, receipt: Receipt) -> JobClaim | None:
-    """The last outcome says whether the transaction has made the claim, or found it."""
+    """Return the offer's claim, or None if it has failed. The last outcome says whether the
+    transaction has made the claim, or found it.
+    """
     return offer.claim._replace(revision=receipt.revision) if receipt.succeeded[-1] else None
 
 

@@ -26,4 +26,6 @@ def _owner() -> str:
 
 
 THIS_PROCESS: Final = Surroundings(monotonic_s, time.time_ns, SystemRandom(), _owner)
-"""`SystemRandom` has no state that forked workers would share."""
+"""The real clocks, random numbers and name of this process. `SystemRandom` has no state that forked
+workers would share.
+"""

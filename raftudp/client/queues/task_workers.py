@@ -23,7 +23,9 @@ CANCEL_POLL_S: Final = 0.02
 """How often a cancellation that waits for a request about a claim is tried again."""
 EXPIRED_POLL_S: Final = 0.2
 EXPIRED_TIMEOUT_S: Final = 1.0
-"""For the question whether another worker has claimed a job whose claim has expired."""
+"""Interval and timeout, in seconds, of the check whether another worker has claimed a job whose
+claim has expired.
+"""
 _WORK_OF_TASK: Final[ContextVar[object]] = ContextVar("work", default=None)
 
 T = TypeVar("T")
@@ -126,7 +128,9 @@ class _Worker(QueueWorker[AsyncLease, T]):
 
     @property
     def can_be_cancelled(self) -> bool:
-        """A claim must be made and ended first, or its job would lose an attempt or run again."""
+        """Whether the worker's task may be cancelled now. A claim must be made and ended first, or
+        its job would lose an attempt or run again.
+        """
         if self._task is None:
             return self not in self._group.claimants
         return not self._task.done()

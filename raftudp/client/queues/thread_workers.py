@@ -195,7 +195,8 @@ class _Worker(QueueWorker[Lease, T]):
             except KeyboardInterrupt:
                 self._call.was_function_interrupted = True
                 raise
-            # Their code has not run, so the job must not count as finished.
+            # The body of a coroutine or generator has not run, so the job must not count as
+            # finished.
             if inspect.iscoroutine(result) or inspect.isgenerator(result):
                 result.close()
                 raise WrongFunction(NOT_RUN)
@@ -206,7 +207,9 @@ class _Worker(QueueWorker[Lease, T]):
 
 
 class _OnlyWorker(_Worker[T]):
-    """It runs in the caller's thread, so SIGTERM can interrupt it while it waits."""
+    """The worker for a `concurrency` of 1. It runs in the caller's thread, so SIGTERM can interrupt
+    it while it waits.
+    """
 
     async def _work_with_new_lease(self) -> None:
         self._termination.held = None

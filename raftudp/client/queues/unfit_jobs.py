@@ -16,12 +16,14 @@ from raftudp.core.store.keys.records import KeyValue
 
 PATIENCE_S_MINIMUM: Final = 1.0
 SAMPLE_MAXIMUM: Final = 8
-"""So many running jobs are read, to see whether one of them has another type."""
+"""Maximum number of running jobs that are read, to see whether one of them has another type."""
 
 
 class _Left(NamedTuple):
     until_s: float
-    """Infinite while it depends on a claim. The end of that claim causes a survey."""
+    """The time until which the job is left to other workers. Infinite while it depends on a claim.
+    The end of that claim causes a survey.
+    """
     revision: int
     """At this revision, the job was found without a claim."""
 
@@ -41,7 +43,9 @@ class UnfitJobs:
     async def review(
         self, queue: QueueKeys[Any], unclaimed: Collection[bytes], claims: Sequence[KeyValue]
     ) -> None:
-        """Called with each survey. `claims` are those of running functions."""
+        """Update how long each job is left to other workers. Called with each survey. `claims` are
+        those of running functions.
+        """
         for job_id in self._left.copy().keys() - unclaimed:
             self._left.pop(job_id, None)
         self._is_anybody_busy = bool(claims)

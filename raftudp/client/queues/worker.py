@@ -79,7 +79,9 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
             self._group.stop()
 
     async def _work_until_error(self) -> bool:
-        """Returns whether the worker may rest."""
+        """Work with one lease, and handle the error that ends the work. Returns whether the worker
+        may rest.
+        """
         client = self._queue.client
         try:
             await self._work_with_new_lease()
@@ -99,7 +101,7 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
         return True
 
     async def _work(self, lease: LeaseT) -> None:
-        """Returns when the worker stops, or may rest."""
+        """Find and run jobs. Returns when the worker stops, or may rest."""
         search = JobSearch(self._queue, lease, self._group)
         while not self._is_stopping:
             lease.check()
@@ -126,7 +128,7 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
         self._group.begin_search(self)
 
     async def _run_job(self, claim: JobClaim, lease: LeaseT, search: JobSearch) -> JobClaim | None:
-        """Returns the claim of the next job, if the end of this one has made it."""
+        """Run a job. Returns the claim of the next job, if the removal of this job has made one."""
         group = self._group
         group.job_ids.add(claim.id)
         try:
@@ -138,7 +140,9 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
             group.job_ids.discard(claim.id)
 
     async def _attempt(self, claim: JobClaim, lease: LeaseT) -> bool:
-        """Returns whether the job has succeeded, and is still in the queue."""
+        """Make one attempt at a job. Returns whether the job has succeeded, and is still in the
+        queue.
+        """
         queue = self._queue
         if claim.attempt > queue.attempts:
             await self._put_aside(claim, lease, "its last worker has died, or lost the job")

@@ -18,12 +18,15 @@ _LOG: Final = logging.getLogger(__name__)
 
 
 class WorkerGroup:
-    """Each worker runs one job at a time. Of those without a job, one watches the queue. The others
-    rest, and have no lease. So an idle process costs the cluster the same at any `concurrency`.
+    """The workers of one call of `work`. Each worker runs one job at a time. Of those without a
+    job, one watches the queue. The others rest, and have no lease. So an idle process costs the
+    cluster the same at any `concurrency`.
     """
 
     def __init__(self, size: int = 1, wake: Callable[[], None] = lambda: None) -> None:
-        """`wake` ends the rest of one worker. All but the first worker begin with a rest."""
+        """Create a group of `size` workers. `wake` ends the rest of one worker. All but the first
+        worker begin with a rest.
+        """
         if type(size) is not int or not 1 <= size <= CONCURRENCY_MAXIMUM:
             raise InvalidRequest(
                 f"concurrency is an integer from 1 to {CONCURRENCY_MAXIMUM:,}, not {size!r}"
@@ -51,7 +54,9 @@ class WorkerGroup:
         return self._fork_count != fork_count()
 
     def stop(self) -> None:
-        """It takes no lock, so a signal handler can call it."""
+        """Tell the workers to end after their present jobs. This takes no lock, so a signal handler
+        can call it.
+        """
         if not self.is_stopping:
             self.is_stopping = True
             for _ in range(self.size - 1):
@@ -68,7 +73,7 @@ class WorkerGroup:
         """Called when a worker has got a job. Another one takes over the search."""
         with self._lock:
             self._searching.discard(worker)
-            # With two for one, a thousand workers are awake after ten steps.
+            # If each worker wakes two others, a thousand workers are awake after ten steps.
             wanted = 2 if knows_more else 0 if self._searching else 1
             for _ in range(min(wanted, self._resting)):
                 self._resting -= 1

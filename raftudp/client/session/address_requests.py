@@ -25,9 +25,9 @@ class ReportedAddress(NamedTuple):
     """The address of a server, as another server reported it."""
 
     server: str
-    """`host:port` with the name."""
+    """The server's `host:port`, with its host name."""
     address: str
-    """`host:port` with an IP address."""
+    """The reported `host:port`, with an IP address."""
     reporter: str
     """The `host:port` of the server that reported it."""
 
@@ -38,7 +38,7 @@ class AddressRequests:
     def __init__(self, requests: PendingRequests) -> None:
         self._requests = requests
         self._asked: OrderedDict[int, str] = OrderedDict()
-        """For each request: the server whose address is needed."""
+        """The server whose address is needed, by request number."""
         self._asked_us: OrderedDict[str, int] = OrderedDict()
         """When each server's address was last requested."""
         self._reported: list[ReportedAddress] = []

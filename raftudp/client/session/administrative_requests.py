@@ -54,11 +54,13 @@ class ActionAttempt:
         """The process that created the challenge."""
         self.times_sent = 0
         self.is_accepted = False
-        """The process appended the change to its log, and lost leadership before the commit."""
+        """Whether the process appended the change to its log, and lost leadership before the
+        commit.
+        """
         self.can_answer = True
         """Whether the process may still report the outcome."""
         self.is_due = True
-        """Whether it must be sent."""
+        """Whether the attempt must be sent."""
         self.response_timer: ResponseTimer | None = None
 
     def stop_waiting(self) -> None:
@@ -79,7 +81,7 @@ class PendingAction(PendingRequest):
     """One request. `number` is that of its request for a challenge; each attempt has another."""
 
     def __init__(self, submission: Submission, operation: Administer, client_name: str) -> None:
-        """Request IDs begin with `client_name`."""
+        """Start an administrative request. Request IDs begin with `client_name`."""
         super().__init__(submission, REQUESTS[Admin], operation.server)
         self.action = operation.action
         self._client_name = client_name
@@ -87,7 +89,7 @@ class PendingAction(PendingRequest):
         self._challenger: KnownServer | None = None
         """The server that was asked for the latest challenge."""
         self._latest: ActionAttempt | None = None
-        """None while there is no challenge."""
+        """The attempt with the latest challenge. None while there is no challenge."""
         self._open_attempts: dict[int, ActionAttempt] = {}
         """Attempts that were not refused for good, by number, oldest first."""
         self._refusal: _FinalRefusal | None = None
@@ -199,7 +201,7 @@ class PendingAction(PendingRequest):
         """Record what a refusal shows about an attempt."""
         self._close(attempt)
         if source.process != attempt.process:
-            return  # its process may have run it before it ended
+            return  # the attempt's process may have run the request before it ended
         if reason is RefusalReason.CHALLENGE and attempt.times_sent > 1:
             return  # an earlier copy may have been run, and its challenge forgotten
         if reason is RefusalReason.NOT_READY and isinstance(self.action, SkipCommand | ForceSkip):

@@ -60,26 +60,35 @@ from raftudp.formats.wire.client_messages import (
 from raftudp.limits import INTEGER_MAXIMUM, WATCH_WAIT_MS_MAXIMUM
 
 MARGIN_US: Final = 150_000
-"""A replica with many watches answers up to this much later than it was asked to."""
+"""Time allowed for an answer beyond the requested wait. A replica with many watches answers late by
+up to this margin.
+"""
 SHORT_MARGIN_US: Final = 1_000
 """Like `MARGIN_US`, for the first repetition, which finds out whether the replica still runs."""
 PROBE_INTERVAL_US: Final = 50_000
-"""Requests that are sent within this time share one question for the server's status."""
+"""Shortest time between two status probes of one server. Requests that are sent within this time
+share one question for the server's status.
+"""
 MOVE_US: Final = 10_000
 """How long a watch still waits for the server that it chose after the search has found another one.
 Without this wait, all clients would go to the server that answers first.
 """
 REQUESTS_PER_BURST: Final = 128
 BURST_INTERVAL_US: Final = 10_000
-"""A replica does not acknowledge a request that waits for changes. So the clock limits how fast
-they are sent, and not a number of unanswered requests.
+"""The size and interval of the bursts in which requests for changes are sent. A replica does not
+acknowledge a request that waits for changes. So the clock limits how fast they are sent, and not a
+number of unanswered requests.
 """
 QUIET_REQUESTS_PER_SECOND: Final = 1_000
-"""A session with more watches lets each one wait longer at the replica."""
+"""Target rate of requests from idle watches. A session with more watches than this lets each one
+wait longer at the replica.
+"""
 FEW_WATCHES: Final = 8
-"""A session with more does not prefer the leader."""
+"""Highest number of watches with which a session prefers the leader."""
 EQUAL_WITHIN_US: Final = 100_000
-"""Requests that share a message also time out together. So their times must be this close."""
+"""Largest difference between the times of requests that share a message. It is small, because such
+requests also time out together.
+"""
 ROUNDS_MAXIMUM: Final = 2
 """How often servers that are silent or not ready are asked, if the others do not have the changes.
 """
@@ -113,13 +122,13 @@ class WatchedServers:
         self.behind_us = -1
         """When a watch was last refused by a follower that is behind."""
         self._probed_us: dict[str, int] = {}
-        """By address: when the server was last asked for its status."""
+        """When each server was last asked for its status, by address."""
         self._silent_us: dict[str, int] = {}
-        """By address: when it was last found that the server does not answer that either."""
+        """When each server last answered neither a watch nor the status probe, by address."""
         self._lost_us = 0
         """When a watched server last announced its end, or fell silent."""
         self.searching: dict[PendingChanges, KnownServer] = {}
-        """The requests that wait for a server which has not answered since then."""
+        """The requests that wait for a server which has not answered since `_lost_us`."""
         self.leaving: dict[tuple[ReadChanges, int], PendingChanges] = {}
         """The first requests since the latest `flush`, by what they ask and their timeout. None
         has left yet, so its answer is recent enough for an equal request too.
@@ -211,13 +220,15 @@ class PendingChanges(PendingRequest):
         self._held: list[KeyChange] = []
         """The first changes of a large revision. They end at `_place`."""
         self._held_from: KnownServer | None = None
-        """The server that has sent them."""
+        """The server that has sent the changes in `_held`."""
         self.avoided: set[str] = set()
         """Addresses of servers that did not help in this round."""
         self.without_changes: set[str] = set()
         """Addresses of servers that do not have these changes any more."""
         self.beginnings: list[tuple[int, Loss]] = []
-        """The revisions after which these servers have all changes, and why not before."""
+        """The revision after which each server in `without_changes` has all changes, and why it
+        lacks earlier ones.
+        """
         self.other_cluster: Cluster | None = None
         """What a server belongs to instead of the wanted cluster and epoch."""
         self._rounds = 0
@@ -227,7 +238,7 @@ class PendingChanges(PendingRequest):
         self._late_at: KnownServer | None = None
         """The server that is asked again, because its answer is late."""
         self._late_count = 0
-        """How often its answer was late."""
+        """How often the answer of `_late_at` was late."""
         self._due_us = 0
         """When the answer to the first message was due, if it took no time."""
         self._may_share = True

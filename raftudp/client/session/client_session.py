@@ -102,8 +102,8 @@ class Session:
         encode: Callable[[Request], bytes] = encode_request,
         places: Places = NOWHERE,
     ) -> None:
-        """`servers` has at least one address. `client_id` must be new random bytes. `random` must
-        have a random seed, because it creates more client IDs.
+        """Create a session. `servers` has at least one address. `client_id` must be new random
+        bytes. `random` must have a random seed, because it creates more client IDs.
 
         `body_bytes` returns the largest body that fits into a datagram to a server. `on_recovery`
         is called with the new epoch after the cluster was recovered. `encode` returns the bytes of
@@ -150,7 +150,9 @@ class Session:
         self._random = random
         self._writes = Writes(client_id, self._requests, random)
         self._all_writes = [self._writes]
-        """If the session of `_writes` is too full for a renewal, a second one comes before it."""
+        """All `Writes` of this client, in the order of sending. If `_writes` is too full for a
+        renewal, a second one is inserted before it.
+        """
         self._gets = GetBatches(self._requests)
         self._watched: WatchedServers | None = None
         self._endings = LockEndings()
@@ -351,7 +353,7 @@ class Session:
             asked = next((server for server in hellos if server is not None), None)
         if asked is None:
             return self.roster.server_of(source)
-        # It may have been dropped since it was asked. A leader must be in the roster.
+        # The server may have been dropped since it was asked. A leader must be in the roster.
         return self.roster.server_at(asked.address)
 
     def _note_process(self, source: AnswerSource, now_us: int) -> None:

@@ -1,7 +1,7 @@
 """Repeats a request once if its answer is late, long before the request times out.
 
-Nothing else learns of it: no window shrinks, and no server is doubted.
-See raftudp/core/congestion/README.md#early-repetitions.
+Nothing else learns of the repetition: no window shrinks, and no server is doubted. See
+raftudp/core/congestion/README.md#early-repetitions.
 """
 
 from __future__ import annotations
@@ -26,12 +26,16 @@ from raftudp.formats.wire.client_messages import (
 )
 
 PROBE_OFFSET: Final = 2**62
-"""The probe for a write has the number of its attempt plus this."""
+"""Added to the number of a write's attempt to form the number of its probe."""
 CREDITS_PER_PAGE: Final = 1 / 48
 CREDITS_PER_TURN: Final = 1 / 2
-"""A lock that is waited for takes at least 14 datagrams, and a repetition only one."""
+"""Credits for early repetitions that a page of changes, and a turn for a lock, earn. A lock that is
+waited for takes at least 14 datagrams, and a repetition only one.
+"""
 KEPT_US: Final = 2_000_000
-"""A replica sends an answer again only within this time."""
+"""How long an answered request is remembered. A replica sends an answer again only within this
+time.
+"""
 
 
 def _is_held(request: Request | None) -> TypeGuard[Watch | LockWait]:
@@ -57,11 +61,13 @@ class EarlyRequests:
         self._transport = transport
         self.calls: Final = RepetitionBudget()
         self._first_waits = {Watch: RepetitionBudget(), LockWait: RepetitionBudget()}
-        """These are often late without a loss, so they must not use up the credits of others."""
+        """Separate budgets for repeating the first Watch or LockWait of a key. Such requests are
+        often late without a loss, so they must not use up the credits of others.
+        """
         self._answered: OrderedDict[bytes, _Answered] = OrderedDict()
-        """By the first key that was waited for, the oldest first."""
+        """The recently answered requests, by the first key that each waited for, oldest first."""
         self._keys: dict[int, bytes] = {}
-        """By the numbers of these requests."""
+        """The keys of `_answered`, by request number."""
 
     def plan(self, server: KnownServer, delivery: Delivery, now_us: int) -> int:
         """Returns when to `repeat` a request that was just sent, or NEVER."""
@@ -76,7 +82,7 @@ class EarlyRequests:
         if previous is None or previous.server is not server:
             return now_us + self._first_waits[type(request)].wait_us(None, now_us)
         previous.successor = delivery
-        return NEVER  # the replica expects it, and says so if it does not come
+        return NEVER  # the replica expects this request, and says so if it does not come
 
     def repeat(self, server: KnownServer, delivery: Delivery, now_us: int) -> None:
         """Send a request again, if that is of use and the budget allows it."""
@@ -101,7 +107,9 @@ class EarlyRequests:
         self._transport.send(server.address, request, now_us, delivery.cluster)
 
     def _repeat_wait(self, server: KnownServer, delivery: Delivery, now_us: int) -> None:
-        """The copy ends when the request does. Its shorter wait shows that it is a copy."""
+        """Resend a Watch or LockWait with its remaining wait time. The replica recognises the
+        retransmission by its smaller `wait_ms`.
+        """
         if _is_held(request := delivery.request) and not delivery.is_under_way:
             wait_ms = request.wait_ms - 1 - (now_us - delivery.progress_us) // 1_000
             if wait_ms > 0:

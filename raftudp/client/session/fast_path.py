@@ -78,7 +78,7 @@ class _Request:
         self.due_us = deadline_us
         """When the ordinary session must take over."""
         self.asked_us: int | None = None
-        """When it was sent, or None."""
+        """When the request was sent, or None."""
         self.message: messages.Request | None = None
         self.number = 0
         """The number in the answer: the sequence number of a write, or the number of a read."""
@@ -109,9 +109,9 @@ class FastPathSession(Session):
     _source: AnswerSource | None = None
     """The sender of the latest answer outside the fast path."""
     _path: _Route | None = None
-    """None while the fast path is not used."""
+    """The leader and session of the fast path. None while the fast path is not used."""
     _request: _Request | None = None
-    """None while no request uses the fast path."""
+    """The pending request of the fast path, or None."""
     is_quiet = False
     """Whether nothing has happened outside the fast path since the last `take_outgoing`. Then there
     is nothing to send but `take_request`.

@@ -46,7 +46,8 @@ class FeatureGate:
         self.level = 0
         self.has_machine = False
         self._asked: dict[int | None, FeatureChange] = {}
-        """By the level that is asked for. None: for the state machine."""
+        """The requests to raise the feature level, by level. The key None is for the state machine.
+        """
         self._questions: dict[int, LevelQuestion] = {}
 
     def learn(self, opened: SessionOpened) -> None:
@@ -102,7 +103,7 @@ class LevelQuestion(PendingQuestion):
         self._gate = gate
 
     def _note_answer(self, source: AnswerSource, now_us: int) -> None:
-        """Any server answers a Hello, so the answer does not confirm the leader."""
+        """Do nothing. Any server answers a Hello, so the answer does not confirm the leader."""
 
     def explain(self) -> NoAnswer:
         """Why the writes still wait."""

@@ -18,14 +18,16 @@ from raftudp.diagnosis.failed_request import Condition
 from raftudp.formats.wire.client_messages import Hello, HelloAnswer, LeaderHint, RefusalReason
 
 ASKED_AT_A_TIME: Final = 3
-"""Servers that are asked in one round. One that is down then costs no time."""
+"""Number of servers that are asked in one round. A server that is down then costs no time."""
 ROUND_US_MAXIMUM: Final = 150_000
 """The longest time between rounds. It is short, because an election takes a few hundred
 milliseconds. If answers take longer, rounds are further apart.
 """
 SLOWER_US_PER_ROUND: Final = 10_000
 SLOW_ROUND_US_MAXIMUM: Final = 500_000
-"""If an election takes seconds, for example with slow disks, rounds get further apart."""
+"""The growth per round of the time between rounds, and its limit. If an election takes seconds, for
+example with slow disks, rounds get further apart.
+"""
 PAUSE_US_MINIMUM: Final = 10_000
 PAUSE_US_MAXIMUM: Final = 75_000
 """The limits of the pause before the next round, after the leader has refused a request. A planned
@@ -33,15 +35,16 @@ handover takes milliseconds, so the first pause is short. Each later one is as l
 since that refusal.
 """
 HANDOVER_US: Final = 500_000
-"""Refusals that are less than this apart belong to one change of leader."""
+"""Longest gap between two refusals that belong to the same change of leader."""
 UNANSWERED_US: Final = RETRY_US_MINIMUM * 3 // 4
 """The age at which a Hello counts as unanswered: the shortest time between ordinary rounds."""
 HINTS_PER_ROUND: Final = 3
-"""Hints that are followed at once. More wait for the next round, because two servers may name each
-other.
+"""Number of hints per round that are followed at once. More wait for the next round, because two
+servers may name each other.
 """
 ROUNDS_BEFORE_GIVING_UP: Final = 3
-"""A server that did not answer in this many rounds is unreachable. The search does not wait for it.
+"""Number of unanswered rounds after which a server counts as unreachable. The search does not wait
+for it.
 """
 HELLOS_REMEMBERED_MAXIMUM: Final = 256
 
@@ -86,8 +89,8 @@ class LeaderSearch:
         self._is_doubted = False
         """Whether a request to the leader was not answered, and no later one was."""
         self._is_busy = False
-        """Whether it has answered a Hello since, and still claims to lead. Then the search pauses
-        until another answer is late.
+        """Whether the leader has answered a Hello since it was doubted, and still claims to lead.
+        Then the search pauses until another answer is late.
         """
         self._asked: OrderedDict[int, _PendingHello] = OrderedDict()
         self.latest_round_trip_us = 0

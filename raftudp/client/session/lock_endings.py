@@ -34,7 +34,9 @@ class LockEndings:
         self.releases: dict[int, int] = {}
         """Releases with a caller that waits, and for how long each goes on after its timeout."""
         self._writes: dict[int, PutWithTtl | None] = {}
-        """None for a release."""
+        """The writes without a caller, by handle: the write that wants a lock, or None for a
+        release.
+        """
         self._next: list[Transaction] = []
         """Releases that must be submitted."""
 
@@ -55,7 +57,7 @@ class LockEndings:
         return transactions
 
     def take_answer(self, handle: int, value: Value | ClientError) -> None:
-        """Called when one of these writes has ended."""
+        """Process the result of a write without a caller. If it took a lock, queue the release."""
         write = self._writes.pop(handle)
         if write is not None and isinstance(value, Swapped) and value.swapped:
             self._next.append(Transaction(((write.key, value.revision),), (), (write.key,)))

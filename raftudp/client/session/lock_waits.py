@@ -46,7 +46,8 @@ class PendingLockWait(PendingRequest):
         self._server: KnownServer | None = None
         """The server that was asked with the current number."""
         self._unconfirmed: Changes | ChangesLost | None = None
-        """Its answer as to a watch, while it is asked whether it leads."""
+        """The server's answer in the form of a watch, kept until the server confirms that it leads.
+        """
 
     def send(self, now_us: int) -> None:
         """Ask the leader, or wait for one."""

@@ -15,7 +15,9 @@ from raftudp.client.session.timers import Timer, Timers
 from raftudp.formats.wire.client_messages import Status, StatusAnswer
 
 ENOUGH_SERVERS: Final = 3
-"""A client that was given so many servers does not ask: two of them can fail."""
+"""Number of configured servers from which a client does not ask the leader for the members. Two of
+them can then fail.
+"""
 ASK_AGAIN_US: Final = 500_000
 TRIES_MAXIMUM: Final = 3
 
@@ -49,7 +51,7 @@ class MemberDiscovery:
             self._names_wanted_from = server
 
     def flush(self, now_us: int) -> None:
-        """Ask if that is necessary."""
+        """Send the status requests that are due."""
         if self._names_wanted_from is not None:
             self._name_tries += 1
             self._requests.send_once(self._names_wanted_from.address, Status, now_us)

@@ -41,9 +41,11 @@ class HighWaterMark:
 
     def __init__(self) -> None:
         self.highest = 0
-        """In the current recovery epoch."""
+        """The highest value returned in the current recovery epoch."""
         self.before_recovery = 0
-        """It counts until it turns out that the recovery has lost it."""
+        """The highest value returned before the latest recovery. It counts until it turns out that
+        the recovery has lost it.
+        """
 
     @property
     def minimum(self) -> int:
@@ -64,7 +66,9 @@ class StaleRead:
         self._mark = mark
         self._terms = terms
         self._minimum = mark.minimum
-        """Later results don't raise it. Otherwise a follower might never be recent enough."""
+        """The session's high-water mark when the read began. Later results don't raise it.
+        Otherwise a follower might never be recent enough.
+        """
         self.behind: dict[KnownServer, int] = {}
         """The servers whose answers were too old, with their revisions."""
         self._asked: set[str] = set()

@@ -58,13 +58,15 @@ class PendingRequests:
         self.terms = Terms(roster)
         self.seen_keys = HighWaterMark()
         self.seen_machine = HighWaterMark()
-        """A user's state machine has log indexes, and no revisions."""
+        """The highest log index returned from the user's state machine, which has no revisions."""
         self.by_handle: dict[int, PendingOperation] = {}
         self.by_number: dict[int, PendingRequest] = {}
         self.queue: dict[PendingRequest, None] = {}
         """What the next `flush` sends, in order."""
         self.leaderless: dict[PendingRequest, None] = {}
-        """What waits for a leader. It is not in the queue, so that not every `flush` checks it."""
+        """The requests that wait for a leader. They are not in the queue, so that not every `flush`
+        checks them.
+        """
         self._windows: dict[object, RequestWindow[PendingRequest]] = {}
         self._ask_version_us: WeakKeyDictionary[KnownServer, int] = WeakKeyDictionary()
         """When each server may be asked for its version again."""
@@ -98,7 +100,7 @@ class PendingRequests:
         return number
 
     def ask_version(self, server: KnownServer, now_us: int) -> None:
-        """Ask for the status, unless that was just done. Only it has the version."""
+        """Ask a server for its status, which alone has the version, unless it was just asked."""
         if now_us >= self._ask_version_us.get(server, 0):
             self._ask_version_us[server] = now_us + ASK_VERSION_AGAIN_US
             self.send_once(server.address, Status, now_us)
@@ -159,7 +161,7 @@ class PendingRequest(PendingOperation):
     response_timer: ResponseTimer | None = None
     """The timer of the latest message."""
     tries = 0
-    """How often it was sent with its current number."""
+    """How often the request was sent with its current number."""
     _refusals = 0
     overloaded_server: KnownServer | None = None
     """The server whose latest refusal said that it is overloaded."""
@@ -190,7 +192,7 @@ class PendingRequest(PendingOperation):
 
     @property
     def works_with_old_replicas(self) -> bool:
-        """Whether replicas from before the previous release may answer it."""
+        """Whether replicas from before the previous release may answer this request."""
         return self.kind.scope is not Scope.STORE or self.kind is REQUESTS[Backup]
 
     @abstractmethod

@@ -14,8 +14,8 @@ from raftudp.formats.wire.parts import PartReceiver, TransferKey, Unacknowledged
 UNANSWERED_MAXIMUM: Final = 6
 """How often an acknowledgement is repeated for a replica up to version 0.4."""
 GAP_PAUSE_US: Final = 5_000
-"""Such a replica sends the missing parts again for each acknowledgement. So gaps are reported to it
-only after this pause.
+"""Delay before a gap is reported to a replica up to version 0.4. Such a replica sends the missing
+parts again for each acknowledgement.
 """
 
 

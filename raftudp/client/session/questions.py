@@ -47,9 +47,9 @@ from raftudp.formats.wire.client_messages import (
 from raftudp.limits import BODY_BYTES_MINIMUM, COMMANDS_PER_REQUEST_MAXIMUM, RIGHTS_PREFIXES
 
 READ_OVERHEAD_BYTES: Final = 16
-"""The fields of a Read beside its gets."""
+"""Size in bytes of a Read without its gets."""
 GET_OVERHEAD_BYTES: Final = 16
-"""The fields of a get beside its key."""
+"""Size in bytes of a get without its key."""
 QUESTIONS_AT_A_TIME: Final = 256
 """The first size of a window. Each question is a datagram, and Linux's default buffer holds 500."""
 GETS_AT_A_TIME: Final = 1_024
@@ -65,7 +65,9 @@ class PendingQuestion(PendingRequest):
     """Whether the latest message was refused, and the next one waits for the end of a pause."""
     _was_refused_for_epoch = False
     _stale_read: StaleRead | None = None
-    """None if the leader answers, or the server that the caller has named."""
+    """Rejects answers that are too old for a stale read. None if the leader answers, or the server
+    that the caller has named.
+    """
 
     def __init__(self, submission: Submission, question: Question) -> None:
         message, server = question

@@ -31,7 +31,9 @@ STARTS_MAXIMUM: Final = 5
 """How often a read begins, if the history loses its revision meanwhile."""
 VERY_LONG_READS_MAXIMUM: Final = 2
 VERY_LONG_READ_PAGES: Final = 8
-"""etcd's ranges with more pages wait for each other, because each keeps all its keys in memory."""
+"""Number of pages above which one of etcd's ranges is very long. Only `VERY_LONG_READS_MAXIMUM`
+such reads run at a time, because each keeps all its keys in memory.
+"""
 
 
 def too_many_changes() -> NoAnswer:
@@ -67,7 +69,7 @@ class PendingRange(PendingQuestion):
     def __init__(self, submission: Submission, wanted: ReadRange, deadlines: Deadlines) -> None:
         self.requests, self.wanted, self._deadlines = submission.requests, wanted, deadlines
         self._is_probing = False
-        """Whether it only asks whether it is short."""
+        """Whether the read asks only for a few keys, to find out whether the range is short."""
         fetch, window = wanted.fetch, None
         if wanted.server is None:
             window = self._window("short", QUESTIONS_AT_A_TIME)
@@ -83,10 +85,10 @@ class PendingRange(PendingQuestion):
             self._stale_read = StaleRead(self.requests.seen_keys, self.requests.terms)
         self._timeout_us = deadlines.time_of(self.handle) - self.submitted_us
         self._turn_us: int | None = None
-        """When it was its turn in its window. 0 once it has got a page there."""
+        """When the read got its turn in its window. 0 once it has got a page there."""
         self._starts = 1
         self._server: KnownServer | None = None
-        """It has sent the latest page."""
+        """The server that sent the latest page."""
         self._early: dict[bytes, wire.RangePage] = {}
         """Pages that arrived before the previous one, by their start."""
         self._sunk_count = 0
@@ -109,7 +111,8 @@ class PendingRange(PendingQuestion):
         self._size_bytes = 0
         self._more = True
         self._revision = self.wanted.revision
-        """0 until the first page names it."""
+        """The revision of the read. If the caller gave none, it is 0 until the first page names it.
+        """
         self._start = self.wanted.fetch.key
         """Where the next page begins."""
 

@@ -21,7 +21,9 @@ CHECK_US: Final = 250_000
 """How often it is checked whether a consumer has stopped asking."""
 TIMEOUT_US: Final = 10_000_000
 BYTES_MAXIMUM: Final = 16 * MIB
-"""If the watches of a session have this much together, only those with little read on."""
+"""Total size of the changes that a session reads ahead. Beyond it, only watches with less than
+`LITTLE_BYTES` read on.
+"""
 LITTLE_BYTES: Final = 16 * KIB
 
 
@@ -32,13 +34,13 @@ class _Paused:
         self.request = request
         """What the consumer will ask for."""
         self.revision = request.after
-        """`changes` is complete up to here."""
+        """The revision up to which `changes` is complete."""
         self.changes: list[KeyChange] = []
         self.size_bytes = 0
         self.handle: int | None = None
-        """Of the request that reads ahead."""
+        """The handle of the request that reads ahead."""
         self.is_new = True
-        """Whether no check has seen it yet."""
+        """Whether `ReadAhead._check` has not seen this watch yet."""
         self.is_stopped = False
 
 
@@ -51,13 +53,15 @@ class ReadAhead:
         start: Callable[[ReadChanges, int, int], int],
         drop: Callable[[int], None],
     ) -> None:
-        """`start` gets a request, the time and the deadline, and returns a handle for `drop`."""
+        """Begin without paused watches. `start` gets a request, the time and the deadline, and
+        returns a handle for `drop`.
+        """
         self._timers = timers
         self._start = start
         self._drop = drop
         self._paused: dict[ref[WatchKey], _Paused] = {}
         self.asked: dict[int, ListKeys | ReadChanges | _Paused] = {}
-        """By handle: the requests of consumers, and the watches that read ahead."""
+        """The pending requests of consumers, and the watches that read ahead, by handle."""
         self._due: list[_Paused] = []
         self._size_bytes = 0
         self._timer: Timer | None = None

@@ -27,7 +27,8 @@ PERMANENT: Final = frozenset(
     }
 )
 _FINAL: Final = frozenset({RefusalReason.INVALID, RefusalReason.TOO_LARGE, RefusalReason.FORBIDDEN})
-"""These are about the request itself. The other permanent refusals can end with an upgrade."""
+"""Refusals that are about the request itself. The other permanent refusals can end with an upgrade.
+"""
 DATA_LOST: Final = frozenset({RefusalReason.QUORUM_LOST, RefusalReason.TOTAL_LOSS})
 NOT_THE_LEADER: Final = frozenset(
     {
@@ -39,7 +40,9 @@ NOT_THE_LEADER: Final = frozenset(
         *DATA_LOST,
     }
 )
-"""Another server may accept the request. Lost data is believed only if no server disagrees."""
+"""Refusals after which another server may accept the request. Lost data is believed only if no
+server disagrees.
+"""
 OF_VERSIONS: Final = frozenset(
     {
         RefusalReason.NOT_SUPPORTED,
@@ -48,7 +51,8 @@ OF_VERSIONS: Final = frozenset(
         RefusalReason.OTHER_MACHINE,
     }
 )
-"""These refusals name a member, and so do their texts."""
+"""Refusals about the version or state machine of a member. They and their texts name that member.
+"""
 TEXTS: Final = {
     RefusalReason.UNKNOWN: "this client is too old to know the reason. Upgrade it to see why",
     RefusalReason.UNKNOWN_REQUEST: "its version does not have this request: finish the update",

@@ -16,7 +16,7 @@ class Receiver(Enum):
     """Who is asked, if the caller names no server."""
 
     LEADER = auto()
-    """Any server instead, if the message says `stale`."""
+    """The leader is asked, or any server if the message says `stale`."""
     ANY = auto()
 
 
@@ -24,13 +24,15 @@ class Scope(Enum):
     """What a request is about."""
 
     STORE = auto()
-    """The data. The envelope names the cluster and its recovery epoch, and an answer proves that
-    they are open to clients. After a recovery, a question starts again.
+    """The request is about the data. The envelope names the cluster and its recovery epoch, and an
+    answer proves that they are open to clients. After a recovery, a question starts again.
     """
     MEMBER = auto()
-    """One server. Its answer counts only if it belongs to the session's cluster and epoch."""
+    """The request is about one server. Its answer counts only if it belongs to the session's
+    cluster and epoch.
+    """
     PROCESS = auto()
-    """One server, whichever cluster it belongs to."""
+    """The request is about one server, whichever cluster it belongs to."""
 
 
 class RequestKind(NamedTuple):

@@ -45,22 +45,24 @@ class Delivery:
     def __init__(self, request: Request | None, cluster: Cluster | None, now_us: int) -> None:
         self._sent_us = now_us
         self.request = request
-        """For an early repetition. None if it is too large for one, or needs none any more."""
+        """The request, kept for an early repetition. None if it is too large for one, or needs none
+        any more.
+        """
         self.cluster = cluster
 
     @property
     def progress_us(self) -> int:
-        """When it was sent, or when the receiver last acknowledged a part of it."""
+        """When the request was sent, or when the receiver last acknowledged a part of it."""
         return self._sent_us
 
     @property
     def duration_us(self) -> int:
-        """How long its parts took. 0 unless it has parts, and all were acknowledged."""
+        """How long the request's parts took. 0 unless it has parts, and all were acknowledged."""
         return 0
 
     @property
     def may_have_arrived(self) -> bool:
-        """Whether all of it was sent, so that the receiver may have it."""
+        """Whether the whole request was sent, so that the receiver may have it."""
         return True
 
     @property
@@ -76,7 +78,7 @@ class Delivery:
         return False
 
     def cancel(self) -> None:
-        """Send no more parts of it."""
+        """Send no more parts of the request."""
 
 
 class _PartedDelivery(Delivery):
@@ -131,8 +133,8 @@ class RequestTransport:
         cluster_at: Callable[[str], Cluster | None],
         encode: Callable[[Request], bytes],
     ) -> None:
-        """`body_bytes` returns the size of the largest body in one datagram to a server.
-        `cluster_at` returns the cluster that a request to this server must name.
+        """Create the transport. `body_bytes` returns the size of the largest body in one datagram
+        to a server. `cluster_at` returns the cluster that a request to this server must name.
         """
         self._encode = encode
         self._timers = timers
@@ -142,15 +144,18 @@ class RequestTransport:
         self._numbers: Iterator[int] = count(FIRST_TRANSFER + 1)
         self._out: list[Outgoing] = []
         self._senders: dict[str, PartSender] = {}
-        """By server. They are kept when they are idle, because they know the path."""
+        """The sender of parts for each server. Senders are kept when they are idle, because they
+        know the path.
+        """
         self._clusters: dict[int, Cluster | None] = {}
-        """By transfer: the cluster that all parts name, also after a recovery."""
+        """The cluster that all parts of a transfer name, also after a recovery, by transfer number.
+        """
         self._wake_up: tuple[int, Timer] | None = None
         self._receiver = PartReceiver()
         self._unacknowledged: Unacknowledged[tuple[str, bytes]] = Unacknowledged()
-        """By server and process."""
+        """The transfers whose received parts are not acknowledged yet, by server and process."""
         self._latest_parts: dict[str, tuple[int, bool]] = {}
-        """By server: when its latest part arrived, and whether that was paced."""
+        """When the latest part from each server arrived, and whether that part was paced."""
 
     def take_outgoing(self, now_us: int) -> list[Outgoing]:
         """The messages to send now: small requests, acknowledgements, and then parts."""
@@ -258,7 +263,7 @@ class RequestTransport:
         return body
 
     def is_receiving_from(self, server: str, since_us: int) -> bool:
-        """Whether a part of an answer of this server has arrived since then."""
+        """Whether a part of an answer of this server has arrived since `since_us`."""
         latest = self._latest_parts.get(server)
         return latest is not None and latest[0] >= since_us
 

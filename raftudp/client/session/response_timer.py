@@ -14,8 +14,8 @@ from raftudp.client.session.timers import RoundTrips, Timer, Timers, retry_us
 from raftudp.limits import TRANSFER_SILENCE_US
 
 IDLE_US: Final = 150_000
-"""A leader that is told to stop answers for at least this long. A client that has not heard from it
-for longer may have missed its end.
+"""Time without an answer after which a client counts as idle. A leader that is told to stop answers
+for at least this long. A client that has not heard from it for longer may have missed its end.
 """
 
 
@@ -60,7 +60,7 @@ class ResponseTimer:
         self.unanswered = 1
         """How many answers are missing."""
         self.checked_us = 0
-        """When it timed out."""
+        """When the request timed out."""
         self._wait_us = wait_us
         self._on_timeout = on_timeout
         self._timer: Timer | None = None

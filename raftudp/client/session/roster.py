@@ -17,7 +17,9 @@ UNANSWERED_MAXIMUM: Final = 8
 is the leader.
 """
 OUTDATED_US: Final = 1_000_000
-"""An older answer explains no error, if its server has missed several requests since."""
+"""Age above which a server's answer is outdated. An older answer explains no error, if its server
+has missed several requests since.
+"""
 
 
 class AnswerSource(NamedTuple):
@@ -35,8 +37,8 @@ class AnswerSource(NamedTuple):
 PERMANENT_CONDITIONS: Final = frozenset(
     {Condition.OTHER_CLUSTER, Condition.TOTAL_LOSS, Condition.QUORUM_LOST}
 )
-"""Waiting does not help. The cluster must be recovered or replaced, or the client must be created
-again.
+"""Conditions in which waiting does not help. The cluster must be recovered or replaced, or the
+client must be created again.
 """
 _CONDITIONS_OF_REFUSALS: Final = {
     RefusalReason.EMPTY: Condition.EMPTY,
@@ -55,26 +57,26 @@ class KnownServer:
         self.member_address = address
         """The form of the address that the replicas use, as far as is known."""
         self.configured = configured
-        """Whether the user named it. Otherwise a hint did."""
+        """Whether the user named the server. Otherwise a hint did."""
         self.name: str | None = None
         self.process: bytes | None = None
         self.is_open = False
         self.condition = Condition.SILENT
         self.condition_us: int | None = None
-        """When it last reported its condition."""
+        """When the server last reported its condition."""
         self.changed_us: int | None = None
-        """Since when it has reported this condition."""
+        """Since when the server has reported its current condition."""
         self.answered_us: int | None = None
         self.unanswered_count = 0
-        """Requests in a row that were not answered."""
+        """Number of requests in a row that were not answered."""
         self.repeated_us = 0
-        """When it last got an early repetition."""
+        """When the server last got an early repetition."""
         self.told_cluster: Cluster | None = None
-        """The cluster of its latest answer."""
+        """The cluster of the server's latest answer."""
         self.told_leader: LeaderHint | None = None
-        """The leader that it has named. It counts only while its condition is `SERVING`."""
+        """The leader that the server has named. It counts only while the server is `SERVING`."""
         self.checked_process: bytes | None = None
-        """Its process, if that has shown that it speaks the protocol of this version."""
+        """The server's process, if that has shown that it speaks the protocol of this version."""
         self.ended_process: bytes | None = None
         """The process that has announced its end, until another process answers here."""
 
@@ -84,7 +86,7 @@ class KnownServer:
         return not self.unanswered_count and self.ended_process is None
 
     def has_fallen_silent(self, now_us: int) -> bool:
-        """Whether its latest answer says nothing about the present."""
+        """Whether the server has missed several requests, and its latest answer is outdated."""
         return self.unanswered_count > 1 and now_us - (self.answered_us or 0) > OUTDATED_US
 
 
@@ -100,7 +102,9 @@ class Roster:
     """All known servers, configured ones and those from hints, and their cluster."""
 
     def __init__(self, addresses: tuple[str, ...], places: Places = NOWHERE) -> None:
-        """`places` are used in the commands that errors recommend."""
+        """Start with the configured servers. `places` are used in the commands that errors
+        recommend.
+        """
         self._undecodable: tuple[int, str] | None = None
         self._places = places
         self.servers = {address: KnownServer(address, configured=True) for address in addresses}
@@ -117,7 +121,7 @@ class Roster:
         can create another cluster then.
         """
         self._replacement: Cluster | None = None
-        """The cluster that was created after that."""
+        """The cluster that was created after the session's cluster lost all data."""
         self._foreign: Cluster | None = None
         """The latest open cluster that the session refused, because no loss was reported."""
         self.has_key = True
@@ -360,13 +364,13 @@ class Roster:
         return self.take_turns(1)[0]
 
     def with_condition_since(self, since_us: int) -> list[KnownServer]:
-        """The servers that reported their condition since then."""
+        """The servers that reported their condition since `since_us`."""
         servers = self.servers.values()
         return [s for s in servers if s.condition_us is not None and s.condition_us >= since_us]
 
     def needs_administrator(self, since_us: int) -> bool:
         """Whether waiting does not help, according to the best condition that was reported since
-        then.
+        `since_us`.
         """
         conditions = [server.condition for server in self.with_condition_since(since_us)]
         return (
@@ -380,7 +384,7 @@ class Roster:
         self._undecodable = now_us, f"{text}. Upgrade the client, or report this bug in raftudp"
 
     def with_undecodable(self, error: NoAnswer, since_us: int) -> NoAnswer:
-        """The error, or a better one if such an answer has arrived since this time."""
+        """The error, or a better one if an undecodable answer has arrived since `since_us`."""
         if self._undecodable is None or self._undecodable[0] < since_us:
             return error
         return NoAnswer(self._undecodable[1], error.reason)

@@ -16,7 +16,7 @@ TERMS_PER_EPOCH: Final = 1_000_000_000
 INTERVAL_US: Final = 100_000
 """How long a server's term counts as current. That is less than the default election timeout."""
 REACHABLE_US: Final = 3_000_000
-"""For so long after its status, a server of a later term is expected to answer reads."""
+"""How long after its status a server of a later term is expected to answer reads."""
 
 
 def rising_term(cluster: Cluster, term: int) -> int:
@@ -31,11 +31,13 @@ class Terms:
         self._roster = roster
         self.is_followed = False
         self.due_us: dict[str, int] = {}
-        """By address: from when a request needs a question for the status before it."""
+        """When each server must be asked for its status again, ahead of the next request, by
+        address.
+        """
         self.latest: dict[bytes, int] = {}
         """The highest `rising_term`, by the ID of the cluster."""
         self._told: dict[str, int] = {}
-        """By address: that of its last status."""
+        """The `rising_term` in each server's latest status, by address."""
         self._latest_us = 0
         """When a server last told the highest term."""
 

@@ -11,9 +11,13 @@ from typing import Final, TypeAlias
 RETRY_US_MINIMUM: Final = 100_000
 """The wait before the first repetition of a request. Each later one is twice as long."""
 RETRY_US_MAXIMUM: Final = 1_000_000
-"""A replica drops a request that waits for its turn and is not repeated. It waits twice as long."""
+"""Longest wait before a request is repeated. A replica drops a queued request that is not repeated
+within twice this time.
+"""
 UNUSED_TIMES_MAXIMUM: Final = 1_024
-"""Deadlines of ended operations that may stay in the heap, besides one for each other deadline."""
+"""Number of deadlines of ended operations that may stay in the heap, besides one for each other
+deadline.
+"""
 
 TimerAction: TypeAlias = Callable[[int], None]
 """Called with the current time in microseconds."""
@@ -86,7 +90,7 @@ class Deadlines:
     def __init__(self) -> None:
         self._times: list[int] = []
         self._handles: dict[int, dict[int, None]] = {}
-        """For each time: the waiting operations, in order of submission. The heap may also have
+        """The waiting operations of each deadline, in order of submission. The heap may also have
         times at which none waits any more.
         """
         self._time_of: dict[int, int] = {}

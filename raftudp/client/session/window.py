@@ -22,18 +22,20 @@ SIZE_MINIMUM: Final = 16
 SIZE_LOST: Final = 8
 """How much smaller a window gets for each request that the cluster could not serve."""
 SLOW_GROWTH: Final = 1 / 16
-"""How much larger it gets for each answer while callers give up. Otherwise by 1."""
+"""How much a window grows for each answer while callers give up. Otherwise it grows by 1."""
 CREDITS_MAXIMUM: Final = 256
 CREDITS_PER_ANSWER: Final = 2
-"""More than one, so that the repetitions speed up again after an outage."""
+"""Credits for repetitions that each answer earns. It is more than one, so that the repetitions
+speed up again after an outage.
+"""
 CREDITS_PER_TICK: Final = 8
 TICK_US: Final = 250_000
 BACKLOG_US: Final = 1_000_000
-"""If the oldest request has waited this long, new ones get every second turn."""
+"""Waiting time of the oldest request from which new requests get every second turn."""
 GIVEN_UP_US_MINIMUM: Final = 100_000
-"""A caller that gives up sooner than this is no sign of overload."""
+"""Shortest wait after which a caller that gives up is a sign of overload."""
 GIVEN_UP_KEPT_US: Final = 1_000_000
-"""For how long a caller that gave up counts as such a sign."""
+"""How long a window counts as overloaded after a caller gave up."""
 
 T = TypeVar("T")
 
@@ -53,9 +55,10 @@ class RequestWindow(Generic[T]):
         self.sent: set[T] = set()
         """The requests that have a place in the window."""
         self._waiting: OrderedDict[T, int] = OrderedDict()
-        """The others, each with the time of its submission, oldest first."""
+        """The requests that wait for a place, each with the time of its submission, oldest first.
+        """
         self._passed_over: OrderedDict[T, int] = OrderedDict()
-        """Those of them whose callers will probably give up before an answer comes."""
+        """The waiting requests whose callers will probably give up before an answer comes."""
         self._repetitions: OrderedDict[T, None] = OrderedDict()
         """Requests that wait for a credit."""
         self.has_work = False

@@ -109,15 +109,15 @@ BATCH_BYTES_IN_PARTS: Final = SHORT_BYTES - WRITE_OVERHEAD_BYTES
 saves acknowledgements.
 """
 UNPACED_ATTEMPTS_MAXIMUM: Final = 128
-"""With so many unanswered attempts, small writes are sent in parts too. Single datagrams leave at
-once, so more of them would overflow the queue of a slow link.
+"""Number of unanswered attempts from which small writes are sent in parts too. Single datagrams
+leave at once, so more of them would overflow the queue of a slow link.
 """
 RENEWALS_ALONE_MAXIMUM: Final = 64
-"""A renewal has a Write of its own, because a replica handles a small Write at once. If more than
-this many are sent at the same moment, they share Writes with each other.
+"""Maximum number of simultaneous renewals that each get a Write of their own, because a replica
+handles a small Write at once. If there are more, they share Writes with each other.
 """
 LONG_WRITES_MINIMUM: Final = 2
-"""The first size of their window, and its size after a caller has given up."""
+"""The first size of the window for long writes, and its size after a caller has given up."""
 RENEWALS: Final = (RenewTtl, KeepLease)
 """These writes go before all others. If they are late, a lock or a key is lost."""
 
@@ -132,7 +132,9 @@ _RETRY_LATER: Final = frozenset(
 _PERMANENT: Final = PERMANENT | {RefusalReason.STORE_FULL}
 
 _REASONS_WITH_LEADER: Final = frozenset({"slow", "closed"})
-"""With the other reasons of `NoAnswer`, the key can't be read either."""
+"""The reasons of `NoAnswer` with which the caller may still read the key to check a write. With the
+other reasons, reads fail too.
+"""
 
 
 class PendingWrite(PendingOperation):
@@ -144,15 +146,17 @@ class PendingWrite(PendingOperation):
         self.writes = writes
         self.window = writes.window_of(operation)
         self.handle = handle
-        """None for the command that opens a session, because no caller waits for it."""
+        """The caller's handle. None for the command that opens a session, because no caller waits
+        for it.
+        """
         self.operation = operation
         self.submitted_us = submitted_us
         self.session: WriteSession | None = None
-        """None until the write has a sequence number."""
+        """The session of the write. None until the write has a sequence number."""
         self.sequence = 0
         self.is_queued = False
         self.is_large = False
-        """Whether it is known not to fit into a datagram."""
+        """Whether the write is known not to fit into a datagram."""
         self.is_ended = False
         self.was_repeated_early = False
         self.attempts: dict[int, Attempt] = {}
@@ -161,7 +165,7 @@ class PendingWrite(PendingOperation):
         self.refusal: RefusalReason | None = None
         """The latest refusal."""
         self.refusals = 0
-        """How often it was told to try later."""
+        """How often the write was refused and told to try later."""
 
     @property
     def request_id(self) -> str:
@@ -249,10 +253,10 @@ class Attempt:
     ) -> None:
         self.number = number
         self.process = process
-        """The only process that can accept it."""
+        """The only process that can accept this attempt."""
         self.delivery = delivery
         self.writes = writes
-        """The writes in it that have no outcome yet, by sequence number."""
+        """The writes in this attempt that have no outcome yet, by sequence number."""
         self.response_timer: ResponseTimer | None = None
 
     def drop(self, write: PendingWrite) -> None:
@@ -267,7 +271,7 @@ class WriteSession:
     def __init__(self, client_id: bytes) -> None:
         self.client_id = client_id
         self.opened_at = 0
-        """The log index of the command that opened it. 0 if that is not known yet."""
+        """The log index of the command that opened the session. 0 if that is not known yet."""
         self.is_opening = False
         self.next_sequence = 1
         self.pending: dict[int, PendingWrite] = {}
@@ -277,7 +281,7 @@ class WriteSession:
         self.request_prefix = f"{client_id[:CLIENT_ID_BYTES_SHOWN].hex()}-"
         """The beginning of the request IDs in the replicas' logs."""
         self._first_incomplete = 1
-        """No lower sequence number is pending."""
+        """A lower bound for the pending sequence numbers, cached by `first_incomplete`."""
 
     def first_incomplete(self) -> int:
         """The lowest sequence number without an outcome."""
@@ -335,7 +339,7 @@ class Writes:
             timers, LONG_WRITES_MINIMUM, LONG_CALLS_AT_A_TIME
         )
         self._windows = (self.renewals, self.others, self.long)
-        """A write gets its sequence number when it gets a place in one of these."""
+        """All windows. A write gets its sequence number when it gets a place in one of them."""
         self._count = 0
         """How many writes with a handle have not ended."""
         self._ready: deque[PendingWrite] = deque()

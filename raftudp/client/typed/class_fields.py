@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 ABSENT: Final = object()
-"""In place of a field that is not set, or of a default that is not a constant."""
+"""Placeholder for a field that is not set, or for a default that is not a constant."""
 SCALARS: Final = frozenset({str, int, float, bool, bytes, type(None)})
 SEQUENCES: Final = (list, tuple, deque)
 SETS: Final = (set, frozenset)
@@ -25,12 +25,12 @@ class RecordField(NamedTuple):
 
     name: str
     keys: tuple[str, ...]
-    """The names that it can have in JSON."""
+    """The names that the field can have in JSON."""
     default: object
     is_stored: bool = True
-    """False if the class declares that the field is no part of the stored value."""
+    """Whether the field is part of the stored value, as its class declares."""
     exclude_if: Callable[[Any], bool] | None = None
-    """The same for some values of the field."""
+    """A function that returns True for the values of the field that are not stored."""
 
 
 def is_model(kind: object) -> bool:

@@ -37,7 +37,9 @@ class ValueDifference(NamedTuple):
 
 
 def differences(value: Any, copy: Any, *, as_base_class: bool = False) -> list[ValueDifference]:
-    """`as_base_class` compares an instance of a subclass by the fields of the copy."""
+    """List the parts of `value` that differ in `copy`. `as_base_class` compares an instance of a
+    subclass by the fields of the copy.
+    """
     if type(copy) in SCALARS and is_equal(value, copy):
         return []
     if (fields := fields_of(copy)) is not None:
@@ -114,7 +116,9 @@ def _in_dicts(value: dict[Any, Any], copy: dict[Any, Any]) -> list[ValueDifferen
 
 
 def _in_collections(value: Any, copy: Any) -> list[ValueDifference]:
-    """The kind of collection does not count, so a tuple is as good as a list."""
+    """Compare two collections item by item. The kind of collection does not count, so a tuple is as
+    good as a list.
+    """
     names = getattr(copy, "_fields", None)
     if names and getattr(value, "_fields", names) != names:
         return [ValueDifference((), value, ABSENT)]
@@ -155,7 +159,9 @@ def _below(
 
 
 def _origin(record: object) -> type:
-    """In pydantic, `Page[int]` is a subclass of `Page`."""
+    """The class of a record, without type arguments. In pydantic, `Page[int]` is a subclass of
+    `Page`.
+    """
     generic = getattr(type(record), "__pydantic_generic_metadata__", {})
     return generic.get("origin") or type(record)
 

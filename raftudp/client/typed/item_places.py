@@ -23,7 +23,7 @@ from raftudp.client.typed.value_format import ValueFormat, plain_json
 
 
 def places_read(kind: Any, path: tuple[PathStep, ...], items: Any, array: Any) -> dict[int, int]:
-    """For the index of each item, the index in `array` from which it was read, if that is known."""
+    """Map the index of each item to the index in `array` from which it was read, if known."""
     data = msgspec.json.encode(array)
     for read in _readers(kind, path):
         with suppress(Exception):  # a user's validator can raise any error
@@ -46,7 +46,9 @@ def places_read(kind: Any, path: tuple[PathStep, ...], items: Any, array: Any) -
 
 
 def places_written(kind: Any, path: tuple[PathStep, ...], items: Any, array: Any) -> dict[int, int]:
-    """The same for the index to which it was written. Only a model's serializer can move it."""
+    """Map the index of each item to the index in `array` to which it was written. Only a model's
+    serializer can move an item.
+    """
     if not any(is_model(type(step.owner)) for step in path):
         return {index: index for index in range(len(items))}
     with suppress(TypeError, ValueError):

@@ -39,7 +39,7 @@ class TypedKeys(Generic[T]):
         return key_text(key.removeprefix(self.prefix))
 
     def decode(self, key: bytes, data: bytes) -> T:
-        """Raises InvalidValue."""
+        """Convert stored bytes to a typed value. Raises InvalidValue."""
         try:
             value: T = self._form.read(data)
         except Exception as error:  # a user's validator can raise any error
@@ -48,7 +48,7 @@ class TypedKeys(Generic[T]):
         return value
 
     def encode(self, key: bytes, value: T, unknown: UnknownFields | None = None) -> bytes:
-        """Raises InvalidValue if data would be lost."""
+        """Convert a typed value to bytes. Raises InvalidValue if data would be lost."""
         try:
             data = self._form.write(value)
         except Exception as error:
@@ -96,7 +96,7 @@ class TypedKeys(Generic[T]):
         return InvalidValue(text, key)
 
     def _advice(self, data: bytes, error: Exception) -> str:
-        """How to type the value. Its quotes work in our shell and in sh."""
+        """Advice on how to enter a valid value. The quotes in it work in our shell and in sh."""
         if not self._form.is_json:
             return ""
         with suppress(Exception):  # then quotes would not help
@@ -110,7 +110,9 @@ class TypedKeys(Generic[T]):
 
 
 def _copy_of(value: object) -> object:
-    """It differs after a change in place. JSON is much faster, but not every value has one."""
+    """Take a snapshot of a value, which differs after a change in place. JSON is much faster, but
+    not every value has one.
+    """
     try:
         return msgspec.json.encode(value)
     except Exception:  # a user's class can raise any error

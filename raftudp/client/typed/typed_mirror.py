@@ -42,7 +42,7 @@ class TypedForm(MirrorForm[str, T]):
         return converted
 
     def _take(self, key: str, change: Change) -> bool:
-        """Returns whether the change is valid."""
+        """Apply a change to the last good values. Returns whether the change is valid."""
         if change.value is None:
             self._drop(key)
             return True

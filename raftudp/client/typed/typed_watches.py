@@ -19,9 +19,9 @@ class TypedChange(NamedTuple, Generic[T]):
     """As `Change`, from the watch of a view."""
 
     key: str
-    """Without the prefix of the view."""
+    """The key, without the prefix of the view."""
     value: T | None
-    """None if the key was deleted."""
+    """The new value, or None if the key was deleted."""
     revision: int
     more: bool
 

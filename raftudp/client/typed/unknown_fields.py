@@ -38,26 +38,32 @@ class _OldPart:
 
     value: Any
     stored: Any
-    """Its parsed JSON."""
+    """The parsed JSON from which `value` was read."""
     unknown: dict[Any, Any]
-    """Parsed JSON by key, or by index for a Struct that is stored as an array."""
+    """The parsed JSON of the unknown fields, by key, or by index for a Struct that is stored as an
+    array.
+    """
     inner: dict[Any, _OldPart]
     has_unknown: bool
-    """Here, or further inside."""
+    """Whether this part, or any part inside it, has unknown fields."""
     items: list[object] | None = None
-    """For a collection, the contents of each item."""
+    """The contents of each item, if this part is a collection."""
     written: object = None
-    """For a collection, how this type writes it. `==` misses a change from 1 to True."""
+    """The JSON that this type writes for the part, if it is a collection. `==` misses a change from
+    1 to True.
+    """
 
 
 class UnknownFields:
-    """Those of one stored value. Create it before the value can change."""
+    """The unknown fields of one stored value. Create this object before the value can change."""
 
     def __init__(self, form: ValueFormat, value: object, data: bytes) -> None:
         self._form = form
         self._by_identity: dict[int, _OldPart] = {}
         self._additions: dict[Any, list[tuple[Any, Any]]] = defaultdict(list)
-        """By class and key: each object of the new JSON that gets the field, and its value."""
+        """The unknown fields to add, by class and key: each object of the new JSON that gets the
+        field, with the field's value.
+        """
         self.are_dropped = False
         """Whether an item with unknown fields has gone from a collection that got a new item."""
         may_have_some = form.is_json and type(value) not in SCALARS

@@ -45,7 +45,9 @@ class ValueFormat:
     """The stored form of one type. Its methods raise any error that a user's validator raises."""
 
     def __init__(self, kind: Any) -> None:
-        """Raises InvalidRequest."""
+        """Prepare to convert values of the type `kind`. Raises InvalidRequest if it can't be
+        stored.
+        """
         self.name: Final = kind.__name__ if isinstance(kind, type) else repr(kind)
         self.kind = kind
         self._is_text = self._has_complete_equality = False
@@ -109,7 +111,9 @@ class ValueFormat:
         raise min(refusals, key=lambda refusal: refusal[0])[1]
 
     def _readable(self, value: Any, data: bytes) -> tuple[bytes, list[ValueDifference]]:
-        """If `data` can't be read, try it without the fields that are like `name: str = None`."""
+        """Return readable bytes for `value`, and what differs when they are read. If `data` can't
+        be read, try it without the fields that are like `name: str = None`.
+        """
         try:
             return data, self.changes(value, data)
         except ValueError:
@@ -131,7 +135,7 @@ class ValueFormat:
         return [one for one in found if not self._is_conversion(one)] if found else found
 
     def _is_conversion(self, difference: ValueDifference) -> bool:
-        """Whether the reference allows this difference."""
+        """Whether typed-values.md allows this difference."""
         path, written, read = difference
         if written is ABSENT or read is ABSENT:
             return False
@@ -185,7 +189,9 @@ def _is_set_by_class(difference: ValueDifference) -> bool:
 
 
 def _may_have_moved(difference: ValueDifference) -> bool:
-    """A model's serializer may sort items. `_without_defaults` then omits another item's field."""
+    """Whether a difference is in an item of a collection inside a model. A model's serializer may
+    sort items. `_without_defaults` then omits another item's field.
+    """
     in_model = dropwhile(lambda step: not is_model(type(step.owner)), difference.path)
     return any(isinstance(step.name, int) for step in in_model)
 
@@ -247,7 +253,9 @@ def _is_plain_json_of(written: Any, read: Any, *, is_key: bool) -> bool:
 
 
 def _explanation(difference: ValueDifference) -> str:
-    """It shows no value, because that may be a secret."""
+    """Describe a difference for an error message. The text shows no value, because that may be a
+    secret.
+    """
     path, written, read = difference
     place, kind = f"`{path_text(path)}`", type(written).__name__
     if path and hasattr(path[-1].owner, "__attrs_attrs__") and path[-1].name.startswith("_"):

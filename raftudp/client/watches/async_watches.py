@@ -64,7 +64,7 @@ class AsyncWatch(WatchState):
         return change
 
     async def read(self) -> None:
-        """Ask once for more. There may be nothing new."""
+        """Ask once for more changes. There may be nothing new."""
         await self._read()
 
     async def _ask(self, operation: WatchStep) -> Value | ClientError:
@@ -80,7 +80,7 @@ class AsyncWatch(WatchState):
 
 
 class TaskMirror(MirrorState[AsyncWatch, K, V]):
-    """The driver of mirrors."""
+    """Updates a mirror in an asyncio task."""
 
     def __init__(
         self,
@@ -95,7 +95,7 @@ class TaskMirror(MirrorState[AsyncWatch, K, V]):
 
     @property
     def _is_abandoned(self) -> bool:
-        """Whether its task belongs to the parent process, or to an earlier event loop."""
+        """Whether the mirror's task belongs to the parent process, or to an earlier event loop."""
         if self._task is None:
             return False
         return self._is_forked or (self._task.get_loop().is_closed() and _is_in_loop())

@@ -26,7 +26,7 @@ from raftudp.common.clock import boot_us, monotonic_s
 from raftudp.errors import ChangesLost, ClientError, InvalidRequest, NoAnswer, NotDone
 from raftudp.formats.wire.forks import fork_count
 
-if TYPE_CHECKING:  # a blocking program does not load it
+if TYPE_CHECKING:  # a blocking program does not load asyncio
     import asyncio
 
 RETRY_S: Final = 1.0
@@ -77,11 +77,13 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
         self._lock = threading.Lock()
         self._items: dict[K, V] = {}
         self._source: WatchState | None = None
-        """The watch from which the contents are."""
+        """The watch that delivered the current contents."""
         self._current_us = -math.inf
         """When a replica last told that the contents are complete."""
         self._shown: Position | None = None
-        """The contents have all changes up to here, and `on_change` has returned for them."""
+        """The position up to which the contents have all changes, and `on_change` has returned for
+        them.
+        """
         self._notifier: object = None
         """The thread or task that is in `on_change`."""
         self._fork_count = fork_count()
@@ -96,7 +98,9 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
         return (boot_us() - self._current_us) / 1_000_000
 
     def _start_if_possible(self) -> None:
-        """For properties, which `hasattr` and mocks read too. They must not raise."""
+        """Call `_require_current`, and ignore a ClientError. Properties must not raise, because
+        `hasattr` and mocks read them too.
+        """
         with suppress(ClientError):  # then there are no contents
             self._require_current()
 
@@ -329,7 +333,7 @@ def _pause_after(error: NoAnswer | NotDone, earlier: ClientError | None) -> floa
 
 
 class ThreadMirror(MirrorState[Watch, K, V]):
-    """The blocking driver."""
+    """Updates a mirror of the blocking client in a thread."""
 
     def __init__(
         self,
@@ -339,12 +343,12 @@ class ThreadMirror(MirrorState[Watch, K, V]):
         *,
         wait: bool = True,
     ) -> None:
-        """With `wait`, read the contents. Raises ClientError if that fails."""
+        """Start the mirror. With `wait`, read the contents. Raises ClientError if that fails."""
         if inspect.iscoroutinefunction(on_change):
             raise InvalidRequest("an `async def` function needs `AsyncClient.mirror`")
         super().__init__(form, start_watch, on_change, wait=wait)
         self._restarts: dict[int, threading.Lock] = {}
-        """By `fork_count`."""
+        """Locks that guard the start of the mirror's thread, by `fork_count`."""
         if followed := self._watch._client._raftudp_pytest:
             followed.add_mirror(self)
         self._is_deferred = uwsgi_will_fork()
@@ -369,7 +373,8 @@ class ThreadMirror(MirrorState[Watch, K, V]):
         return threading.get_ident()
 
     def _start_with_worker(self) -> None:
-        """A worker may never read a mirror that has `on_change`. And the first process of uWSGI can
+        """Start the thread when a uWSGI worker starts, if that can't wait for the first read. A
+        worker may never read a mirror that has `on_change`. And the first process of uWSGI can
         become a worker itself.
         """
         if self._on_change is not None or not self._is_forked:

@@ -20,7 +20,8 @@ class NoValue(Enum):
 
 
 NO_VALUE: Final = NoValue.NO_VALUE
-"""For an absent key. None can be a typed value."""
+"""Placeholder for the value of an absent key. None would not do, because it can be a typed value.
+"""
 
 
 class MirrorForm(ABC, Generic[K, V]):

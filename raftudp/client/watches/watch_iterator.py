@@ -26,7 +26,9 @@ class WatchState(NotCopied, ABC):
         self._fork_count = fork_count()
 
     def _require_process(self) -> None:
-        """Otherwise parent and child would both handle the same changes."""
+        """Raise ClientError in a forked process. Otherwise parent and child would both handle the
+        same changes.
+        """
         if self._fork_count != fork_count():
             raise ClientError(calls.FORKED)
 
@@ -98,7 +100,9 @@ class Watch(WatchState):
     def __init__(
         self, client: ClientBase, thread: SessionThread, progress: WatchProgress, timeout_s: float
     ) -> None:
-        """`client` owns the thread. This reference keeps the client, and so the thread, alive."""
+        """Create a watch. `client` owns the thread. This reference keeps the client, and so the
+        thread, alive.
+        """
         super().__init__(progress, timeout_s)
         self._client = client
         self._thread = thread
@@ -128,7 +132,7 @@ class Watch(WatchState):
         return change
 
     def read(self) -> None:
-        """Ask once for more, and wait for the answer. There may be nothing new."""
+        """Ask once for more changes, and wait for the answer. There may be nothing new."""
         run_blocking(self._read)
 
     async def _ask(self, operation: WatchStep) -> Value | ClientError:
@@ -142,7 +146,7 @@ class Watch(WatchState):
                 self._thread.submit(operation, self._timeout_s, outcome)
             value = self._thread.wait(operation, self._timeout_s, outcome)
         except ClientError as error:
-            return error  # it was not taken
+            return error  # the operation was not accepted
         except BaseException:  # Ctrl-C, or what another signal's handler raises
             self._thread.interrupt(outcome)
             raise
