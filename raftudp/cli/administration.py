@@ -78,7 +78,9 @@ def client_of(servers: Sequence[tuple[str, str]], key_file: Path | None, marker:
 
 
 def destination(file: Path, refusal: str) -> Path | StandardOutput:
-    """Where a backup is written. `refusal` begins the error if that is a terminal."""
+    """Return the destination of a backup: the file, or standard output for `-`. If that output is a
+    terminal, raise an error whose text begins with `refusal`.
+    """
     if str(file) != STANDARD_STREAM:
         return file
     if sys.stdout.isatty():

@@ -46,7 +46,7 @@ from raftudp_shell.running.signals import Ended, ending_by_signals
 OUTSTANDING_DEFAULT: Final = "1,16,64,256,1000"
 FILLING_OUTSTANDING: Final = 1_000
 TICK_US: Final = 250_000
-"""How often the progress is drawn. Each time takes some milliseconds."""
+"""Interval between two updates of the progress bar. Each update takes some milliseconds."""
 
 
 def parse_outstanding(text: str) -> tuple[int, ...]:
@@ -165,7 +165,9 @@ def benchmark(
 
 
 def _levels(outstanding: tuple[int, ...], clients: int, *, is_chosen: bool) -> list[Level]:
-    """What to measure; raises WrongSettings if a client would have nothing to do."""
+    """Return the load levels to measure; raises WrongSettings if a client would have
+    nothing to do.
+    """
     fitting = [number for number in outstanding if number >= clients]
     if is_chosen and len(fitting) < len(outstanding):
         raise WrongSettings(
@@ -224,7 +226,9 @@ class _Run:
     def _progress(
         self, what: str, level: Level | None, seconds: float | None
     ) -> Iterator[Callable[[], None]]:
-        """Show progress on a terminal. It is drawn by calls, because a thread would take time."""
+        """Show a progress bar on a terminal. The caller redraws the bar by calling the yielded
+        function, because a thread would take time from the measurement.
+        """
         is_shown = not self._as_json and self._errors.is_terminal
         columns = (TextColumn("{task.description}"), BarColumn(), TimeRemainingColumn())
         with Progress(

@@ -18,7 +18,7 @@ from raftudp.common.system import IS_LINUX
 from raftudp.server.runtime.stopping.parent_death_signal import prctl
 
 _PR_SET_CHILD_SUBREAPER: Final = 36
-"""`<linux/prctl.h>`"""
+"""The `prctl` option that makes a process adopt orphans, from `<linux/prctl.h>`."""
 
 
 def adopt_orphans() -> None:
@@ -38,23 +38,27 @@ class CommandProcesses:
     """The descendants of this process that belong to the command."""
 
     def __init__(self, command: int | None = None) -> None:
-        """`command`: the process of the command itself, if it is a child of this one."""
+        """Track the processes of a command. `command`: the process of the command itself, if it is
+        a child of this one.
+        """
         self._command = command
         self._sessions = {os.getsid(0)}
-        """Orphans in these sessions belong to the command."""
+        """The IDs of the sessions whose orphans belong to the command."""
         self.status: int | None = None
         """The exit status of the command; below 0 the signal that ended it. None while it runs."""
         self._orphan: int | None = None
-        """One that was found, and has not ended. So not all processes are read each time."""
+        """The ID of an orphan that has not ended, cached so that not every check reads all
+        processes.
+        """
 
     def are_running(self) -> bool:
-        """Whether any of them has not ended."""
+        """Whether any process of the command is still running."""
         return self._reap() and (
             self._is_command_running or self._has_orphans() or _has_child_ended()
         )
 
     def kill(self) -> list[int]:
-        """Send SIGKILL to all of them. Returns the same as `send`."""
+        """Send SIGKILL to all processes of the command. Returns the same as `send`."""
         # The search takes long on a busy machine, so the command stops working before it. It is not
         # killed yet: its children would become orphans, and might count as daemons.
         if self._command is not None and self.status is None:
@@ -63,10 +67,11 @@ class CommandProcesses:
         return self.send(signal.SIGKILL)
 
     def send(self, *numbers: int) -> list[int]:
-        """Send signals to all of them. Returns those of other users, for which this is forbidden.
+        """Send signals to all processes of the command. Returns the IDs of processes that can't be
+        signalled, because they belong to other users.
 
         `sudo` runs its command in another session. The signal may end `sudo` first, so from now on
-        orphans of these sessions count too.
+        orphans in the sessions of the signalled processes belong to the command too.
         """
         refused = []
         for process, _, session in self._find():
@@ -77,7 +82,7 @@ class CommandProcesses:
             except PermissionError:
                 refused.append(process)
             except ProcessLookupError:
-                pass  # it has just ended
+                pass  # the process has just ended
         return refused
 
     @property
@@ -114,7 +119,7 @@ class CommandProcesses:
             for child in children[os.getpid()]
             if child.session in self._sessions or child.number == self._command
         ]
-        for process in found:  # it grows
+        for process in found:  # the list grows during the loop
             found += children[process.number]
         return found
 
@@ -132,7 +137,7 @@ def _all_processes() -> list[_Process]:
     """All processes, without zombies: in a container, those may be listed for ever."""
     found = []
     for file in Path("/proc").glob("[0-9]*/stat"):
-        with suppress(OSError):  # it has just ended
+        with suppress(OSError):  # the process has just ended
             state, parent, _, session = file.read_bytes().rpartition(b")")[2].split()[:4]
             if state not in (b"Z", b"X"):
                 found.append(_Process(int(file.parent.name), int(parent), int(session)))

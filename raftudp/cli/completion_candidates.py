@@ -64,7 +64,9 @@ def _by_click(command: click.Command, before: list[str], letters: str) -> list[s
 
 
 def _of_shell(given: ProgramArguments, letters: str) -> list[str]:
-    """Commands, their options, and from the cluster keys, servers and leases."""
+    """Return the shell's completions: commands, options, and the cluster's keys, servers and
+    leases.
+    """
 
     def look_up(ask: Callable[[Lookups], list[str]]) -> list[str]:
         options = [(name, value and _expanded(value)) for name, value in given.options]

@@ -38,7 +38,7 @@ def hash_order_problem(name: str) -> str | None:
 
 
 def _lines(name: str, hash_seed: str) -> list[str]:
-    """What one process printed."""
+    """Run the random commands in a new process with this hash seed, and return its output lines."""
     command = [*import_path_options(), "-m", "raftudp.cli.hash_order", name]
     ended = subprocess.run(  # noqa: S603 (our own program)
         [sys.executable, *command],

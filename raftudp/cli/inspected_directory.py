@@ -24,7 +24,7 @@ from raftudp.system.disk.inspection import (
 
 
 def inspect_directory(directory: Path, *, with_keys: bool, as_json: bool) -> None:
-    """Check all its files, and print facts about them."""
+    """Check all files of a data directory, and print facts about them."""
     files = ReadOnlyFiles(directory)
     is_set_aside = directory.resolve().name.startswith(SET_ASIDE)
     try:

@@ -129,7 +129,9 @@ def lease_run(
 
 
 def _typed(**options: object) -> dict[str, str]:
-    """The variables for those options that were typed. The command must use the same cluster."""
+    """Return environment variables for the options that were given on the command line, so that the
+    supervised command uses the same cluster.
+    """
     context = click.get_current_context()
     return {
         variable(name): str(value)
@@ -139,8 +141,8 @@ def _typed(**options: object) -> dict[str, str]:
 
 
 def _end_of(lease: Lease) -> Callable[[], int]:
-    """Tells by when the command must have ended. After a revocation it has time to handle SIGTERM,
-    because a lease has no next holder.
+    """Return a function that gives the command's deadline, in microseconds of the boot clock. After
+    a revocation the command gets time to handle SIGTERM, because a lease has no next holder.
     """
 
     @cache

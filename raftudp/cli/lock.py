@@ -151,7 +151,7 @@ def _run_forever(
     cluster_id: bytes | None = None
     while True:
         supervisor = Supervisor(job)
-        if earlier is not None and earlier.is_asked_to_end:  # it got all signals until now
+        if earlier is not None and earlier.is_asked_to_end:  # `earlier` got all signals until now
             return status
         if not quiet:
             _say(f"waiting for the lock {name!r}")

@@ -19,7 +19,9 @@ SILENCE_S: Final = 1.0
 
 
 def default_source(command: str, if_none: str) -> str:
-    """A pipe or file on standard input, or else the directory of `raftudp up`."""
+    """Return the default source of logs: `-` if standard input is a pipe or a file, or else the
+    directory of `raftudp up`.
+    """
     if _has_input():
         # Under cron, a slow pipe is normal, and any output on standard error causes a mail.
         if not select.select([0], [], [], SILENCE_S)[0] and (os.isatty(2) or _is_up_running()):
@@ -76,7 +78,7 @@ def files_in(names: Iterable[str]) -> list[str]:
 
 
 def _files_of(name: str) -> list[str]:
-    with suppress(OSError):  # the caller reports it, when it opens the file
+    with suppress(OSError):  # the caller reports the error when it opens the file
         if name != "-" and Path(name).is_dir():
             if found := sorted(map(str, Path(name).glob("ss-*.log"))):
                 return found

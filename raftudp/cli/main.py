@@ -111,7 +111,7 @@ def main(context: click.Context) -> None:
     COMMAND --help` explains a command.
     """
     start_collecting()
-    if context.invoked_subcommand != "serve":  # it writes a log
+    if context.invoked_subcommand != "serve":  # `serve` writes these warnings to its log
         for warning in misspelt_settings(os.environ):
             click.echo(f"Warning: {warning}", err=True)
 

@@ -25,12 +25,14 @@ _OF_OTHERS: Final = (
     " TIME_LIMIT TRACE TTL VALUE_BYTES WAIT FOREVER OVERDUE_AFTER REPLACES REPOSITORY_TIMEOUT"
 )
 OTHER_OPTIONS: Final = frozenset(_OF_OTHERS.split())
-"""The options of all other commands. A command imports only itself, so it can't ask them."""
+"""The options of all commands except `serve`. They are listed here, because a running command does
+not import the other commands.
+"""
 _NO_OPTIONS: Final = frozenset(
     {"NATIVE", "PARENT_PROCESS", "LEASE", "LOCK_TOKEN", "LOCK_GUARD", "IMAGE"}
 )
 _OF_KUBERNETES: Final = r"(.*_)?(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT(_[0-9]+_.*)?)"
-"""Kubernetes sets such variables for each Service. One of them may have the name `raftudp`."""
+"""Matches the variables that Kubernetes sets for each Service. A Service may be named `raftudp`."""
 _SIMILARITY_MINIMUM: Final = 0.75
 
 

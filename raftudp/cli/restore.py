@@ -222,7 +222,7 @@ def _report(done: Restored, result: str, output: Output, *, dry_run: bool, to_st
     for notice in (*done.created.notices, *summaries):
         output.note(notice)
     click.echo(result, err=to_stderr)
-    # These come last, because the last advice is the one that gets followed.
+    # The next steps come last, because the last advice is the one that gets followed.
     for step in () if dry_run else done.next_steps:
         output.note(step)
 
@@ -246,7 +246,7 @@ def _dry_text(done: Restored) -> str:
 
 
 def _ask_nothing(_cluster_id: bytes, _lines: Sequence[str]) -> None:
-    """A dry run needs no confirmation."""
+    """Do nothing, because a dry run needs no confirmation."""
 
 
 def _result_line(done: Restored, name: str) -> str:

@@ -105,7 +105,9 @@ _OPTIONS: Final = (
 
 
 def gateway_options(port: int) -> Callable[[Callable[..., None]], Callable[..., None]]:
-    """The options that `run_gateway` takes. `port` is the default."""
+    """Return a decorator that adds the options of `run_gateway`. `port` is the default of
+    --listen.
+    """
     listen = option(
         "--listen",
         default=f"127.0.0.1:{port}",

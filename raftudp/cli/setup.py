@@ -187,7 +187,7 @@ def _set_up(wanted: MachineSettings) -> None:
     files = machine_files(root, wanted)
     etcd_settings = files[f"{SETTINGS}/{ETCD}.env"].text if wanted.has_etcd else ""
     if etcd_address := listening_address(etcd_settings):
-        etcd_api(EtcdSettings())  # its packages must be installed
+        etcd_api(EtcdSettings())  # fails if the gateway's packages are not installed
         _require_free_port(etcd_address)
     if not _is_own_address(wanted.servers[wanted.name]):
         click.echo(

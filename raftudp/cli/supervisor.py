@@ -43,28 +43,28 @@ FAILED: Final = 125
 NOT_EXECUTABLE: Final = 126
 NOT_FOUND: Final = 127
 SIGNALLED: Final = 128
-"""A shell adds this to the number of the signal that ended a command."""
+"""Offset of the exit status after a signal. A shell adds it to the number of the signal."""
 TERMINATE_SHARE: Final = 1 / 3
 """The command gets SIGTERM when this share of the time to live is left. A renewal is due after a
 third of the time, so then renewals have failed for another third.
 """
 KILL_SHARE: Final = 1 / 10
-"""It gets SIGKILL when this share is left."""
+"""The command gets SIGKILL when this share of the time to live is left."""
 POLL_S: Final = 0.1
 CHECK_S: Final = 1.0
-"""How often the clock is read. It continues while the machine is suspended."""
+"""Longest wait between two readings of the boot clock, which also runs during a system suspend."""
 KILL_AGAIN_S: Final = 0.05
 MERGED_US: Final = 1_000_000
-"""The kernel merges equal pending signals, so the supervisor may see two Ctrl-C as one. Equal
-signals that the holder reports within this time count as the terminal's too.
+"""Time after a terminal's signal in which equal signals from the holder count as the terminal's
+too. The kernel merges equal pending signals, so the supervisor may see two Ctrl-C as one.
 """
 PASSED_ON: Final = (
     *(signal.SIGTERM, signal.SIGHUP, signal.SIGINT, signal.SIGQUIT),
     *(signal.SIGUSR1, signal.SIGUSR2),
 )
-"""Signals to the holder that the command gets."""
+"""The signals that the holder passes on to the command."""
 _OF_TERMINALS: Final = (signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
-"""They pause a process."""
+"""The signals with which a terminal pauses a process."""
 
 marker_option = option(
     "--marker",
@@ -78,12 +78,12 @@ class SupervisedCommand(NamedTuple):
 
     command: tuple[str, ...]
     holder: str
-    """The beginning of messages: `raftudp lock`."""
+    """The name of the program, which begins each message, such as `raftudp lock`."""
     held: str
-    """For messages: `the lock 'nightly'`."""
+    """The lock or lease as messages name it, such as `the lock 'nightly'`."""
     ttl_s: float
     environment: Callable[[int], dict[str, str]]
-    """The variables for the command, from the number that `Supervisor.run` gets."""
+    """Returns the command's environment variables for the fencing token or lease ID."""
     waits_for_background: bool
     """Whether the job lasts until all processes of the command have ended. Otherwise it ends with
     the command itself, and the others go on, unless the command had to be stopped.
@@ -97,7 +97,7 @@ class SupervisedCommand(NamedTuple):
 
 
 class _Kind(IntEnum):
-    """What the holder tells the supervisor, with a number."""
+    """The kind of a message from the holder to the supervisor. Each message also has a number."""
 
     START = 0
     """Start the command. The number is the fencing token, or the ID of the lease."""
@@ -114,7 +114,9 @@ class Supervisor:
     """The process that runs the command, as the holder sees it."""
 
     def __init__(self, job: SupervisedCommand) -> None:
-        """Start the process, but not the command. From now on, this handles signals."""
+        """Fork the supervisor and install the holder's signal handlers. `run` starts the
+        command.
+        """
         self._job = job
         self.has_stopped_command = False
         """After `run`: whether the command was stopped because the lock or lease ended."""
@@ -123,12 +125,12 @@ class Supervisor:
         self._has_started = False
         self._early_stops = StopSignals()
         self._until_us = 0
-        """The end of the lock or lease that the supervisor knows."""
+        """The latest end time of the lock or lease that was sent to the supervisor."""
         adopt_orphans()
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # if it is ignored, there is no exit status
         self._channel, channel = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self._report = mmap.mmap(-1, 1)
-        """Shared with the supervisor, which writes `has_stopped_command` into it."""
+        """One byte of shared memory, in which the supervisor reports `has_stopped_command`."""
         blocked = {*PASSED_ON, *_OF_TERMINALS}
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, blocked)
         self._process = os.fork()
@@ -208,24 +210,24 @@ def _supervise(begin: Callable[[], _Supervision], report: mmap.mmap) -> NoReturn
 
 
 class _Supervision:
-    """What the supervisor does. Signals to itself are blocked."""
+    """The main loop of the supervisor process, which blocks the signals meant for the command."""
 
     def __init__(self, channel: socket.socket, job: SupervisedCommand, mask: Iterable[int]) -> None:
         self._channel: socket.socket | None = channel
-        """None if the holder has ended."""
+        """The socket to the holder, or None after the holder has ended."""
         self._job = job
         self._ttl_us = int(job.ttl_s * 1_000_000)
         self._mask = mask
         self._until_us = 0
         self._processes: CommandProcesses | None = None
-        """None before the command starts."""
+        """The processes of the command, or None before the command starts."""
         self.is_stopping = False
         self.writers: list[Thread] = []
         self._is_refused = False
         self._stops = {int(number): StopSignals() for number in (signal.SIGTERM, signal.SIGINT)}
         self._merged_until_us: dict[int, int] = {}
         self._ended, writer = os.pipe()
-        """Readable when a child has ended."""
+        """A pipe that becomes readable when a child process has ended."""
         os.set_blocking(writer, False)
         signal.signal(signal.SIGCHLD, lambda *_: None)
         signal.set_wakeup_fd(writer, warn_on_full_buffer=False)
@@ -277,8 +279,8 @@ class _Supervision:
                         self._processes.send(number)
 
     def _has_come_from_terminal(self, number: int) -> bool:
-        """Whether the kernel sent this signal to this process too, because of a key. Then the
-        command has it already.
+        """Whether a key at the terminal, such as Ctrl-C, sent this signal to the supervisor too. In
+        that case the command has already received the signal.
         """
         if not IS_LINUX:
             raise AssertionError("the command is refused at its start")
@@ -288,7 +290,9 @@ class _Supervision:
         return now_us < self._merged_until_us.get(number, 0)
 
     def _stop_in_time(self, processes: CommandProcesses) -> float:
-        """Stop the command if the time ends soon. Returns how many seconds to wait then."""
+        """Stop the command if the lock or lease ends soon. Returns the seconds until the next
+        check.
+        """
         left_us = self._until_us - boot_us()
         terminate_us = left_us - int(self._ttl_us * TERMINATE_SHARE)
         kill_us = left_us - int(self._ttl_us * KILL_SHARE)
@@ -318,7 +322,9 @@ class _Supervision:
         return CHECK_S if refused else KILL_AGAIN_S
 
     def _say(self, text: str) -> None:
-        """Write in a thread: a full pipe or a paused terminal must not delay a signal."""
+        """Print a message from another thread: a full pipe or a paused terminal must not delay a
+        signal.
+        """
 
         def write() -> None:
             with suppress(OSError):

@@ -172,7 +172,9 @@ def up(
 
 
 def _check_machine(name: str, source: str) -> None:
-    """Report a wrong name or class once, and not for each replica. `source` gave the name."""
+    """Check that the state machine can be loaded, so that a wrong name or class is reported once,
+    and not by each replica. `source` is where the name came from.
+    """
     try:
         find_machine(name)
     except ConfigurationError as error:
@@ -357,7 +359,9 @@ def _bring_back(
 
 
 def _sleep(cluster: LocalCluster, pause_s: float) -> None:
-    """Wait for the cluster, but not for replicas that can't run with these settings."""
+    """Sleep between two polls of the cluster. Raises RaftudpError if a replica can't run with the
+    present settings.
+    """
     told = [f"{name} {one.text}" for name, one in _failures(cluster).items() if one.is_permanent]
     if told:
         raise RaftudpError("\n".join(told))
@@ -420,7 +424,9 @@ def _record(
 
 
 def _second_terminal(cluster: LocalCluster, *, is_recorded: bool) -> str:
-    """How to open one more shell. A new terminal may not find the program."""
+    """Return the note on how to open another shell. It has the program's path if a new terminal may
+    not find the program.
+    """
     path = f"{shlex.quote(programs)}/" if (programs := programs_directory()) else ""
     if is_recorded and _is_found(cluster):
         return f"In another terminal: {path}raftudp shell"

@@ -16,7 +16,9 @@ if TYPE_CHECKING:
 
 LINE_INTERVAL_S: Final = 2.0
 LINE_SHARE: Final = 0.2
-"""A pipe gets the next line when both this share of the work and that time have passed."""
+"""Minimum share of the work between two progress lines in a pipe. `LINE_INTERVAL_S` must have
+passed too.
+"""
 
 
 class WorkDisplay:

@@ -26,7 +26,9 @@ def _kubectl(it: Subject, *words: str) -> CommandLine:
 
 
 def other_directory_note(places: Places) -> str:
-    """A paragraph for `{check}`. `raftudp up` and Kubernetes choose the directory themselves."""
+    """Return the advice to check the data directories, which fills `{check}`. It is empty under
+    `raftudp up` and on Kubernetes, which choose the directory themselves.
+    """
     if places.known_in_pod is not None or places.prompt is Prompt.SHELL_OF_UP:
         return ""
     return (
@@ -937,7 +939,8 @@ HINTS = {
 HINT_NO_RECOVERY = "is empty, and waits until the cluster is recovered"
 HINT_NO_LEADER = "is empty, and waits for a leader to send it the data"
 HINT_APPLYING = "is a member, and applies what was committed while it was away"
-"""It restarted with its disk, or has just received the data that it lacked."""
+"""The hint for a member that restarted with its disk, or has just received the data that it lacked.
+"""
 HINT_REMOVED = "was removed, and can't join again before 'member add {name}'"
 HINT_TWICE = "runs twice, at {member} and at {other}: stop one of them"
 HINT_STOPPED = "{how}; 'start {name}' starts it again"
@@ -952,7 +955,9 @@ HINT_UNREACHED = "does not answer this client at {address}, but is heard by {oth
 HINT_GONE = "is stopped. Its data was in memory, and is lost"
 HINT_NO_POD = "has no pod, because the StatefulSet was scaled down"
 HINT_NO_MEMBER = "is not a member of the cluster: it has left, or has not joined yet"
-"""It need not answer. After a scale-down on Kubernetes its name can't be resolved any more."""
+"""The hint for a silent server that is not a member, and so need not answer. After a scale-down on
+Kubernetes its name can't be resolved any more.
+"""
 
 # -- what a replica says about itself -------------------------------------------------------------
 
@@ -1067,7 +1072,7 @@ ERRORS = {
         "The usual causes are overload and a slow disk. " + _ASK_WHY,
     ),
 }
-"""The usual case for the best answer that a request got."""
+"""The default advice for a failed request, by the best condition that a server reported."""
 ERROR_LEADER_SILENT = Case(
     "leader-unreachable",
     "{leader.name} leads according to {servers}, but did not answer this client at"

@@ -16,7 +16,9 @@ from raftudp.limits import CERTIFICATE_REPORT_PREFIX
 
 
 def report_key(*, is_offsite: bool) -> bytes:
-    """Each kind has a key, so that a local backup does not hide a failed upload."""
+    """Return the key of the local or the off-site report. The keys are separate, so that a local
+    backup does not hide a failed upload.
+    """
     # `why` reads this prefix anyway, and replicas of all versions know that it has no data.
     return CERTIFICATE_REPORT_PREFIX + (b"backups/off-site" if is_offsite else b"backups/local")
 
@@ -26,13 +28,13 @@ class BackupReport(NamedTuple):
 
     is_offsite: bool
     has_succeeded: bool = False
-    """Whether any run has."""
+    """Whether any run of the backup job has succeeded."""
     age_s: int = 0
-    """Since the last successful run, or else since the first run."""
+    """Seconds since the last successful run, or else since the first run."""
     has_failed: bool = False
-    """Whether the last run has."""
+    """Whether the last run of the backup job has failed."""
     overdue_s: int = 0
-    """The highest age that is expected; 0 if it is not known."""
+    """The age in seconds above which a backup is overdue; 0 if it is not known."""
 
     @property
     def key(self) -> str:
@@ -44,20 +46,22 @@ class BackupReport(NamedTuple):
 
     @property
     def text(self) -> str:
-        """One sentence with the age."""
+        """A sentence that states the age of the last backup."""
         kind = "off-site backup" if self.is_offsite else "regular backup"
         if not self.has_succeeded:
             return f"No {kind} has succeeded yet."
         return f"The last {kind} is {duration_text(self.age_s)} old."
 
     def encode(self, now_s: int) -> bytes:
-        """The value of its key. It has a time of day in place of the age."""
+        """Encode the report as the JSON value of its key, with a timestamp in place of the age."""
         fields = self._asdict()
         return json.dumps({"since_s": now_s - fields.pop("age_s"), **fields}).encode()
 
 
 def decode_backups(values: Iterable[bytes], now_s: int) -> list[BackupReport]:
-    """The off-site report comes first. Other reports and damaged values are left out."""
+    """Decode the backup reports. The off-site report comes first. Other reports and damaged values
+    are left out.
+    """
     reports = []
     for value in values:
         with suppress(ValueError, RecursionError):
@@ -81,7 +85,7 @@ def decode_backups(values: Iterable[bytes], now_s: int) -> list[BackupReport]:
 def last_backup_s(values: Iterable[bytes], now_s: int, *, unrecorded_s: int | None) -> int | None:
     """The time of the last backup that counts; None if there is none.
 
-    `unrecorded_s` is that of a plain backup. It counts only in a cluster without a report.
+    `unrecorded_s` is the time of a plain backup. It counts only in a cluster without a report.
     """
     reports = decode_backups(values, now_s)
     if not reports:

@@ -16,17 +16,17 @@ class CertificateReport(NamedTuple):
     """A certificate that has expired, or soon will."""
 
     expires: str
-    """The time in ISO 8601 and UTC, so that reports sort by it."""
+    """The expiry time in ISO 8601 and UTC, so that reports sort by it."""
     has_expired: bool
-    """By the clock of the gateway."""
+    """Whether the certificate has expired, according to the gateway's clock."""
     is_authority: bool
     subject: str
     path: str
     server: str
-    """The name of its machine, and its port."""
+    """The host name and port of the gateway."""
 
     def encode(self) -> bytes:
-        """The value of its key."""
+        """Encode the report as the JSON value of its key."""
         return json.dumps(self._asdict()).encode()
 
 
@@ -34,12 +34,12 @@ class RefusedFile(NamedTuple):
     """A file that a running gateway can't use. Version 0.6.0 ignores these reports."""
 
     file: str
-    """The label of the metric, such as `users_file`."""
+    """The kind of file, as the label of the metric names it, such as `users_file`."""
     error: str
     server: str
 
     def encode(self) -> bytes:
-        """The value of its key."""
+        """Encode the report as the JSON value of its key."""
         return json.dumps(self._asdict()).encode()
 
 

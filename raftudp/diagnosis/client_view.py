@@ -63,7 +63,7 @@ class SeenServer(NamedTuple):
 
 
 class ClientView(NamedTuple):
-    """All that such a client can see."""
+    """Everything that a client with only the application key can see of a cluster."""
 
     servers: Sequence[SeenServer]
     read_error: ClientError | None
@@ -107,7 +107,9 @@ class ClientView(NamedTuple):
         return found._replace(cause=error.finding.cause if error.finding else "no-answer")
 
     def _silence(self, servers: Sequence[SeenServer]) -> Finding:
-        """Silence has several causes that look the same. This lists those that are possible."""
+        """List the possible reasons why these servers are silent. A client can't tell
+        them apart.
+        """
         resolved = [one for one in servers if not one.unresolved]
         silent = [one for one in resolved if not one.is_closed]
         checks = []

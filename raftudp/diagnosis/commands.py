@@ -1,4 +1,4 @@
-"""The commands to copy."""
+"""Builds the command lines that advice offers for the user to copy."""
 
 import shlex
 from collections.abc import Iterable, Sequence
@@ -31,7 +31,7 @@ class Subject(NamedTuple):
 
 NO_SITE: Final = Site((), NOWHERE)
 INIT: Final = "init"
-"""Creates a cluster in the shell of `raftudp up`, also after a total loss."""
+"""The command that creates a cluster in the shell of `raftudp up`, also after a total loss."""
 NEW_MARKER: Final = "marker"
 """The marker file of a new cluster, if no path is known."""
 NEW_BACKUP: Final = "backup"
@@ -44,21 +44,21 @@ UNKNOWN_CLUSTER: Final = "CLUSTER-ID"
 UNKNOWN_ADDRESS: Final = "HOST:PORT"
 ANOTHER_TERMINAL: Final = "in another terminal (keep this shell open)"
 DEFAULT_NAMESPACE: Final = "default"
-"""`kubectl` uses this namespace by default, so commands leave it out."""
+"""The default namespace of `kubectl`, which advised commands leave out."""
 
 
 class CommandLine(str):
     """A command to copy. It keeps its parts, so that its text is never parsed."""
 
     program = ""
-    """Empty for a command of the shell."""
+    """The program to run, such as `kubectl`. It is empty for a command of the shell."""
     arguments = ""
     note = ""
-    """What to write in place of its placeholders."""
+    """A sentence that says what to write in place of the command's placeholders."""
 
     def remedy(self, text: str, places: Places) -> "Remedy":
-        """This command as a remedy, with the text "To do this". A command that the user's prompt
-        lacks needs a terminal.
+        """Return this command as a remedy whose purpose is `text`, such as "To do this". A command
+        that the user's prompt lacks needs a terminal.
         """
         line = str(self)
         if places.prompt is Prompt.TERMINAL or not self.program:
@@ -98,7 +98,7 @@ def in_shell(servers: NamedAddresses, places: Places, line: str) -> CommandLine:
 
 
 def start_command(names: Iterable[str]) -> CommandLine:
-    """Starts these servers, in the shell of `raftudp up`."""
+    """The command that starts the named servers in the shell of `raftudp up`."""
     return CommandLine(shlex.join(["start", *names]))
 
 
@@ -148,7 +148,9 @@ def replace(it: Subject) -> CommandLine:
 
 
 def restore_after_loss(it: Subject) -> CommandLine:
-    """As `replace`, with a backup. In a pod it can't ask, because its input is the backup."""
+    """`raftudp restore --after-total-loss`: like `replace`, but with a backup. In a pod the command
+    gets --yes, because its standard input is the backup, so it can't ask.
+    """
     site, words = _after_loss(it)
     if site.places.known_in_pod is not None:
         words += ["--yes", _cluster_id(it)]
@@ -207,7 +209,9 @@ def restore(it: Subject) -> CommandLine:
 
 
 def resume_restore(it: Subject, *, saves: bool = False) -> CommandLine:
-    """Finishes a restore, which was confirmed before. `saves`: the cluster has data."""
+    """The command that finishes a restore which was confirmed before. `saves`: the cluster has
+    data.
+    """
     words = ["--resume", "--yes", _cluster_id(it)]
     return _with_cluster_note(_restore(it.site, words, saves=saves), it)
 
@@ -243,7 +247,7 @@ def serve_command(servers: NamedAddresses, name: str, places: Places) -> Command
 def kubectl_command(
     namespace: str | None, verb: str, *words: str, redirect: str = ""
 ) -> CommandLine:
-    """A line for the user to copy. It has `-n` only outside the default namespace."""
+    """A `kubectl` command for the user to copy. It has `-n` only outside the default namespace."""
     where = [] if namespace in (None, DEFAULT_NAMESPACE) else ["-n", namespace]
     return _line(["kubectl", verb, *where, *words], redirect)
 
@@ -284,7 +288,7 @@ def _in_pod(
     redirect: str = "",
 ) -> CommandLine:
     """The command as it is run in a pod. It names the servers only if the pod's settings lack one.
-    These may have shorter forms.
+    The settings may have shorter forms of the addresses.
     """
     known = dict(places.known_in_pod or ())
     if not all(name in known and is_short_form(known[name], at) for name, at in servers):

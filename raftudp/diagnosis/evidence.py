@@ -18,17 +18,19 @@ from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.system.kubernetes.config_map_names import namespace_of
 from raftudp.system.marker.content import MarkerContent, MarkerState
 
-if TYPE_CHECKING:  # these would delay the first error of a client
+if TYPE_CHECKING:  # these imports would delay the first error of a client
     from raftudp.core.consensus.outputs import ServerStatus
     from raftudp.system.kubernetes.replica_pods import StuckPod
 
 UNHEARD_US: Final = 2_000_000
-"""A server that another one has not heard for this long is cut off, stopped or overloaded."""
+"""Time without a message after which a server counts as cut off, stopped or overloaded."""
 JUST_HEARD_US: Final = 300_000
 """The shortest default wait for a status. A server heard within this time ran during that wait."""
 RECENT_REFUSAL_US: Final = 30_000_000
 THROTTLED_PERCENT: Final = "cpu_throttled_percent"
-"""A figure that a replica tells only while its CPU limit holds it back."""
+"""The figure for the percentage of recent scheduling periods in which a replica was throttled. A
+replica reports it only while its CPU limit holds it back.
+"""
 
 
 class LocalProcesses(NamedTuple):
@@ -37,9 +39,9 @@ class LocalProcesses(NamedTuple):
     stopped: Sequence[str]
     has_disks: bool
     failures: Mapping[str, str] = {}
-    """How a process ended, if it failed."""
+    """How each failed process ended, by the name of its server."""
     misconfigured: Sequence[str] = ()
-    """Those that would fail again with the same settings."""
+    """The servers that would fail again with the same settings."""
     set_aside: Sequence[str] = ()
     """Folders with data that no replica uses any more."""
     paused: Sequence[str] = ()
@@ -47,7 +49,7 @@ class LocalProcesses(NamedTuple):
 
 
 class OwnState(NamedTuple):
-    """What one replica knows without asking."""
+    """What a replica knows about itself and its cluster without asking other servers."""
 
     state: str
     status: ServerStatus
@@ -58,23 +60,23 @@ class OwnState(NamedTuple):
     heard: Collection[str]
     """The other servers from which a message arrived lately."""
     is_new: bool
-    """Whether it has run too briefly to know which servers are silent."""
+    """Whether the replica has run too briefly to know which servers are silent."""
     has_waited: bool
     """Whether an election would have ended by now."""
     unused_marker: str = ""
     """The path of a marker file beside the key file, which the replica was not given."""
     disk_write_us: int = 0
-    """How long its latest write to its disk took."""
+    """Duration of the replica's latest disk write."""
 
 
 @dataclass(frozen=True)
 class Evidence:
-    """The result of one round of questions. All except the reports is optional."""
+    """The result of querying all servers once. All fields except `reports` are optional."""
 
     reports: Sequence[ServerReport]
     places: Places = NOWHERE
     diagnoses: Mapping[str, DiagnosisAnswer] = field(default_factory=dict)
-    """By address, like the next two."""
+    """The diagnosis of each server, by address. `histories` and `listening` use the same keys."""
     histories: Mapping[str, HistoryAnswer] = field(default_factory=dict)
     listening: Mapping[str, bool] = field(default_factory=dict)
     """Whether a process has the port of a silent server, where that is known."""
@@ -92,13 +94,13 @@ class Evidence:
     left: Sequence[str] = ()
     """Listed servers that are no members and have no pod. They have no report."""
     declared_gone: Collection[str] = ()
-    """Silent servers whose data is lost for good, by the administrator's word."""
+    """Silent servers whose data the administrator has declared permanently lost."""
     has_waited: bool = False
     """Whether an election would have ended by now."""
     certificates: Sequence[CertificateReport] = ()
-    """Of gateways: those that have expired, or soon will."""
+    """The gateways' certificates that have expired, or soon will."""
     refused_files: Sequence[RefusedFile] = ()
-    """Of the same servers. Replicas tell theirs as figures."""
+    """The files that gateways can't use. Replicas report their refused files as figures."""
     backups: Sequence[BackupReport] = ()
     status_wait_us: int = JUST_HEARD_US
     """How long the silent servers were waited for."""
@@ -173,7 +175,7 @@ class Evidence:
 
     @cached_property
     def members(self) -> dict[str, str]:
-        """The addresses of the members by the most recent log."""
+        """The address of each member by name, according to the most recent log."""
         return {s.name: s.address for best in self.newest[:1] for s in best.membership.members}
 
     @cached_property

@@ -37,11 +37,13 @@ _REASONS: Final = {
 }
 """The value of `NoAnswer.reason` for each condition of the cluster."""
 _BEGIN_ANEW: Final = " If the cluster was replaced by a new one, create a new client"
-"""Not part of the finding, because a shell does this by itself."""
+"""The advice after a cluster ID mismatch. It is not part of the finding, because a shell switches
+to the new cluster by itself.
+"""
 NO_KEY: Final = ", and no key was given"
-"""Most servers don't answer a client without a key."""
+"""Added to an error if the client has no key, because most servers don't answer such a client."""
 LEADER_MISSED_US: Final = 5_000_000
-"""An election takes about a second. If there is no leader for this long, something prevents it."""
+"""Time without a leader after which an election counts as blocked. It usually takes a second."""
 NOT_ANSWERED: Final = "DNS did not answer"
 
 
@@ -81,9 +83,11 @@ class FailedRequest(NamedTuple):
     asked: Sequence[Contact]
     answered: Sequence[Contact]
     members: int
-    """Their number, or 0. The user may have named only some of them."""
+    """The number of members of the cluster, or 0 if it is not known. The user may have named only
+    some of them.
+    """
     cluster: Cluster | None
-    """The one that the client has used."""
+    """The cluster that the client has used before."""
     unresolved: Mapping[str, str]
     """Why names can't be resolved, by address."""
     has_key: bool

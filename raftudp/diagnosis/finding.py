@@ -15,7 +15,7 @@ class Finding(NamedTuple):
     """What is wrong with a cluster, and what to do."""
 
     cause: str
-    """A name from raftudp/docs/reference/causes.md."""
+    """The name of the cause, from raftudp/docs/reference/causes.md."""
     problem: str
     step: str = ""
     """What to know and to do before the command."""
@@ -25,9 +25,11 @@ class Finding(NamedTuple):
     survivor: str | None = None
     """The server from which a recovery would continue."""
     is_urgent: bool = False
-    """Whether `status` shows it. `why` shows every finding."""
+    """Whether `status` shows this finding. `why` shows every finding."""
     footnote: str = ""
-    """Follows the command, for people only. It may have a command that gives up silent servers."""
+    """Text that follows the command, for people only. It may have a command that gives up silent
+    servers.
+    """
     advises_recovery: bool = False
     """Whether the command or the footnote begins a recovery. `why` then suggests a backup."""
 
@@ -73,11 +75,13 @@ class Case(NamedTuple):
     """A row of the table in `advice`. The texts are templates for `str.format`."""
 
     cause: str
-    """Empty for a row that only continues another one, or only objects to a plan."""
+    """The name of the cause. It is empty for a row that only continues another one, or only objects
+    to a plan.
+    """
     problem: str
     step: str = ""
     purpose: str = ""
-    """What the command does: "To do this"."""
+    """The words that introduce the command, such as "To do this"."""
     command: Callable[[Subject], CommandLine] | None = None
     is_urgent: bool = False
 
@@ -103,7 +107,9 @@ class Case(NamedTuple):
 
 
 def for_prompt(found: Diagnosis, places: Places) -> str:
-    """The finding of an error. In a shell, `status` has the commands that can be typed there."""
+    """Return the text of an error's finding. In a shell, the text refers to `status`, which shows
+    the commands that can be typed there.
+    """
     if places.prompt is Prompt.TERMINAL or str(found) == found.problem:
         return str(found)
     return f"{found.problem} Type 'status' to see what to do"

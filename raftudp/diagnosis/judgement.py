@@ -55,24 +55,30 @@ from raftudp.system.marker.content import MarkerContent, MarkerState
 from raftudp.version import parse_reported_version
 
 SAFE_MEMBERS: Final = 3
-"""With fewer members, any failure stops the cluster."""
+"""The smallest number of members with which a cluster tolerates a failure."""
 RECENT_US: Final = 5_000_000
 JUST_STARTED_S: Final = 30
-"""The leader may need this long to find a new process: the DNS of Kubernetes caches addresses."""
+"""Uptime below which a replica counts as just started. The leader may need this long to find a new
+process: the DNS of Kubernetes caches addresses.
+"""
 SLOW_DISK_US: Final = 250_000
 LONG_WAIT_US: Final = 500_000
-"""A replica whose requests wait so long for their turn is overloaded."""
+"""Queueing time of requests above which a replica counts as overloaded."""
 LONG_PAUSE_US: Final = 1_000_000
-"""A single pause of this length delays requests, whether or not it causes an election."""
+"""Length above which a pause of a replica is reported. A single such pause delays requests, whether
+or not it causes an election.
+"""
 SLOW_US: Final = 200_000
-"""A follower that takes this long to answer the leader delays writes."""
+"""Round-trip time to the leader above which a follower counts as slow, because it delays writes."""
 LAG_ENTRIES: Final = 1_000
-"""A follower that lacks this many entries is behind."""
+"""Number of missing log entries above which a follower counts as behind."""
 MANY_ELECTIONS: Final = 3
 CALM_US: Final = 60_000_000
-"""After this time with one leader, earlier elections are no longer reported."""
+"""Time with one leader after which earlier elections are no longer reported."""
 CLOCKS_APART_US: Final = 1_000_000
-"""All servers are asked at once, and must answer in less than this time."""
+"""Smallest difference between two servers' clocks that is reported. All servers are asked at once,
+and must answer in less than this time.
+"""
 
 
 @overload
@@ -97,7 +103,7 @@ def judge(
 
 def side_notes(evidence: Evidence) -> list[Finding]:
     """What an administrator should know, although it is no failure and has no cause."""
-    lossy = evidence.followers_in(FOLLOWERS_LOSSY)  # an older leader does not name them
+    lossy = evidence.followers_in(FOLLOWERS_LOSSY)  # an older leader does not name these followers
     notes = [
         advice.LOSSY_PATH.found(percent=percent).then(
             advice.LOSSY_FOLLOWERS.found(servers=lossy, leader=leader) if lossy else None
@@ -170,11 +176,11 @@ class Voters:
         self.silent = [name for name in evidence.may_have_data if name in instances]
 
     def have_majority(self) -> bool:
-        """Whether those that answer are a majority."""
+        """Whether the voters that answer are a majority."""
         return len(self.answering) >= self.needed
 
     def is_quorum_lost(self) -> bool:
-        """Whether they are no majority even with the silent ones."""
+        """Whether the answering and the silent voters together are fewer than a majority."""
         return len(self.answering) + len(self.silent) < self.needed
 
 
@@ -182,7 +188,7 @@ class Voters:
 
 
 def _with_versions(evidence: Evidence) -> Finding:
-    """Add what the versions of the replicas explain."""
+    """Judge the cluster, and add the problems that the replicas' versions explain."""
     # A replica that waits for its peers to be upgraded looks as if it were cut off or empty.
     answers = evidence.answers.values()
     if stopped := versions.stopped_rollout(answers):
@@ -268,8 +274,8 @@ def _cluster(evidence: Evidence) -> Finding:
 
 
 def _with_fault(found: Finding, fault: Finding) -> Finding:
-    """Replace guesses by a fault that the user has caused. To end it loses nothing, so that comes
-    before all other advice.
+    """Replace guesses by a fault that the user has caused. Ending the fault loses nothing, so that
+    comes before all other advice.
     """
     if found.cause in {advice.WORKS.cause, "member-apart"}:
         found = advice.WORKS_WITH_FAULT.found(servers=fault.servers, fault=fault.problem)
@@ -385,7 +391,7 @@ def _no_majority(evidence: Evidence, voters: Voters) -> Finding:
         members=len(evidence.members),
         needed=voters.needed,
     )
-    if voters.is_quorum_lost():  # the same: starting them is not enough
+    if voters.is_quorum_lost():  # starting the silent members is not enough
         return found._replace(is_urgent=False)
     return (
         found
@@ -536,7 +542,9 @@ def _absent_members(evidence: Evidence, leader: StatusAnswer) -> Iterator[Findin
 
 
 def _blocked_join(evidence: Evidence) -> Finding | None:
-    """The leader adds a new name only while all members run."""
+    """The finding if a new server can't join because a member is down. The leader adds a new name
+    only while all members run.
+    """
     leader, members = evidence.leader, evidence.members
     down = [name for name in evidence.silent if name in members and not _is_heard(evidence, name)]
     if leader is None or not down:
@@ -547,7 +555,7 @@ def _blocked_join(evidence: Evidence) -> Finding | None:
 
 
 def _has_just_started(evidence: Evidence, name: str) -> bool:
-    """Whether its start explains why the leader does not hear a server."""
+    """Whether a server's recent start explains why the leader does not hear it."""
     if evidence.processes is not None and evidence.processes.cut_off:
         return False
     uptime_s, heard_us = evidence.answers[name].uptime_s, evidence.heard_us[name]
@@ -556,7 +564,9 @@ def _has_just_started(evidence: Evidence, name: str) -> bool:
 
 
 def _with_restart(found: Finding, evidence: Evidence) -> Finding:
-    """After `stop`, a replica starts again in its container, so Kubernetes reports nothing."""
+    """On Kubernetes, add to a finding that its silent servers may be restarting. After `stop`, a
+    replica starts again in its container, so Kubernetes reports nothing.
+    """
     if not evidence.is_on_kubernetes or found.cause not in {"member-down", "leader-unreachable"}:
         return found
     if not evidence.heard_within(JUST_STARTED_S * 1_000_000).issuperset(found.servers):
@@ -566,8 +576,8 @@ def _with_restart(found: Finding, evidence: Evidence) -> Finding:
 
 
 def expiring_certificate(reports: Sequence[CertificateReport]) -> Finding:
-    """The first to expire, with all gateways that use it. An authority may be an unused one, so
-    the certificate of a gateway comes before it.
+    """The finding about the first certificate to expire, with all gateways that use it. An
+    authority may be an unused one, so the certificate of a gateway comes before it.
     """
     first = min(reports, key=lambda each: (each.is_authority, each.expires))
     servers = [each.server for each in reports if each._replace(server=first.server) == first]
@@ -654,7 +664,8 @@ def _throttling(evidence: Evidence) -> Finding | None:
 
 
 def _delay(evidence: Evidence) -> Finding | None:
-    if throttled := _throttling(evidence):  # it also lengthens the measured writes and waits
+    # Throttling also lengthens the measured writes and waits.
+    if throttled := _throttling(evidence):
         return throttled
     if behind := _disks_behind(evidence):
         return behind
@@ -831,7 +842,7 @@ def _missing(case: Case, evidence: Evidence, silent: Sequence[str], **facts: obj
         and evidence.processes is None
         and {*names} <= dict(evidence.site.servers).keys()
     ):
-        how += f" at {Names(evidence.addresses[name] for name in names)}"  # only that is known
+        how += f" at {Names(evidence.addresses[name] for name in names)}"  # they may run elsewhere
     found = case.found(
         evidence.site,
         names,
@@ -860,8 +871,9 @@ def _start(evidence: Evidence, silent: Sequence[str]) -> Finding | None:
 
 
 def _start_by_hand(evidence: Evidence, silent: Sequence[str], stopped: list[str]) -> Finding | None:
-    """The data directory of a silent server is not known, and a command without it starts the
-    server empty. So there is such a command only if the data of that server is not needed.
+    """Advise how to start or check silent servers outside `raftudp up` and Kubernetes. The data
+    directory of a silent server is not known, and a command without it starts the server empty. So
+    there is such a command only if the data of that server is not needed.
     """
     site = evidence.site
     names = stopped + [name for name in silent if evidence.runs(name) is None]
@@ -919,7 +931,7 @@ def _with_pods(found: Finding, evidence: Evidence) -> Finding:
         reports.append(advice.POD_LOG.found(command=logs))
     case = advice.POD_NOT_CREATED if pods[names[0]].found is None else advice.POD_EVENTS
     last, service = case.found(site, names), _service(evidence)
-    # These may have data, so no advice that gives it up may remain.
+    # Waiting pods may have data, so no advice that gives it up may remain.
     waiting = [name for name in evidence.silent if name in pods and pods[name].is_waiting]
     if not waiting and not _pods_explain(found, evidence):
         if found.cause not in (advice.WORKS.cause, advice.MEMBER_DOWN.cause) and not found.is_loss:
@@ -970,7 +982,9 @@ def _is_pod_new(evidence: Evidence, name: str) -> bool:
 
 
 def _service(evidence: Evidence) -> Finding:
-    """Whether the cluster serves."""
+    """The finding that says whether the cluster serves clients, and whether it tolerates
+    a failure.
+    """
     voters, leader = Voters(evidence), evidence.leader
     running = [*voters.answering, *(name for name in voters.silent if name in evidence.unreached)]
     working = [n for n in running if leader and (n == leader.name or _is_heard(evidence, n))]
@@ -1007,8 +1021,8 @@ def _init(evidence: Evidence, site: Site) -> Finding | None:
 
 
 def _failed_creation(evidence: Evidence, site: Site, marker: MarkerContent) -> Finding | None:
-    """The finding if all answer, and so many have restarted empty that this creation can't
-    finish.
+    """The finding if all members answer, but too many have restarted empty to finish the
+    creation.
     """
     members, answers, joined = marker.membership.members, evidence.answers, evidence.joined
     if any(member.name not in answers for member in members):

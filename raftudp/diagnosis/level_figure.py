@@ -20,7 +20,7 @@ def level_figure(level: int) -> dict[str, int]:
 
 
 def log_level(diagnosis: DiagnosisAnswer) -> int | None:
-    """The level of a replica's log. None if it is not told."""
+    """The feature level of a replica's log, or None if the replica does not report it."""
     return dict(diagnosis.figures).get(LOG_LEVEL)
 
 

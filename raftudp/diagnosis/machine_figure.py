@@ -12,12 +12,14 @@ _PREFIX: Final = "machine:"
 
 
 def machine_figure(machine: UseMachine | None) -> dict[str, int]:
-    """The name of the class, which is empty without a machine, and its version."""
+    """Return a figure whose name has the state machine's class, and whose value is its version.
+    Without a state machine, the class name is empty.
+    """
     name, version = (machine.name, machine.version) if machine else ("", 0)
     return {(_PREFIX + name).encode()[:STATUS_TEXT_BYTES_MAXIMUM].decode(errors="ignore"): version}
 
 
 def runs_other_machine(answer: DiagnosisAnswer, machine: UseMachine) -> bool:
-    """Whether a server reports that it does not run this one. Earlier versions report nothing."""
+    """Whether a server reports that it does not run `machine`. Earlier versions report nothing."""
     told = {name: value for name, value in answer.figures if name.startswith(_PREFIX)}
     return bool(told) and told != machine_figure(machine)

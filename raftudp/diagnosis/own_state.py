@@ -23,7 +23,7 @@ class WatchedMarker(Protocol):
 
 
 class OwnStateJudge:
-    """Knows since when a replica has run, and since when it has had no leader."""
+    """Judges a replica's own state. It tracks when the replica started, and last had a leader."""
 
     def __init__(
         self,
@@ -35,7 +35,9 @@ class OwnStateJudge:
         *,
         disk_write_us: Callable[[], int] = lambda: 0,
     ) -> None:
-        """`heard_us` returns the names of other servers, and when their latest message arrived."""
+        """Start tracking a replica. `heard_us` returns the names of other servers, and when their
+        latest message arrived.
+        """
         self._site, self._marker, self._clock, self._heard_us = site, marker, clock, heard_us
         self._unused_marker, self._disk_write_us = unused_marker, disk_write_us
         self._started_us = self._leader_seen_us = clock()

@@ -13,16 +13,20 @@ if TYPE_CHECKING:
 
 ROUND_TRIP: Final = "round_trip_us"
 ELECTION_TIMEOUT: Final = "election_timeout_us"
-"""These two are only told if the round trip is too long."""
+"""The figure for the election timeout. Like `ROUND_TRIP`, it is reported only if the round trip is
+too long.
+"""
 DATAGRAM_BYTES: Final = "datagram_bytes"
-"""The smallest of the sizes of datagrams to the other replicas."""
+"""The figure for the datagram size on the narrowest path to another replica."""
 LAG_BYTES: Final = "lag_bytes"
-"""What the slowest follower lacks. It is only told above `LAG_BYTES_MAXIMUM`."""
+"""The figure for the bytes that the slowest follower lacks, if above `LAG_BYTES_MAXIMUM`."""
 LAG_BYTES_MAXIMUM: Final = 8 * MIB
 LOSSES: Final = tuple(f"loss:{place}" for place in range(6))
-"""The losses of the first six followers, in thousandths."""
+"""The figures for the message loss to each of the first six followers, in thousandths."""
 LASTING_LOSS: Final = "lasting_loss_percent"
-"""Of a leader's worst path, while its log calls that lossy. `LOSSES` also rise during a stop."""
+"""The figure for the loss in percent on a leader's worst path, reported while the leader logs that
+path as lossy. `LOSSES` also rise during a stop.
+"""
 
 
 def lasting_loss_figure(percents: Collection[int]) -> dict[str, int]:
@@ -30,7 +34,7 @@ def lasting_loss_figure(percents: Collection[int]) -> dict[str, int]:
 
 
 def path_figures(status: ServerStatus) -> dict[str, int]:
-    """The figures of one replica."""
+    """Return a replica's figures for round trip, message loss and lag."""
     figures = {}
     if status.long_round_trip is not None:
         figures[ROUND_TRIP], figures[ELECTION_TIMEOUT] = status.long_round_trip
@@ -43,12 +47,12 @@ def path_figures(status: ServerStatus) -> dict[str, int]:
 
 
 def datagram_bytes(diagnosis: DiagnosisAnswer | None) -> int | None:
-    """The size of datagrams on the narrowest path to another replica. None if it is not told."""
+    """The size of datagrams on the narrowest path to another replica. None if not reported."""
     return dict(diagnosis.figures).get(DATAGRAM_BYTES) if diagnosis else None
 
 
 def follower_losses(diagnosis: DiagnosisAnswer | None, count: int) -> Sequence[float | None]:
-    """The loss of each of a leader's `count` followers, from 0 to 1. None where it is not told."""
+    """The loss of each of a leader's `count` followers, from 0 to 1. None where not reported."""
     figures = dict(diagnosis.figures) if diagnosis else {}
     told = [figures[name] / 1_000 if name in figures else None for name in LOSSES[:count]]
     return told + [None] * (count - len(told))

@@ -33,7 +33,9 @@ class Places(NamedTuple):
     programs: str | None = None
     """The directory of `raftudp`, if a new terminal does not find the program."""
     servers_option: str = ""
-    """A shell's --servers. Empty under `raftudp up`, whose cluster is found without it."""
+    """The value of a shell's --servers option. Empty under `raftudp up`, whose cluster is found
+    without it.
+    """
     is_found_up: bool = False
     """Whether a client has found a `raftudp up`, so that its user chose no address and no key."""
 

@@ -20,7 +20,7 @@ class ServerReport(NamedTuple):
     server: str
     """`host:port`: the address that was used."""
     name: str | None
-    """Its name, or None if it is not known."""
+    """The server's name, or None if it is not known."""
     answer: StatusAnswer | None
     error: str | None
 

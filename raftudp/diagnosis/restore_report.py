@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 
 _FILE: Final = "restore:"
-"""The name of the file follows. The value is the progress in percent."""
+"""Prefix of the figure whose name has the backup file, and whose value is the percentage done."""
 _FLAGS: Final = "restore"
 _INTERRUPTED: Final = 1
 _CLOSED: Final = 2
@@ -24,14 +24,14 @@ class RestoreReport(NamedTuple):
     percent: int
     """How much of the backup the replica has."""
     is_interrupted: bool
-    """Whether its command has ended, or is blocked."""
+    """Whether the `restore` command has ended, or is blocked."""
     is_closed: bool
     """Whether reads are refused too, because the cluster had no data before."""
     is_placeholder: bool = False
     """Whether the command has only created the cluster, so that its options are not known."""
 
     def figures(self) -> dict[str, int]:
-        """The form in which a replica reports it. Of a long name, only the end fits."""
+        """Encode the report as figures of a diagnosis. A long file name is cut to its end."""
         file = "".join(each if each.isprintable() else "?" for each in self.file)
         if len(file.encode()) > (room := STATUS_TEXT_BYTES_MAXIMUM - len(_FILE)):
             file = "..." + file.encode()[len("...") - room :].decode(errors="ignore")
@@ -48,7 +48,7 @@ class RestoreReport(NamedTuple):
 
 
 def restore_report(diagnosis: DiagnosisAnswer | None) -> RestoreReport | None:
-    """What a replica has reported. None if there is no restore."""
+    """Decode the restore report in a replica's diagnosis. Returns None if there is no restore."""
     figures = dict(diagnosis.figures) if diagnosis else {}
     name = next((name for name in figures if name.startswith(_FILE)), None)
     if name is None:

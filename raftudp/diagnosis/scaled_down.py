@@ -30,7 +30,7 @@ def with_missing_pods(evidence: Evidence, without_pod: Collection[str]) -> Evide
         for report in evidence.reports
         if (name := evidence.names[report.server]) not in left
     ]
-    # The pod's settings name those that have left, so commands must name the servers themselves.
+    # The pod's settings name servers that have left, so commands must name the servers themselves.
     is_listed = evidence.places.known_in_pod is not None and left
     places = evidence.places._replace(known_in_pod=()) if is_listed else evidence.places
     return replace(evidence, reports=reports, places=places, without_pod=missing, left=left)

@@ -16,7 +16,9 @@ _CLASS: Final = "class:"
 
 
 class StoppedMachine(NamedTuple):
-    """A replica applies nothing until this command is executed or skipped."""
+    """A state machine that ran out of memory for a command. A replica applies nothing until this
+    command is executed or skipped.
+    """
 
     name: str
     """The name of the class."""
@@ -24,7 +26,7 @@ class StoppedMachine(NamedTuple):
     """The log index of the command."""
 
     def figures(self) -> dict[str, int]:
-        """The form in which a replica reports it."""
+        """Encode the class name and the log index as figures of a diagnosis."""
         name = (_CLASS + self.name).encode()[:STATUS_TEXT_BYTES_MAXIMUM].decode(errors="ignore")
         return {_INDEX: self.stopped_at, name: 1}
 
@@ -38,7 +40,9 @@ class StoppedMachine(NamedTuple):
 
 
 def stopped_machine(diagnosis: DiagnosisAnswer) -> StoppedMachine | None:
-    """What a replica has reported; None if its state machine runs."""
+    """Decode the stopped state machine in a replica's diagnosis. Returns None if the
+    machine runs.
+    """
     figures = dict(diagnosis.figures)
     if _INDEX not in figures:
         return None

@@ -75,6 +75,6 @@ def unusable_cluster(answers: Collection[StatusAnswer]) -> Finding | None:
 
 def objection_to_new_epoch(answers: Collection[StatusAnswer]) -> Finding | None:
     """The finding if servers are too old for a new recovery epoch."""
-    # A recovery epoch begins at the floor, and these servers could not follow.
+    # A recovery epoch begins at the minimum feature level, and these servers could not follow.
     names = sorted(answer.name for answer in answers if is_too_old(answer.version))
     return advice.EPOCH_NEEDS_FLOOR.found(servers=names, previous=PREVIOUS) if names else None

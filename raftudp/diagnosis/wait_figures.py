@@ -10,12 +10,12 @@ DISK_WAIT: Final = "disk_wait_us"
 COMMIT_WAIT: Final = "commit_wait_us"
 """For how long a leader has had uncommitted entries, and has committed none."""
 WAIT_US_MINIMUM: Final = 1_000_000
-"""Shorter waits are not reported."""
+"""The shortest disk wait or commit wait that a replica reports."""
 FOLLOWERS_BEHIND: Final = "followers_behind"
 """The followers that answer, and have lacked a committed entry for `BEHIND_US`."""
 BEHIND_US: Final = 2_000_000
 FOLLOWERS_LOSSY: Final = "followers_lossy"
-"""The followers whose paths the leader's log calls lossy."""
+"""The figure for the followers whose network paths the leader has logged as lossy."""
 
 
 def followers_figure(

@@ -31,7 +31,7 @@ _SAME_NAMES: Final = {
         display editing_mode editor history history_search keyboard suggestions terminal
     """,
 }
-"""By the old and the new folder."""
+"""The modules that moved and kept their names, by their old and new package."""
 _PATHS: Final = {
     **{
         old + name: new + name

@@ -596,7 +596,9 @@ class Shell(cmd.Cmd):
         *,
         runner: Runner | None = None,
     ) -> None:
-        """`runner` is for raftudp's own programs, which have options such as `--json`."""
+        """Create a shell for a client. `runner` is for raftudp's own programs, which have options
+        such as `--json`.
+        """
         super().__init__(completekey or "", stdin, stdout)
         self.client = client
         if runner is None:
@@ -643,7 +645,7 @@ class Shell(cmd.Cmd):
         source = self._runner.line
         if not line.strip(" \t\r\n") or is_remark(line):
             return None, None, ""
-        # `precmd` may have changed the case. In a script, the word is a mistake.
+        # `precmd` may have changed the case. In a script, `EOF` is a mistake.
         is_end = line.upper() == "EOF" if source is END_OF_INPUT else line == "EOF"
         if is_end and not source.is_from_script:
             return "EOF", "", "EOF"
@@ -682,12 +684,14 @@ class Shell(cmd.Cmd):
         return [*words, *(topic for topic in self._topics() if topic.startswith(text))]
 
     def _topics(self) -> list[str]:
-        """What has a `help_*` method, and is no command."""
+        """The help topics: names that have a `help_*` method, and are not commands."""
         names = (one.removeprefix("help_") for one in self.get_names() if one.startswith("help_"))
         return [name for name in names if name not in self._tree.children]
 
     def _choices(self, line: str) -> list[str] | None:
-        """For the line editor, what `complete` does for `readline`. None: the grammar decides."""
+        """Return completions for the line editor, as `complete` does for `readline`. None means
+        that the grammar decides.
+        """
         from raftudp_shell.reading.line_completion import last_word
 
         if not self.completekey:

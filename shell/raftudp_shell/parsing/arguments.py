@@ -19,7 +19,7 @@ YES: Final = "--yes"
 LEADER: Final = "leader"
 """In place of the name of a server, this word means the current leader."""
 OPTIONS_END: Final = "--"
-"""The words after this one are arguments, also if they look like options."""
+"""The word that ends the options. Later words are arguments, even if they look like options."""
 _WRITE_OPTIONS_END: Final = f"write '{OPTIONS_END}' before it"
 
 
@@ -29,14 +29,14 @@ class WrongUsage(Exception):
     def __init__(
         self, message: str, words: tuple[str, ...] = (), values: tuple[str, ...] = ()
     ) -> None:
-        """`words` and `values`: the command and its arguments, if known."""
+        """Create the error. `words` and `values`: the command and its arguments, if known."""
         super().__init__(message)
         self.words = words
         self.values = values
         self.as_json = False
         """Whether the line has `--json`."""
         self.surplus = 0
-        """How many words too many follow a value."""
+        """The number of extra words after a value."""
 
 
 class ArgumentKind(Enum):
@@ -60,12 +60,12 @@ class Argument(NamedTuple):
     """One argument of a command."""
 
     name: str
-    """In capital letters, as help shows it."""
+    """The argument's name in capital letters, as help shows it."""
     kind: ArgumentKind
     help: str
     optional: bool = False
     repeated: bool = False
-    """Takes all remaining words."""
+    """Whether the argument takes all remaining words."""
 
     @property
     def usage(self) -> str:
@@ -78,22 +78,22 @@ class CommandOption(NamedTuple):
     """An option of a command. It can be anywhere after the command's words."""
 
     name: str
-    """With its hyphens: `--yes`."""
+    """The option's name with its hyphens, such as `--yes`."""
     help: str
     value: str | None = None
-    """The name of its value, in capital letters. None if it has no value."""
+    """The name of the option's value, in capital letters. None if it has no value."""
     replaces: str | None = None
     """The name of the argument that this option replaces."""
     is_in_usage: bool = True
-    """Whether the list of all commands shows it. The help of the command always shows it."""
+    """Whether the list of all commands shows the option. The command's own help always does."""
     is_repeated: bool = False
-    """Whether it can be given several times. The values are then joined by commas."""
+    """Whether the option can be given several times. The values are then joined by commas."""
     argument_name: str | None = None
     """What the command's only argument is called with this option."""
 
     @property
     def keyword(self) -> str:
-        """The parameter of the function that runs the command."""
+        """The option's keyword parameter in the function that runs the command."""
         return self.name.strip("-").replace("-", "_")
 
     @property
@@ -118,29 +118,34 @@ class ShellCommand(NamedTuple):
     help: str
     options: tuple[CommandOption, ...] = ()
     changes_state: bool = False
-    """Whether it changes something, so that its outcome is unknown if it is interrupted."""
-    starts_or_stops: bool = False
-    """Whether it starts or stops servers. While it waits, their silence is no reason to show."""
-    is_endless: bool = False
-    """Whether it runs until it is interrupted, unless it gets --count. That is no failure."""
-    has_low_priority: bool = False
-    """An abbreviation that also fits another command means the other one: `sta` is `status`, not
-    `start`.
+    """Whether the command changes something, so that its outcome is unknown if it is interrupted.
     """
+    starts_or_stops: bool = False
+    """Whether the command starts or stops servers. The progress line of such a command shows no
+    reason for the wait, because silent servers are expected.
+    """
+    is_endless: bool = False
+    """Whether the command runs until it is interrupted, unless it gets --count. The interruption is
+    not a failure.
+    """
+    has_low_priority: bool = False
+    """Whether an ambiguous abbreviation means the other command: `sta` is `status`, not `start`."""
     is_in_overview: bool = True
-    """Whether the overview has a line for it. Otherwise it is only named."""
+    """Whether the overview has a line for the command. Otherwise it is only named."""
     alias_of: tuple[str, ...] = ()
     """The words of the full command, if this is a shorter name for it."""
     other_names: tuple[str, ...] = ()
-    """For help: `get` for `submit read`, and `submit read` for `get`."""
+    """The command's other names, which help shows: `get` for `submit read`, and `submit read` for
+    `get`.
+    """
     is_added: bool = False
-    """Whether it has only a method, which reads the rest of the line itself."""
+    """Whether the command has only a `do_*` method, which parses the rest of the line itself."""
     example: str = ""
     """The example of a subcommand. In `help`, it replaces the one in the method's docstring."""
 
     @property
     def description(self) -> str:
-        """Its line of help, with its other names."""
+        """The command's line of help, with its other names."""
         return (
             f"{self.help}; also: {', '.join(self.other_names)}" if self.other_names else self.help
         )
@@ -358,7 +363,7 @@ def _child(root: Node, node: Node, letters: str, *, has_more_words: bool) -> Nod
 
 
 def _fitting(children: list[Node], *, has_more_words: bool) -> list[Node]:
-    """For `member` and `members`: the one that fits the rest of the line."""
+    """Choose between commands such as `member` and `members`, by whether more words follow."""
     words = sorted(child.path[-1] for child in children)
     if len(words) < 2 or not all(word.startswith(words[0]) for word in words):
         return children
@@ -371,7 +376,7 @@ def first_word(root: Node, line: str) -> tuple[str | None, str]:
     A line that asks for help, such as `stop ?`, is for the command `help`.
     """
     line = line.lstrip()
-    if line.startswith("!") and "shell" in root.children:  # as `cmd` has it
+    if line.startswith("!") and "shell" in root.children:  # `cmd` treats `!` the same way
         return "shell", line[1:].strip()
     if line.startswith("?"):
         return "help", line[1:].strip()
@@ -453,7 +458,9 @@ def _without_common_options(texts: Sequence[str]) -> tuple[set[str], list[str]]:
 
 
 def _call(root: Node, texts: Sequence[str], *, has_options: bool = False) -> CommandCall:
-    """The call at a position in the tree. `has_options`: there were common options too."""
+    """Build the call that the words name, and check its arguments. `has_options`: there were common
+    options too.
+    """
     position = locate(root, texts)
     command = position.node.command
     if command is None:

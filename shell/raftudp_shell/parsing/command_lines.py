@@ -10,8 +10,8 @@ from raftudp.limits import MIB
 from raftudp_shell.parsing.words import Words, open_quote
 
 CHARACTERS_MAXIMUM: Final = 16 * MIB
-"""A longer command has an unclosed quote. The largest value has a quarter of that with each byte as
-an escape sequence.
+"""Maximum length of a command. A longer command must have an unclosed quote: the largest value is
+much shorter, even with each byte as an escape sequence.
 """
 _REMARK: Final = "#"
 
@@ -21,7 +21,7 @@ class InputLine(NamedTuple):
 
     text: str
     place: str = ""
-    """For errors, such as `line 3`."""
+    """The position of the command as errors name it, such as `line 3`."""
     is_from_script: bool = False
     words: Words | None = None
     """The arguments of the program, which the user's own shell has split."""

@@ -126,9 +126,9 @@ FAULTS: Final = (
     _fault("heal", "connect servers again; without NAME, all", ends=True),
     _FORGET,
 )
-"""`help` names these in a line of their own."""
+"""The commands that cause or end failures. `help` names them in a line of their own."""
 _LOCAL: Final = (*FAULTS, _RECOVER, _INIT)
-"""Only in the shell of `raftudp up`."""
+"""The commands that exist only in the shell of `raftudp up`."""
 _READ = ShellCommand(
     ("submit", "read"),
     (_KEY,),
@@ -330,7 +330,7 @@ _MORE = (
         changes_state=True,
     ),
 )
-"""`help` only names these, and abbreviations mean the other commands first."""
+"""The commands that the overview of `help` only names. Abbreviations mean other commands first."""
 _EXIT = ShellCommand(("exit",), (), "leave the shell, like Ctrl-D")
 _CLEAR = ShellCommand(("clear",), (), "clear the screen, like Ctrl-L")
 _REST = (
@@ -439,7 +439,9 @@ _ALIASES: Final = {
 }
 """Names that users of other databases and shells expect. `help` shows the first one."""
 _SYNONYMS: Final = {"read": "get", "write": "put", "delete": "del", "list": "ls"}
-"""The words after `submit` work alone too, and the short names work after `submit`."""
+"""The short command for each word after `submit`. The words after `submit` work alone too, and the
+short names work after `submit`.
+"""
 
 _OF_PROGRAM: Final = """
     access backup benchmark completion disruption-budget etcd expect-backups http init inspect
@@ -453,7 +455,7 @@ _FOR_TERMINAL: Final = (
 
 
 def _names_of(command: ShellCommand) -> tuple[str, ...]:
-    """Its full name, and then its short ones."""
+    """Return a command's full name, followed by its aliases."""
     return " ".join(command.words), *(name for name, one in _ALIASES.items() if one is command)
 
 

@@ -9,7 +9,7 @@ from raftudp_shell.parsing.words import Word, split
 
 _OPERATOR = re.compile(r"[12&]?>>?|<|\|\|?|&&|&$|;$")
 _IN_A_WORD = re.compile(r">>?|\|\|?|&&|;")
-"""As in `ls|grep a` and `get a; get b`."""
+"""Matches an operator inside a word, as in `ls|grep a` and `get a; get b`."""
 
 
 def about_operator(root: Node, line: str, program: str) -> str | None:
@@ -25,7 +25,7 @@ def about_operator(root: Node, line: str, program: str) -> str | None:
     except WrongUsage:  # the fault is before the operator
         return None
     command = position.node.command
-    # Inside a value, such as `a|b` or `<p>`, it is more likely a part of the value.
+    # Inside a value, such as `a|b` or `<p>`, the operator is more likely a part of the value.
     is_inside = operator.start() and operator.end() < len(words[number].raw)
     if command is None or (takes_value(command) and is_inside):
         return None

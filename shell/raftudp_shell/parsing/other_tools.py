@@ -70,8 +70,9 @@ _OURS: Final = {
     "raftudp --version": "version",
     "raftudp access": "user, auth, acl",
 }
-"""Our commands, and theirs. One of theirs fits a line that begins with its first word, and has its
-other words anywhere. The first that fits counts. `{NAME}` is the line's argument, if it has one.
+"""Maps each of our commands to its equivalents in other tools. An equivalent matches a line that
+begins with its first word, and has its other words anywhere. The first match counts. `{NAME}`
+stands for the line's argument, if there is one.
 """
 
 

@@ -22,7 +22,7 @@ class QueueRequest(NamedTuple):
     """What the words after `queue` ask for."""
 
     prefix: bytes | None = None
-    """It ends with `/`. None stands for all queues."""
+    """The queue's prefix, which ends with `/`. None stands for all queues."""
     retries: bool = False
     jobs: tuple[str, ...] = ()
     """The other words: IDs, or `all`."""
@@ -85,6 +85,6 @@ def complete(words: Sequence[str], letters: str, keys: Callable[[str], Iterable[
 
 
 def _queue_or_folder(folder: str) -> str:
-    """The folders inside a queue are no queues."""
+    """Return the queue's prefix for a folder inside a queue, and any other folder unchanged."""
     found = QUEUE_KEY.match(bytes_of(folder))
     return text_of(found[1]) if found else folder

@@ -9,7 +9,7 @@ from typing import Final
 from raftudp_shell.parsing.words import quoted
 
 VALUE_CHARACTERS_SHOWN: Final = 300
-"""Longer values are shortened in tables. `get` and `--json` show all of them."""
+"""Number of characters of a value that tables show. `get` and `--json` show the whole value."""
 _ESCAPE_SEQUENCE: Final = rb"(?s)\\(?:x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|(.?))"
 _CHARACTERS: Final = {
     b"n": b"\n",
@@ -66,7 +66,7 @@ def typed_key(key: bytes) -> str:
 
 
 def typed_keys(*keys: bytes) -> str:
-    """Several keys in one command. `--escapes` applies to all of them."""
+    """Format several keys as the arguments of one command. `--escapes` applies to all of them."""
     texts = [*map(text_of, keys)]
     if all(visible(text) == text for text in texts):
         return " ".join(map(quoted, texts))
@@ -104,7 +104,7 @@ def visible_lines(text: str) -> str:
 
 
 def counted(number: int) -> str:
-    """A number of keys."""
+    """Format a number of keys, such as "1 key" or "no keys"."""
     return "1 key" if number == 1 else f"{number:,} keys" if number else "no keys"
 
 

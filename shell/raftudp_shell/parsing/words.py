@@ -13,12 +13,14 @@ from typing import Final, NamedTuple
 QUOTES: Final = ("'", '"')
 _SPACE = r"[ \t\r\n]*"
 _IN_QUOTES = r"""[^"\\]*(?:\\.[^"\\]*)*"""
-"""Without possessive quantifiers, which match wrongly before Python 3.11.5."""
+"""Matches the text between double quotes. It avoids possessive quantifiers, which match wrongly
+before Python 3.11.5.
+"""
 _PLAIN_WORD = r"(?:[^ \t\r\n\\]+|\\[ \t]?)*"
 _QUOTED_WORD = rf"""(?s)(?:[^ \t\r\n'"\\]+|\\[^\r\n]?|'[^']*'|"{_IN_QUOTES}")*"""
 _QUOTED = rf"""(?s)'([^']*)'|"({_IN_QUOTES})"|\\([ \t'"])|\\[^\r\n]?"""
 _REST: Final = {"'": "[^']*'", '"': f'(?s){_IN_QUOTES}"'}
-"""The end of a part in quotes."""
+"""For each kind of quote, the pattern for the rest of a quoted part, with the closing quote."""
 _ESCAPED = r'\\(["\\])'
 _ESCAPED_SPACE = r"\\([ \t])"
 _ESCAPED_SPACE_OR_QUOTE = r"\\([ \t'\"])"

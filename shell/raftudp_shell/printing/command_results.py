@@ -27,7 +27,7 @@ class ExitStatus(IntEnum):
 
     @classmethod
     def failed_if(cls, is_failure: bool) -> ExitStatus:
-        """FAILED or DONE."""
+        """Return FAILED if `is_failure` is true, and DONE otherwise."""
         return cls.FAILED if is_failure else cls.DONE
 
 
@@ -48,24 +48,26 @@ class CommandResult(NamedTuple):
 
     text: TextPart | list[TextPart] | None = None
     objects: Sequence[JsonObject] = ()
-    """Printed in place of the text with `--json`, one on each line."""
+    """The JSON objects that are printed in place of the text with `--json`, one on each line."""
     status: ExitStatus = ExitStatus.DONE
     error: str | None = None
-    """Printed on standard error in place of the text, also with `--json`."""
+    """An error message, printed on standard error in place of the text, also with `--json`."""
     reports: Sequence[ServerReport] = ()
     """What the servers answered. It shows whether another cluster has replaced this one."""
     ends_shell: bool = False
     hint: str | None = None
-    """Printed last, on standard error. Not with `--json`."""
+    """Advice that is printed last, on standard error. It is left out with `--json`."""
 
 
 class TableLayout(NamedTuple):
-    """Where a long result is printed."""
+    """The properties of the terminal or pipe to which a long result is printed."""
 
     width: int
-    """In columns."""
+    """The width of the output, in columns."""
     is_terminal: bool = True
-    """In a pipe there are no notes, and long cells are not wrapped, so that `grep` finds them."""
+    """Whether the output is a terminal. In a pipe there are no notes, and long cells are not
+    wrapped, so that `grep` finds them.
+    """
     head: Callable[[str], str] = str
     """Highlights a heading."""
 
@@ -97,7 +99,7 @@ class FailedCommand(NamedTuple):
 
     @property
     def outcome(self) -> str:
-        """The JSON field."""
+        """The value of the JSON field `outcome`."""
         return UNKNOWN if self.status is ExitStatus.UNKNOWN else NOT_DONE
 
     def argument(self, number: int) -> str | None:

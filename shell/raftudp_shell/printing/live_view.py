@@ -18,12 +18,14 @@ BOLD: Final = "1"
 RED: Final = "31"
 GREEN: Final = "32"
 COLOURS: Final = (RED, GREEN)
-"""Not used if the environment variable NO_COLOR is set."""
+"""The styles that are left out if the environment variable NO_COLOR is set."""
 NARROW_COLUMNS: Final = 72
-"""In a narrower terminal, some columns are left out."""
+"""Terminal width below which the table leaves out some columns."""
 SERVED: Final = frozenset({"reads_served", "writes_served"})
 SAME_TIME_S: Final = 2.0
-"""The time of an event is known less exactly each time that the server tells it."""
+"""Largest difference in seconds at which two reported times count as the same time of an event. The
+computed time varies a little with each report.
+"""
 EVENTS_KEPT: Final = 100
 _EVENTS: Final[Mapping[str, str]] = {
     Action.TIMEOUT: "{server} starts an election in term {term}",
@@ -43,7 +45,7 @@ _EVENTS: Final[Mapping[str, str]] = {
     Action.QUORUM_NOT_LOST: "the quorum is no longer lost",
     Action.ADOPT_EPOCH: "the cluster is recovered with the data of {server}",
 }
-"""Elections, failures and recoveries. Other events are not shown."""
+"""The text of each event about an election, a failure or a recovery. Other events are not shown."""
 
 
 class Line(NamedTuple):
@@ -51,24 +53,26 @@ class Line(NamedTuple):
 
     text: str
     style: str = ""
-    """The parameter of the escape sequence SGR."""
+    """The line's colour or weight, as a parameter of the ANSI escape sequence SGR."""
 
 
 class LiveView:
-    """Remembers what is needed for rates, and for events that no server tells."""
+    """Builds the screen of `status --live`. It keeps earlier answers, to compute rates and to
+    detect events that no server reports.
+    """
 
     def __init__(self) -> None:
         self._evidence = Evidence(())
         self._served: dict[str, tuple[int, float]] = {}
-        """By name: how many operations the server has executed, and when it told that."""
+        """Each server's number of executed operations and the time of that report, by name."""
         self._rates: dict[str, float] = {}
         self._states: dict[str, str | None] = {}
-        """By name: the latest state; None if the server did not answer."""
+        """The latest state of each server by name; None if the server did not answer."""
         self._events: dict[str, float] = {}
         """The time of each event, by its text."""
         self._follows: dict[tuple[str, int], dict[str, float]] = {}
-        """By leader and term: when other servers followed it, by the text of the event. Most follow
-        at the election, but a server that restarts does so later.
+        """The times at which servers began to follow a leader, by leader and term, and then by the
+        text of the event. Most follow at the election, but a server that restarts does so later.
         """
         self._now_s = 0.0
 
@@ -104,7 +108,7 @@ class LiveView:
             self._rates[name] = (served - before[0]) / (self._now_s - before[1])
 
     def _learn(self, name: str, events: Iterable[PastEvent]) -> None:
-        """Take the events that a server tells. Several servers may tell the same."""
+        """Record the events that a server reports. Several servers may report the same event."""
         for event in events:
             text = _EVENTS.get(event.action)
             if text is not None:
@@ -117,7 +121,7 @@ class LiveView:
                     self._note(text, ago_s)
 
     def _note(self, text: str, ago_s: float = 0.0) -> None:
-        """Add an event, or correct its time. Of a repeated event the latest time counts."""
+        """Add an event, or correct its time. A repeated event keeps its latest time."""
         time_s = self._now_s - ago_s
         before_s = self._events.get(text, time_s)
         if abs(time_s - before_s) < SAME_TIME_S:

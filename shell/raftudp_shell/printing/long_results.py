@@ -43,7 +43,9 @@ class KeyPages:
         server: str | None = None,
         is_one_moment: bool = True,
     ) -> None:
-        """Without `is_one_moment`, each page has the present keys, so the list needs no history."""
+        """Read the first page. Without `is_one_moment`, each page has the present keys, so the list
+        needs no history.
+        """
         self._client, self._prefix, self._server = client, prefix, server
         self._first = client.read_page(prefix, revision=revision, server=server)
         self._is_one_moment = is_one_moment
@@ -81,7 +83,7 @@ class KeyPages:
 
 
 def full_fields(item: Item | Change) -> JsonObject:
-    """A key with all that is known about it."""
+    """Return all JSON fields of a key."""
     return item_fields(item) | number_fields(item)
 
 

@@ -29,13 +29,15 @@ if TYPE_CHECKING:
     from raftudp_shell.printing.screen import Screen
 
 PIPE_WIDTH = 80
-"""Columns of tables are aligned for this width if there is no terminal. Longer cells stand out."""
+"""The width to which tables are aligned if there is no terminal. Longer cells overflow."""
 PROGRESS_DELAY_S = 1.0
 REASON_DELAY_S = 0.2
 
 
 def is_terminal(file: IO[str]) -> bool:
-    """Like `cmd` and `print`, this accepts an object that can only read or write."""
+    """Whether a file is a terminal. Like `cmd` and `print`, this accepts an object that can only
+    read or write.
+    """
     return hasattr(file, "isatty") and file.isatty()
 
 
@@ -82,10 +84,12 @@ class Output:
     def __init__(self, *, as_json: bool = False) -> None:
         self._as_json = as_json
         self._release_terminal: Callable[[], AbstractContextManager[None]] | None = None
-        """Only while there is a pager. It gives the terminal its usual settings in a block."""
+        """Restores the terminal's usual settings in a block. It is None while paging is off."""
         self._results = _Stream(sys.stdout)
         self.results_file: Callable[[], IO[str]] = lambda: self._results.file
-        """A program can replace the `stdout` of its shell at any time."""
+        """Returns the file for results. A program can replace the `stdout` of its shell at any
+        time.
+        """
         self._messages = _Stream(sys.stderr)
         self._waiting: _Spinner | None = None
         self._is_line_open = False

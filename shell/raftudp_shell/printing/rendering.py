@@ -16,11 +16,11 @@ from rich.text import Text
 from raftudp_shell.parsing.texts import visible
 
 OVERVIEW_WIDTH_MINIMUM = 60
-"""In a narrower terminal, tables of servers have fewer columns."""
+"""Terminal width below which tables of servers have fewer columns."""
 _UNLIMITED_WIDTH = 100_000
-"""In a pipe, nothing is wrapped, so that `grep` finds it."""
+"""The width of a console on a pipe. No line is wrapped there, so that `grep` finds it."""
 _TRAILING_SPACES = re.compile(r" (?: |\x1b\[[\d;]*m)*$", re.MULTILINE)
-"""With the changes of style among them."""
+"""Matches the spaces at the end of a line, and the escape sequences for styles among them."""
 _COMMAND = re.compile(
     r"^(kubectl \w+|(\S*/|'.*/)?raftudp'? [\w-]+) .*[^.:]$|"
     r"(?<![`'])(kubectl exec (-n \S+ )?-ti \S+ -- )?"

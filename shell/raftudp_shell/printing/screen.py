@@ -15,11 +15,13 @@ from raftudp_shell.printing.live_view import COLOURS, Line
 from raftudp_shell.printing.rendering import console
 
 _BEGIN: Final = "\x1b[?1049h\x1b[?25l"
-"""Use the alternate screen, so that the earlier contents come back, and hide the cursor."""
+"""The escape sequences that hide the cursor and switch to the alternate screen, so that the earlier
+contents come back afterwards.
+"""
 _END: Final = "\x1b[?25h\x1b[?1049l"
 _HOME, _END_OF_LINE, _END_OF_SCREEN = "\x1b[H", "\x1b[K", "\x1b[J"
 _KEY_BYTES: Final = 64
-"""More than one key sends, and than a user types at a time."""
+"""Bytes per read from the keyboard: more than a key sends, or a user types at a time."""
 
 
 class Screen:
@@ -27,7 +29,7 @@ class Screen:
 
     @property
     def size(self) -> tuple[int, int]:
-        """Columns and rows that can be used; of 80 and 24 if the terminal does not tell them.
+        """The usable columns and rows. A terminal that reports no size counts as 80 by 24.
 
         The last column stays empty. After a character there, the cursor has not moved on, and the
         rest of the line can't be erased without it.

@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 from raftudp_shell.parsing.arguments import OPTIONS_END
 
 CONNECTION_OPTIONS: Final = ("--servers", "--key-file", "--marker", "--timeout")
-"""They can be before or behind the command."""
+"""The options for reaching the cluster. They can come before or after the command."""
 _WITH_VALUE: Final = (*CONNECTION_OPTIONS, "--encoding", "-c")
 
 
@@ -14,7 +14,7 @@ class ProgramArguments(NamedTuple):
     """The options of the program, and the words of a command."""
 
     options: list[tuple[str, str | None]]
-    """Names and values."""
+    """The name and value of each option. The value is None if none was given."""
     words: list[str]
 
     @property

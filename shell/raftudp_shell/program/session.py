@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 def connect(connection: ConnectionSettings, timeout_s: float) -> Client:
     """A client of the cluster. Nothing is sent yet. Raises `RaftudpError` for wrong settings."""
     if is_found_up(connection):
-        return Client(timeout=timeout_s)  # it follows a restart
+        return Client(timeout=timeout_s)  # this client follows a restart of `raftudp up`
     servers, key_file, marker = connection
     return Client(servers, key_file=key_file, marker=marker, timeout=timeout_s)
 
@@ -52,7 +52,7 @@ def run_connected(
     encoding: str | None = None,
     program: Sequence[str] = (),
 ) -> ExitStatus:
-    """Run the shell with a client from `connect`, and close that."""
+    """Run the shell with a client from `connect`, and then close the client."""
     servers, key_file, marker = connection
     with ending_by_signals(), client:
         return run_shell(

@@ -13,9 +13,9 @@ from raftudp_shell.running.key_files.formats import FORMATS
 from raftudp_shell.running.value_files import paths_beginning
 
 NameLookup = Callable[[], Iterable[str]]
-"""The names of the servers, or the IDs of the leases."""
+"""A function that returns the names of the servers, or the IDs of the leases."""
 KeyLookup = Callable[[str], Iterable[str]]
-"""Some of the keys that begin with these letters. It returns quickly."""
+"""A function that quickly returns some of the keys that begin with the given letters."""
 
 
 def complete(
@@ -65,7 +65,7 @@ def next_words(
     match position.argument and position.argument.kind:
         case ArgumentKind.SERVER:
             found = [name for name in names() if name.startswith(letters)]
-            # Before the first letter, it would keep Tab from completing what the names share.
+            # Before the first letter, `leader` would keep Tab from completing what the names share.
             if letters and not found and LEADER.startswith(letters):
                 found = [LEADER]
         case ArgumentKind.PART:

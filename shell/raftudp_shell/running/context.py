@@ -42,7 +42,7 @@ class CommandContext(NamedTuple):
     servers: Servers
     lookups: Lookups
     processes: ProcessManager | None = None
-    """Only under `raftudp up`."""
+    """The manager of the replicas' processes under `raftudp up`; None elsewhere."""
     places: Places = NOWHERE
     say: Callable[[str], None] = _say_nothing
     """Prints a note before the result."""
@@ -65,7 +65,7 @@ class CommandContext(NamedTuple):
     words: tuple[str, ...] = ()
     """The name of the running command as the user chose it: `get` or `submit read`."""
     controls: Controls | None = None
-    """Only under `raftudp up`. The live page uses the same object."""
+    """The fault controls under `raftudp up`; None elsewhere. The live page uses the same object."""
 
     def with_client(self, client: Client) -> CommandContext:
         """The context for a program's own client. It knows nothing of an earlier cluster."""
@@ -97,7 +97,7 @@ class CommandContext(NamedTuple):
     release_terminal: ReleaseTerminal = nullcontext
 
     def to_copy(self, line: str) -> str:
-        """A line of the shell, for the place where the user typed the running command."""
+        """Convert a shell line to the form that works where the user typed the running command."""
         if not self.program:
             return line
         return shlex.join([*self.program, *(word.text for word in split(line).words)])

@@ -25,7 +25,9 @@ PAUSE_S = 0.1
 def evidence_of(
     context: CommandContext, reports: Sequence[ServerReport] | None = None, *, votes: bool = False
 ) -> Evidence:
-    """One round of questions. `reports`: the status, if it was asked already. See `gather`."""
+    """Query the servers once, and return the evidence. `reports`: the status, if it was asked
+    already. See `gather`.
+    """
     reports = context.servers.ask() if reports is None else reports
     processes = context.processes
     if processes is None:
@@ -80,7 +82,9 @@ def _with_marker(places: Places, reports: Sequence[ServerReport]) -> Places:
 
 
 def _is_marker_of(path: Path, reports: Sequence[ServerReport]) -> bool:
-    """Whether it has the cluster ID of the servers. If all are empty: whether it names them."""
+    """Whether a marker file has the servers' cluster ID or, if all are empty, names those
+    servers.
+    """
     try:
         content = FileMarker(path).read()
     except (RaftudpError, OSError):

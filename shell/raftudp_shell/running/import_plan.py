@@ -56,21 +56,23 @@ class ImportPlan:
     def __init__(self, client: Client, staged: StagedKeys) -> None:
         self._client, self._staged = client, staged
         self.keys = 0
-        """Those of the file that are not left out."""
+        """The number of keys in the file that are not left out."""
         self.left_out = 0
         self.added, self.changed = ChangeCount("add"), ChangeCount("change")
         self.expiring = SomeKeys()
-        """Those that lose a lease or a time to live."""
+        """The keys that lose a lease or a time to live."""
         self.locks = SomeKeys()
         """The locks that are written."""
         self.emptied = SomeKeys()
         self.added_bytes = self.freed_bytes = 0
-        """Of the keys that grow and of the others, as the leader counts them for its limit."""
+        """The bytes that the import adds and frees, as the leader counts them for its data limit.
+        """
 
     def compare(self, *, has_system: bool, dry_run: bool, yes: bool) -> None:
         """Count the changes. Unless this is a dry run, also note them in the staged keys."""
         for batch in self._batches(has_system=has_system):
-            # A key that changes is written anyway. Its time matters only to someone who decides.
+            # A key that changes is written anyway. Its time to live matters only to a user who has
+            # yet to confirm the import.
             asked = [
                 key
                 for key, value, _, item in batch

@@ -10,17 +10,17 @@ from raftudp_shell.printing.reserved_keys import is_protected
 from raftudp_shell.running.context import CommandContext
 
 HINT_TIMEOUT_S = 2.0
-"""A hint is left out if the cluster is slower."""
+"""Timeout of the request for a hint. The hint is left out if the cluster is slower."""
 
 
 def looks_like_folder(key: bytes) -> bool:
-    """Whether it is `app/` or `app/*`."""
+    """Whether a key ends like a folder or a pattern, as in `app/` and `app/*`."""
     return key.endswith((b"/", b"*"))
 
 
 def prefix_hint(context: CommandContext, absent: bytes, purpose: str, command: str) -> str | None:
-    """If the user typed `app`, `app/` or `app/*`, and keys begin with `app/`: the command for all
-    of them. `purpose`: what it does, such as "delete".
+    """Suggest the command for all keys below `app/`, if there are any and the user typed `app`,
+    `app/` or `app/*`. `purpose` is what the command does, such as "delete".
     """
     prefix = absent.rstrip(b"*") if looks_like_folder(absent) else absent + b"/"
     try:

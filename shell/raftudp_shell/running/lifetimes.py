@@ -20,13 +20,17 @@ from raftudp_shell.running.context import CommandContext
 
 _UNITS_S: Final = (("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1))
 MARGIN_NOTE: Final = "the cluster adds 20% to 'put --ttl', because clocks differ"
-"""Without it, 1h12m after `--ttl 1h` looks wrong. Leases and counters have no such margin."""
+"""The note that explains the margin of a time to live. Without it, 1h12m after `--ttl 1h` looks
+wrong. Leases and counters have no such margin.
+"""
 _STAYS: Final = (
     "The key had a lease or a time to live, and now never expires. To prevent that, use"
     " 'put --keep-lease --must-exist'."
 )
 EXPIRY_HINT_TIMEOUT_S: Final = 0.3
-"""The hint delays a write, so it is left out if the cluster is slower."""
+"""Timeout of the request in `expiry_hint`. The hint delays a write, so it is left out if the
+cluster is slower.
+"""
 
 
 def time_left_text(seconds: float) -> str:
@@ -49,16 +53,17 @@ def expiry_text(context: CommandContext, item: Item, left_s: float) -> str:
 
 
 def _is_counter(client: object, key: bytes) -> bool:
-    """Whether the key's time is from `increment`. No public method tells, so a stand-in can't."""
+    """Whether `increment` has set the key's time to live. No public method reports that, so the
+    result is False for a stand-in of the client.
+    """
     if not isinstance(client, ClientBase):
         return False
     return blocking(calls.run(client, calls.lifetime(key), LifetimeAnswer, None)).is_window
 
 
 def expiry_hint(context: CommandContext, *keys: bytes) -> str | None:
-    """The hint that a write ends a key's expiry. Call this before an ordinary write. If that ends a
-    key's lease or time to live, it returns a note for afterwards. Scripts don't pay for the
-    question.
+    """Return a note if a write will remove the lease or time to live of one of the keys. Call this
+    before an ordinary write, and show the note afterwards. Scripts skip the extra request.
     """
     if not context.is_terminal:
         return None
@@ -81,7 +86,9 @@ def typed_lease(text: str) -> int:
 
 @contextmanager
 def naming_lease(context: CommandContext, typed: str | None) -> Iterator[None]:
-    """If this lease does not exist, the error names it, and the command that lists the others."""
+    """In this block, `LeaseNotFound` names the typed lease, and the command that lists
+    all leases.
+    """
     try:
         yield
     except LeaseNotFound:

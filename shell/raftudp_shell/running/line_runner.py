@@ -34,15 +34,16 @@ from raftudp_shell.running.signals import Ended
 from raftudp_shell.running.value_files import ENCODING_ADVICE
 
 CommandFunction: TypeAlias = Callable[..., CommandResult]
-"""It gets the `CommandContext`, the arguments, and the given options as keywords. An option without
-a value has its name as value. It can raise `RaftudpError` and `WrongUsage`.
+"""The function that runs a command. It gets the `CommandContext`, the arguments, and the given
+options as keywords. An option without a value has its name as value. It can raise `RaftudpError`
+and `WrongUsage`.
 
 Its module may have two more functions. `failed_fields` returns the JSON fields after an error.
 `command_to_check` returns the command that shows the outcome of an interrupted change, or None if
 the call changes nothing. The default is `status`.
 """
 CommandCode: TypeAlias = CommandFunction | Mapping[str, CommandFunction]
-"""One function, or one for each second word."""
+"""The code of a command: one function, or a function for each subcommand."""
 
 
 class Runner:
@@ -52,13 +53,15 @@ class Runner:
         self.context = context
         self.output = output
         self.wanted_client: Callable[[], Client | None] = lambda: self.context.client
-        """A program can replace the `client` of its shell at any time."""
+        """Returns the shell's current client. A program can replace the `client` of its shell at
+        any time.
+        """
         self.status = ExitStatus.DONE
         """The highest exit status of the commands so far."""
         self.was_interrupted = False
         """Whether Ctrl-C interrupted the latest command."""
         self.is_ended = False
-        """Whether that was a signal which ends the program."""
+        """Whether the interruption was a signal which ends the program."""
         self.line = InputLine("")
         """The line that the shell's loop has read."""
         self._typed: dict[tuple[str | None, str | None], str] = {}
@@ -81,7 +84,9 @@ class Runner:
     def running(
         self, line: str, name: str | None, arguments: str | None, *, is_users: bool
     ) -> Iterator[None]:
-        """Around a `do_*` method: report what happens outside of `run`."""
+        """Wrap a `do_*` method, and report the errors and interruptions that occur outside of
+        `run`.
+        """
         self.was_interrupted = self.is_ended = self._has_begun = False
         # `?stop` is a spelling of `cmd`, which the grammar lacks.
         is_glued = line.strip() == f"?{arguments}" and bool(arguments)
@@ -94,7 +99,7 @@ class Runner:
             self._finish(FailedCommand(self._text_of(error), status), {})
         except (KeyboardInterrupt, Ended) as interruption:
             if self._has_begun and not is_users:
-                raise  # its result is known, and was being printed
+                raise  # the command's result is known, and was being printed
             self._note_interruption(interruption)
             if is_users:
                 failed = FailedCommand(f"'{name}' was interrupted", ExitStatus.UNKNOWN)

@@ -43,7 +43,9 @@ class Lookups:
         return self._in_time(lambda: self._segments(letters))
 
     def _segments(self, letters: str) -> list[str]:
-        """Each request skips the rest of a folder, so the size of a folder costs nothing."""
+        """List the keys that begin with `letters`, each up to its next `/`. Each request skips the
+        rest of a folder, so the size of a folder costs nothing.
+        """
         from raftudp_shell.printing.reserved_keys import is_hidden
 
         prefix, after = bytes_of(letters), None

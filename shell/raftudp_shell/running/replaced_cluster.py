@@ -61,7 +61,7 @@ def _reports(client: Client, result: CommandResult | FailedCommand) -> Iterable[
         return result.reports
     try:
         return () if result.status is ExitStatus.WRONG_USAGE else client.status()
-    except NotDone:  # the application key does not allow it
+    except NotDone:  # the application key does not allow `status`
         return ()
 
 

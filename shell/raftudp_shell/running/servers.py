@@ -26,7 +26,7 @@ _STOPPED, _OUTSIDE = "stopped", "no-member"
 NO_LEADER = "there is no leader now; 'why' shows the reason"
 POLL_INTERVAL_S = 0.05
 NO_REQUEST_ID = ""
-"""For a request that was accepted but has no visible effect yet."""
+"""The request ID in the error about a request that was accepted but has no visible effect yet."""
 
 
 def require_answers(reports: tuple[ServerReport, ...]) -> tuple[ServerReport, ...]:
@@ -57,7 +57,7 @@ def is_kubernetes(address: str) -> bool:
 
 
 def _members(reports: Iterable[ServerReport]) -> set[str]:
-    """The members by the latest leader. Empty if no leader answers."""
+    """The members according to the latest leader. Empty if no leader answers."""
     answers = [report.answer for report in reports if report.answer is not None]
     leaders = [answer for answer in answers if answer.role == "leader"]
     latest = max(leaders, key=lambda answer: answer.term, default=None)
@@ -111,8 +111,8 @@ class Servers:
         processes: ProcessManager | None = None,
         controls: Controls | None = None,
     ) -> None:
-        """`named` has the given addresses by name. `processes` knows which processes have ended,
-        and `controls` which are paused.
+        """Create the list of servers. `named` has the given addresses by name. `processes` knows
+        which processes have ended, and `controls` which are paused.
         """
         self._controls = controls
         self._client = client
@@ -140,7 +140,7 @@ class Servers:
 
     def _told(self, report: ServerReport, name: str, members: Collection[str]) -> ServerReport:
         """Add the server's name to the report, and the reason for its silence if the shell knows
-        it. `members` are those of today, if a leader named them.
+        it. `members` are the current members, if a leader named them.
         """
         if report.answer is None and self._is_stopped(name):
             return failure_report(report.server, name, self._why_stopped(name), _STOPPED)

@@ -17,7 +17,7 @@ from raftudp.common.stop_signals import StopSignals
 
 _SIGNALS = (signal.SIGTERM, signal.SIGHUP)
 _WAKE_SIGNAL = signal.SIGURG
-"""Nothing else sends it to these programs."""
+"""The signal that wakes the main thread. Nothing else sends it to these programs."""
 _WAKE_INTERVAL_S = 0.05
 
 
@@ -46,7 +46,7 @@ def ending_by_signals() -> Iterator[None]:
 
 @contextmanager
 def undisturbed() -> Iterator[None]:
-    """In this block, these signals and Ctrl-C have no effect. It must be short."""
+    """Ignore SIGTERM, SIGHUP and Ctrl-C in this block, which must be short."""
     before = {
         number: signal.signal(number, signal.SIG_IGN) for number in (*_SIGNALS, signal.SIGINT)
     }
@@ -59,7 +59,7 @@ def undisturbed() -> Iterator[None]:
 
 @contextmanager
 def postponed() -> Iterator[None]:
-    """These signals and Ctrl-C take effect at the end of this block. It must be short."""
+    """Postpone SIGTERM, SIGHUP and Ctrl-C until the end of this block, which must be short."""
     received: list[int] = []
     is_open = True
     before = {number: signal.getsignal(number) for number in (signal.SIGINT, *_SIGNALS)}

@@ -35,7 +35,9 @@ class StagedKeys:
 
     def __init__(self, database: sqlite3.Connection, prefix: bytes) -> None:
         self.prefix: Final = prefix
-        """`get` and assignments take a key of the file. All others have this before it."""
+        """The prefix that is put before each key of the file. `get` and assignments take keys
+        without the prefix, and the other methods return keys with it.
+        """
         self._database = database
         self._batch: dict[bytes, bytes] = {}
         """The latest keys, which are not in the database yet."""
@@ -87,7 +89,7 @@ class StagedKeys:
         return starmap(ConditionalChange, rows)
 
     def count(self, *, is_growing: bool | None) -> int:
-        """The number of these writes."""
+        """The number of writes that `changes` returns for the same argument."""
         query = "SELECT count(*) FROM changes WHERE coalesce((growth > 0) = ?, 1)"
         return int(self._database.execute(query, (is_growing,)).fetchone()[0])
 

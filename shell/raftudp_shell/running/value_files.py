@@ -22,7 +22,7 @@ _READ_BYTES = 2 * VALUE_BYTES_MAXIMUM + 4
 ReadInput: TypeAlias = Callable[[], BinaryIO]
 """Returns standard input."""
 ReleaseTerminal: TypeAlias = Callable[[], AbstractContextManager[None]]
-"""In its block, the terminal has the settings that it had before the prompt."""
+"""A context manager that gives the terminal the settings that it had before the prompt."""
 
 
 def input_once() -> ReadInput:

@@ -20,10 +20,10 @@ from raftudp_shell.parsing.texts import visible
 from raftudp_shell.reading.prompt.terminal import PromptTerminal
 
 CONTINUATION_PROMPT: Final = "    ...> "
-"""A quote is open."""
+"""The prompt for the further lines of a command, while a quote is open."""
 _NEXT_LINE: Final = f"\n{CONTINUATION_PROMPT}"
 _ECHO_MAXIMUM: Final = 65_536
-"""Of a paste with more characters, only the end is shown."""
+"""Maximum number of pasted characters that are echoed. A longer paste shows only its end."""
 _MENU_ROWS: Final = 12
 _ERASE_BELOW, _CLEAR = "\x1b[J", "\x1b[H\x1b[2J"
 _SAVE_CURSOR, _RESTORE_CURSOR = "\x1b7", "\x1b8"
@@ -54,7 +54,7 @@ class PromptDisplay:
         self._shown = ""
         """The prompt and the line, as they were printed."""
         self._cursor = 0
-        """An index in `_shown`."""
+        """The position of the cursor, as an index into `_shown`."""
         self._columns = 0
         """The width of the terminal when the prompt was printed."""
         self._is_decorated = False
@@ -187,7 +187,7 @@ class PromptDisplay:
         return (row + 1, 0) if column >= columns else (row, column)
 
     def _menu_rows(self, view: PromptView, height: int | None) -> Sequence[str]:
-        """One page of the menu. Without a height, all of it."""
+        """Return the rows of one page of the menu, or all rows if `height` is None."""
         if view.menu is None or (height is not None and height < 1):
             return []
         choices, selected = view.menu.completions, view.menu.complete_index

@@ -13,7 +13,7 @@ _INCLUDE_DEPTH_MAXIMUM: Final = 5
 
 
 def editing_mode() -> EditingMode:
-    """The mode by `~/.inputrc`, or else by `~/.editrc`. The default is Emacs."""
+    """Read the editing mode from `~/.inputrc`, or else from `~/.editrc`. The default is Emacs."""
     mode = "emacs"
     for line in _lines(os.environ.get("EDITRC") or "~/.editrc"):
         match line.removeprefix("python:").split():

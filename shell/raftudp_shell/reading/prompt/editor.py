@@ -45,9 +45,9 @@ from raftudp_shell.reading.prompt.terminal import PromptTerminal
 from raftudp_shell.running.signals import postponed
 
 HINT_DELAY_S: Final = 0.25
-"""The first hint of a line needs such a pause, so scripts that send single keys get none."""
+"""Pause in typing before a line's first hint, so that scripts that send single keys get no hint."""
 _LOOKUP_DELAY_S: Final = 0.15
-"""For this time after Tab, further keys wait for the completion. Later ones cancel it."""
+"""Time after Tab during which further keys wait for the completion. Later keys cancel it."""
 _LOOKUP_POLL_S: Final = 0.01
 
 
@@ -254,7 +254,7 @@ class LineEditor:
         self._buffer.cursor_position = len(self._buffer.text)
 
     def _change_word(self, event: KeyPressEvent) -> None:
-        """`cw` of vi. That of the library also deletes the space after the word."""
+        """Handle vi's `cw`. The version of prompt_toolkit also deletes the space after the word."""
         word = r"\w+|[^\w\s]+" if event.data == "w" else r"\S+"
         pattern = rf"\s+|(?:\s*(?:{word})){{1,{max(1, event.arg)}}}"
         if match := re.match(pattern, self._buffer.document.text_after_cursor):

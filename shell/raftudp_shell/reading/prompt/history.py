@@ -24,7 +24,9 @@ from raftudp.common.connection import state_directory
 VARIABLE: Final = "RAFTUDP_HISTORY_FILE"
 ENTRIES_MAXIMUM: Final = 1_000
 ENTRY_CHARACTERS_MAXIMUM: Final = 65_536
-"""A longer command is kept only in its session. In the file, it would slow down each start."""
+"""Maximum length of a command in the history file. A longer command is kept only in its session. In
+the file, it would slow down each start.
+"""
 LOCK_WAIT_S: Final = 0.5
 _LOCK_POLL_S: Final = 0.005
 _LIBEDIT_HEADER: Final = b"_HiStOrY_V2_\n"
@@ -35,7 +37,9 @@ class SharedHistory(History):
     """Saves each command when it is entered. The shell works also if that fails."""
 
     def __init__(self, warn: Callable[[str], None]) -> None:
-        """`warn` is called once if a file that the user chose can't be written."""
+        """Create the history. `warn` is called once if a file that the user chose can't
+        be written.
+        """
         super().__init__()
         self._warn = warn if VARIABLE in os.environ else None
 

@@ -15,7 +15,7 @@ from raftudp_shell.parsing.texts import visible
 
 
 class HistorySearch:
-    """Ctrl-R and Ctrl-S, and `/`, `?`, `n` and `N` of vi."""
+    """The search of the history with Ctrl-R and Ctrl-S, and with vi's `/`, `?`, `n` and `N`."""
 
     def __init__(self, buffer: Buffer) -> None:
         self.is_active = False

@@ -22,11 +22,11 @@ from prompt_toolkit.keys import Keys
 from raftudp_shell.running.signals import Ended
 
 _PASTE_LENGTH: Final = 1_000
-"""So much text at once is a paste, also if the terminal does not mark it."""
+"""Number of characters at once that count as a paste, even if the terminal does not mark it."""
 _PASTE_PAUSE_S: Final = 0.05
 """How long to wait for the next part of a paste."""
 _ESCAPE_PAUSE_S: Final = 0.3
-"""If nothing follows in this time, an escape character is the Escape key."""
+"""Time without further input after which an escape character counts as the Escape key."""
 _BLOCK_BYTES: Final = 65_536
 _PASTE_START: Final = "\x1b[200~"
 _TOKEN = re.compile(
@@ -52,7 +52,7 @@ class Keyboard:
         self._command_bytes = 0
 
     def begin_command(self) -> None:
-        """Called when a new prompt is shown."""
+        """Reset the count of bytes read for the command, when a new prompt is shown."""
         self._command_bytes = 0
 
     @property
@@ -106,7 +106,7 @@ class Keyboard:
         return bool(select.select([self._descriptor], [], [], timeout_s)[0])
 
     def _read(self) -> str:
-        """Read what has arrived. Of a short command, nothing is read beyond the line end: that may
+        """Read what has arrived. For a short command, nothing is read beyond the line end: that may
         be meant for a pager, or for the user's own shell after `exit`.
         """
         data = bytearray()

@@ -23,7 +23,7 @@ from raftudp_shell.running.lookups import Lookups
 WordChoices = Callable[[str], list[str] | None]
 """What the `complete_*` methods offer for a line. None if its command has none."""
 _HINTED_CHARACTERS_MAXIMUM: Final = 10_000
-"""A longer line is not parsed after each key."""
+"""Maximum length of a line that gets hints. A longer line is not parsed after each key."""
 
 
 class Suggestions:
@@ -37,7 +37,9 @@ class Suggestions:
         *,
         loses_keys: bool = False,
     ) -> None:
-        """`loses_keys`: the data of the cluster ends with this shell."""
+        """Create the suggestions for a tree of commands. `loses_keys`: the data of the cluster ends
+        with this shell.
+        """
         self._loses_keys = loses_keys
         self._root = root
         self.lookups = lookups

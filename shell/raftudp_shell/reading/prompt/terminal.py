@@ -29,7 +29,7 @@ class PromptTerminal:
     def __init__(self) -> None:
         self.descriptor = sys.stdin.fileno()
         self.is_dumb = os.environ.get("TERM", "").lower() in ("", "dumb", "unknown")
-        """Whether it knows no escape sequences."""
+        """Whether the terminal supports no escape sequences."""
         self._original = termios.tcgetattr(self.descriptor)
         self.has_echo = bool(self._original[tty.LFLAG] & termios.ECHO)
         """Whether typed text is shown. Emacs and some scripts turn that off."""

@@ -16,7 +16,7 @@ DIGEST_DIGITS_SHOWN = 16
 
 
 def run(context: CommandContext) -> CommandResult:
-    """`compare`."""
+    """Run `compare`, which fails unless all servers hold the same data."""
     comparison = context.client.compare()
     remedy = _remedy(context, comparison)
     fields = {**comparison._asdict(), "servers": [each._asdict() for each in comparison.servers]}
@@ -51,7 +51,9 @@ def _text(comparison: Comparison, remedy: str | None) -> str:
 
 
 def _remedy(context: CommandContext, comparison: Comparison) -> str | None:
-    """What to do. If the user's own state machine differs, new data would soon differ again."""
+    """Return the advice for servers whose data differs. If the user's own state machine differs,
+    new data would soon differ again.
+    """
     compared = [ServerReport(s.address, s.name, None, None) for s in comparison.servers if s.digest]
     diagnoses = context.client.ask_diagnosis([report.server for report in compared])
     found = differing_machines(Evidence(compared, diagnoses=diagnoses))

@@ -43,7 +43,7 @@ class Usage:
 
     @property
     def memory_bytes(self) -> int:
-        """What they count for the data limit."""
+        """The bytes that the keys count towards the data limit."""
         return self.size_bytes + KEY_MEMORY_BYTES * self.keys
 
     def fields(self) -> JsonObject:

@@ -7,5 +7,5 @@ from raftudp_shell.running.context import CommandContext
 
 
 def run(_context: CommandContext) -> CommandResult:
-    """`exit`."""
+    """Run `exit`, which ends the shell."""
     return CommandResult(ends_shell=True)

@@ -25,7 +25,9 @@ from raftudp_shell.running.value_files import STANDARD_INPUT, ReadInput
 
 _KEYS_STAY: Final = "An export has no leases and no times to live, so imported keys never expire."
 CHECKED_KEYS_MAXIMUM: Final = 100
-"""A list has no times to live, and each takes a request. So only the first keys are checked."""
+"""Maximum number of exported keys that are checked for a time to live. A listing has no times to
+live, so each check takes a request.
+"""
 
 
 class Streams(NamedTuple):

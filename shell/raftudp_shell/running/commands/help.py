@@ -26,7 +26,7 @@ from raftudp_shell.printing.rendering import labelled
 from raftudp_shell.running.context import CommandContext
 
 HELP_WIDTH_MINIMUM = 24
-"""If fewer columns than this remain beside a command, its description is printed below it."""
+"""Minimum width of a description beside its command. With less room, it is printed below."""
 _OVERVIEW_WIDTH = 80
 _GAP = 2
 _ENTER = "<Enter>"
@@ -72,7 +72,7 @@ def _overview(root: Node, width: int) -> CommandResult:
 
 
 def _overview_row(command: ShellCommand) -> tuple[str, str]:
-    """`get, submit read KEY`: the short name of the manual beside the full one."""
+    """Return a command's row in the overview, with its short name first: `get, submit read KEY`."""
     if len(command.words) == 1 or not command.other_names:
         return command.usage, command.description
     short, *others = command.other_names
@@ -125,7 +125,9 @@ def _is_enough(position: LinePosition) -> bool:
 
 
 def _result(width: int, rows: Sequence[tuple[str, str]], notes: Sequence[str]) -> CommandResult:
-    """Two columns. If they don't fit, the description is below the command."""
+    """Lay out the rows of help in two columns. If they don't fit, the description is below the
+    command.
+    """
     parts: list[TextPart] = []
     if max(cell_len(usage) for usage, _ in rows) + _GAP + HELP_WIDTH_MINIMUM <= width:
         parts.append(labelled(rows))

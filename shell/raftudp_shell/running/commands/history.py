@@ -33,20 +33,26 @@ if TYPE_CHECKING:
     from raftudp.client.blocking_client import Client
 
 MARGIN_REVISIONS = 64
-"""A busy cluster drops more changes between two attempts. So each one begins later."""
+"""Number of revisions by which a repeated read of the history begins later. The margin grows with
+each attempt, because a busy cluster drops more changes between two attempts.
+"""
 
 
 class KeyHistory(NamedTuple):
     """What is known about one key."""
 
     changes: Sequence[Change | Item]
-    """Oldest first. The present value is the last one, however old it is."""
+    """The known changes of the key, oldest first. The present value is the last one, however old it
+    is.
+    """
     begins_after: int
-    """Other changes up to this revision are not known."""
+    """The revision after which the history is complete. Earlier changes may be missing."""
 
     @property
     def reach(self) -> str:
-        """How far back it reaches, if changes may be missing."""
+        """A sentence that says how far back the history reaches, for when changes may be
+        missing.
+        """
         return (
             f"The history reaches back to revision {self.begins_after + 1}: replicas keep only the"
             " latest changes."

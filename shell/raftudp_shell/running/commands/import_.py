@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from raftudp_shell.running.staged_keys import StagedKeys
 
 FIGURES_AGE_S: Final = 1.0
-"""After this time, a replica has updated the figures that it tells."""
+"""Time within which a replica updates the figures that it reports."""
 _COUNTS: Final = ("added", "changed", "unchanged")
 
 

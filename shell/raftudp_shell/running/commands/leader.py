@@ -27,7 +27,7 @@ TRANSFER_TIMEOUT_S = 15.0
 
 
 def run(context: CommandContext) -> CommandResult:
-    """`leader`."""
+    """Run `leader`, which shows the current leader."""
     leader = leader_of(require_answers(context.servers.ask()))
     if leader is None:
         raise NotDone(NO_LEADER)

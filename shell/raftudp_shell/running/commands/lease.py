@@ -36,7 +36,9 @@ from raftudp_shell.running.lifetimes import naming_lease, time_left_text, typed_
 
 PARENT_CHECK_S: Final = 1.0
 LAST_ATTEMPT_S: Final = 1.0
-"""After its confirmed time a lease may still exist, because a change of leader adds time."""
+"""Timeout of the last attempt to renew a lease that seems lost. After its confirmed time a lease
+may still exist, because a change of leader adds time.
+"""
 
 
 def run(context: CommandContext) -> CommandResult:
@@ -62,7 +64,9 @@ def grant(context: CommandContext, duration: str, *, raw: str = "") -> CommandRe
 
 
 def run_program(context: CommandContext, *command: str, ttl: str | None = None) -> CommandResult:
-    """`lease run` inside the shell. The real one is in raftudp/cli/lease_run.py."""
+    """Refuse `lease run` inside the shell. The command is implemented in
+    raftudp/cli/lease_run.py.
+    """
     words = shlex.join([*(("--ttl", ttl) if ttl else ()), "--", *command])
     raise WrongUsage(
         "this shell can't run programs. In a terminal or a script, run:\n"
@@ -92,7 +96,7 @@ def keep_alive(context: CommandContext, lease: str) -> CommandResult:
                 _warn_of_ended_parent(kept.id)
             if not is_lost:
                 continue
-            if boot_us() < confirmed_until_us(kept):  # it was revoked
+            if boot_us() < confirmed_until_us(kept):  # the lease was revoked
                 kept.check()
             block.close()
             try:

@@ -22,7 +22,7 @@ _COUNTERS_CHANGE = (
 
 
 def run(context: CommandContext) -> CommandResult:
-    """`level`."""
+    """Run `level`, which shows the feature level of the cluster."""
     found = _read(context)
     if found.level is None:
         lines = ["The feature level is not known: no server has reported it."]

@@ -36,7 +36,7 @@ class _HeldLock(NamedTuple):
     name: bytes
     holder: Holder
     left_s: float | None
-    """Until it ends, if nobody renews it. None if that is not known."""
+    """Seconds until the lock ends if nobody renews it, or None if that is not known."""
 
     @property
     def fields(self) -> JsonObject:
@@ -51,7 +51,7 @@ class _HeldLock(NamedTuple):
 
 
 def run(context: CommandContext) -> CommandResult:
-    """`locks`."""
+    """Run `locks`, which lists the locks and their holders."""
     holders = (
         (item.key, holder)
         for item in KeyPages(context.client, LOCK_PREFIX, is_one_moment=False)

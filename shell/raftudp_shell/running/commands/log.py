@@ -22,7 +22,7 @@ from raftudp_shell.running.servers import leader_of, named_error, require_answer
 
 ENTRIES_SHOWN: Final = 12
 EARLIER_PAGES: Final = 270
-"""Limits the search for the writes before ticks. So many requests cover the ticks of a day."""
+"""Maximum number of requests in the search for the writes before ticks. It covers a day's ticks."""
 TICK: Final = "tick"
 TICK_NOTE: Final = (
     "A tick records that time has passed, while a key or lease has a long time to live."
@@ -59,7 +59,8 @@ def run(
     if status is None:
         raise NotDone(named_error(reports[0]))
     ends = [report.answer.last_log_index for report in reports if report.answer is not None]
-    # Other logs may go on, as in figure 7. If they are far ahead, the log of this server counts.
+    # Other logs may go on, as in figure 7 of the Raft paper. If they are far ahead, the log of this
+    # server counts.
     last_index = min(max(ends), status.last_log_index + wanted // 2)
     servers = [report.server for report in reports if report.answer is not None]
     answers = context.client.ask_history(
@@ -140,7 +141,9 @@ def _rows(known: Sequence[HistoryAnswer], first_index: int) -> Iterator[_Row]:
 def _text(
     logs: Sequence[tuple[str, HistoryAnswer]], rows: Sequence[_Row], errors: Sequence[str]
 ) -> RenderableType:
-    """Like figure 7 of the Raft paper, with a column for each server: its terms."""
+    """Return the table of the logs, with a column of terms for each server, like figure 7 of the
+    Raft paper.
+    """
     names, known = zip(*logs, strict=True)
     table = new_table()
     table.add_column("INDEX", justify="right", no_wrap=True)

@@ -40,9 +40,9 @@ VACANT = "not running"
 LEARNER = "learner"
 NO_ANSWER = "no answer"
 GONE = "lost its data"
-"""Another instance has this name now. It has its own row."""
+"""The state of a member whose name another instance has now. That instance has its own row."""
 RUNS_TWICE = "runs twice"
-"""Two processes have this name. The leader communicates with the member."""
+"""The state of a member whose name two processes use. The leader communicates with the member."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,14 +51,15 @@ class MemberEntry:
 
     name: str
     instance_id: bytes | None
-    """None if it is not known, or if the member's new instance does not vote yet."""
+    """The instance ID. None if it is not known, or if the member's new instance does not vote yet.
+    """
     voter: bool
     address: str | None
     state: str
 
 
 def run(context: CommandContext) -> CommandResult:
-    """`members`."""
+    """Run `members`, which lists the members and learners."""
     reports = require_answers(context.servers.ask())
     answers = {report.answer.name: report.answer for report in reports if report.answer is not None}
     best = _best_informed(reports)
@@ -141,12 +142,14 @@ def remove(context: CommandContext, name: str, *, yes: str = "") -> CommandResul
 
 
 def _timeout(context: CommandContext) -> dict[str, float]:
-    """A shorter timeout would end before the leader refuses, and leave the outcome unknown."""
+    """Return the shell's timeout as a keyword argument, if it exceeds `MEMBER_TIMEOUT_S`. A shorter
+    timeout would end before the leader refuses, and leave the outcome unknown.
+    """
     return {"timeout": context.timeout_s} if context.timeout_s > MEMBER_TIMEOUT_S else {}
 
 
 def _tolerated(voters: int) -> str:
-    """How many of these members can fail."""
+    """A sentence that says how many members are left, and how many failures they tolerate."""
     failures = tolerated_failures(voters)
     counted = "1 failure" if failures == 1 else f"{failures or 'no'} failures"
     left = "member is left, which tolerates" if voters == 1 else "members are left, which tolerate"
@@ -205,7 +208,9 @@ def _starting(context: CommandContext, best: StatusAnswer, name: str) -> Command
 
 
 def _text(members: Sequence[MemberEntry], width: int) -> Table:
-    """All columns that fit: an address or an instance ID that is folded can't be copied."""
+    """Return the table of members, with only the columns that fit: an address or an instance ID
+    that is folded can't be copied.
+    """
     rows: list[tuple[str, ...]] = [("NAME", "INSTANCE", "VOTER", "ADDRESS", "STATE")]
     rows += [
         (

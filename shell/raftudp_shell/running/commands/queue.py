@@ -76,7 +76,9 @@ def _jobs(number: int) -> str:
 
 
 def _unused_hint(context: CommandContext, prefix: bytes) -> str | None:
-    """The store does not know an empty queue, so a wrong prefix is no error."""
+    """Return a hint if no key begins with the queue's prefix. The store does not know an empty
+    queue, so a wrong prefix is no error.
+    """
     if context.client.list_names(prefix, limit=1):
         return None
     return (
@@ -208,7 +210,7 @@ def _retry(
     except ClientError as error:
         if len(keys) == 1:
             raise
-        # Other retries were under way at the same time, so there may be more than these.
+        # Other retries were under way at the same time, so more than `retried` may be done.
         raise _incomplete(context, request, retried, len(keys), str(error)) from error
     if kept:
         problem = (

@@ -28,7 +28,7 @@ from raftudp_shell.running.findings import evidence_of, stopped_servers, urgent_
 
 _QUESTION = "type the cluster ID to continue: "
 _INIT: Final = ("cluster_id", "epoch", "is_new")
-"""As `raftudp init --json`."""
+"""The JSON fields of `init`, the same as those of `raftudp init --json`."""
 
 
 def forget(context: CommandContext, *letters: str, yes: str = "") -> CommandResult:

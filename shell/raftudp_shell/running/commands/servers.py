@@ -11,7 +11,7 @@ from raftudp_shell.running.context import CommandContext
 
 
 def run(context: CommandContext) -> CommandResult:
-    """`servers`."""
+    """Run `servers`, which lists the known servers and whether they answer."""
     answering = {report.name for report in context.servers.ask() if report.answer is not None}
     table, objects = new_table("NAME", "ADDRESS", "ANSWERS"), []
     for name, address in context.servers.known().items():

@@ -91,7 +91,7 @@ def failed_fields(failed: FailedCommand) -> JsonObject:
 
 
 def _data_use(use: DataUse) -> str:
-    """One line, and what to do if little room is left."""
+    """Return a line about the size of the data, with advice if little room is left."""
     return f"{use.text}\n{advice.NEARLY_FULL.problem}" if use.is_nearly_full else use.text
 
 
@@ -158,8 +158,8 @@ def _overview(evidence: Evidence, found: Finding, width: int) -> RenderableType:
 
 
 def _commit_and_applied(answer: StatusAnswer) -> tuple[str, str]:
-    """Both indexes. A server that read its log from disk does not know them before it has heard
-    from a leader.
+    """The commit index and the applied index as text. A server that read its log from disk does not
+    know them before it has heard from a leader.
     """
     if answer.commit_index == 0 and answer.last_log_index > 0:
         return "-", "-"

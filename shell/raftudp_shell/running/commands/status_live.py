@@ -13,7 +13,7 @@ from raftudp_shell.running.context import CommandContext
 
 INTERVAL_S: Final = 1.0
 _QUIT: Final = {"q", "Q", "\x04"}
-"""The last one is Ctrl-D."""
+"""The keys that end the live view. The last one is Ctrl-D."""
 NO_TERMINAL: Final = (
     "--live needs a terminal for input and output, and no --json. With kubectl, use 'exec -ti'. For"
     " a single overview:\nstatus"

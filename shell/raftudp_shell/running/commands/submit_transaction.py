@@ -35,7 +35,7 @@ class TransactionParts(NamedTuple):
 
     @property
     def changes(self) -> int:
-        """How many keys it changes."""
+        """How many keys the transaction changes."""
         return len(self.put) + len(self.delete)
 
 
@@ -52,7 +52,9 @@ def run(context: CommandContext, *texts: str) -> CommandResult:
 
 
 def command_to_check(call: CommandCall) -> str:
-    """Reads a key that shows whether the transaction was executed: one that it changes, if any."""
+    """Return a command that shows whether the transaction was executed. It reads a changed key, if
+    there is one.
+    """
     parts = parse(call.values)
     return read_command(next(chain(parts.put, parts.delete, parts.expect)))
 

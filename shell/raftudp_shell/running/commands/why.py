@@ -26,7 +26,7 @@ NOT_CHECKED: Final = (
     " run `raftudp why` {}."
 )
 STATUS_TIMEOUT_S: Final = 0.5
-"""A waiting command shows its reason after a second."""
+"""Timeout of the status request that explains a wait. The reason is shown after a second."""
 
 
 def run(context: CommandContext, *, check: str = "") -> CommandResult:
@@ -55,7 +55,9 @@ def run(context: CommandContext, *, check: str = "") -> CommandResult:
 
 
 def _for_application(context: CommandContext) -> CommandResult:
-    """What this client can see. It fails, so that no script takes it for a check of the cluster."""
+    """Run `why` with the application key, and show what this client can see. The command fails, so
+    that no script takes it for a check of the cluster.
+    """
     from raftudp.client.own_view import view_of
 
     view = run_blocking(view_of, context.client)

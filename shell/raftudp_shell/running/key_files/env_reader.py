@@ -22,8 +22,8 @@ _EXPORT: Final = r"(?:(?:export|declare[ \t]+-x)[ \t]+)?"
 _LINE_END: Final = r"[ \t]*(?:#[^\n]*)?(?=\n|\Z)"
 
 _NEXT_ENTRY = re.compile(r"^\ufeff*(?!\ufeff)[^\S\n]*(?=[^\s#;])", re.MULTILINE)
-"""Files that were joined with `cat` can each begin with a byte-order mark. systemd has comments
-that begin with `;`.
+"""Finds the next line that is neither empty nor a comment. Files that were joined with `cat` can
+each begin with a byte-order mark. systemd has comments that begin with `;`.
 """
 _NAME = re.compile(rf"""{_EXPORT}({_SINGLE}|{_DOUBLE}|[^\s='"#]+)[ \t]*=""", re.DOTALL)
 _NAME_ALONE = re.compile(rf"{_EXPORT}([A-Za-z_][A-Za-z0-9_]*){_LINE_END}")
@@ -37,14 +37,14 @@ def _whole_value(pattern: str) -> re.Pattern[str]:
 
 
 _SIMPLE_VALUE = re.compile(r"""[^\n'"`\\#$]*(?=\n)""")
-"""It has no character with a special meaning in any dialect."""
+"""Matches a value that has no character with a special meaning in any dialect."""
 _IN_SINGLE_QUOTES = _whole_value(_SINGLE)
 _IN_DOUBLE_QUOTES = _whole_value(_DOUBLE)
 _IN_BACKTICKS = _whole_value(r"`[^`]*`")
 _WITH_ESCAPED_QUOTE = _whole_value(r"'[^'\\]*(?:\\.[^'\\]*)*'")
-"""`'it\\'s'`, as python-dotenv and Compose write it."""
+"""Matches `'it\\'s'`, as python-dotenv and Compose write it."""
 _WITH_JOINED_QUOTE = _whole_value(rf"""{_SINGLE}(?:(?:\\'|"'")+{_SINGLE})*(?:\\'|"'")*""")
-"""`'it'\\''s'` and `'it'"'"'s'`, as shells write it."""
+"""Matches `'it'\\''s'` and `'it'"'"'s'`, as shells write it."""
 _JOINED_PART = re.compile(r"""'([^']*)'|\\'|"'\"""")
 _ESCAPE = re.compile(
     r"""\\(["\\$`])|(\\\n)|\\(?:[nrt']|x[\da-fA-F]{2}|u[\da-fA-F]{4}|U[\da-fA-F]{8})"""

@@ -17,7 +17,8 @@ _PLAIN = re.compile(r"[\w./:@%+,-]+", re.ASCII)
 _SPECIAL = re.compile(r'["\\$`]')
 """Characters that need a backslash in double quotes."""
 _NOT_TEXT = re.compile("[\0\r\udc80-\udcff]")
-"""No variable can hold NUL, readers change CR to LF, and the others are bytes that are not UTF-8.
+"""Matches characters that can only be written as escape sequences. No variable can hold NUL,
+readers change CR to LF, and the others are bytes that are not UTF-8.
 """
 
 _NO_NAME: Final = (
@@ -35,8 +36,9 @@ _ESCAPED_CHARACTERS: Final = (
 _DOUBLE_BACKSLASH: Final = "python-dotenv reads \\\\ in the value as one backslash."
 _VARIABLE: Final = "python-dotenv replaces ${...} in the value, unless you give interpolate=False."
 _AFTER_BACKSLASH: Final = '# The value above ends in "\\".\n'
-"""Node's dotenv takes the end of `"a\\\\"` for an escaped quote, and would read the next keys as a
-part of this value. A quote in the middle of a line stops that.
+"""The comment line that is written after a value that ends in a backslash. Node's dotenv takes the
+end of `"a\\\\"` for an escaped quote, and would read the next keys as a part of this value. A quote
+in the middle of a line stops that.
 """
 
 
@@ -73,5 +75,5 @@ def _written(text: str) -> tuple[str, str]:
 
 
 def _escaped(text: str) -> str:
-    """In double quotes, with the escape sequences of `--escapes`."""
+    """Return the text in double quotes, with the escape sequences of `--escapes`."""
     return '"' + visible(_SPECIAL.sub(r"\\\g<0>", text)) + '"'

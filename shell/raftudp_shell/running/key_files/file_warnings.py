@@ -8,12 +8,14 @@ from typing import Final
 from raftudp_shell.parsing.texts import visible
 
 EXAMPLES: Final = 3
-"""How many places one warning names."""
+"""Maximum number of keys or fields that one warning names."""
 NAME_CHARACTERS_SHOWN: Final = 60
 
 
 class FileWarnings:
-    """One line for each reason, with its first places."""
+    """Collects warnings as one line for each reason, with the first keys or fields that
+    it affects.
+    """
 
     def __init__(self) -> None:
         self._counts: Counter[str] = Counter()

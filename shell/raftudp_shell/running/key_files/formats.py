@@ -41,7 +41,8 @@ class KeyFile(NamedTuple):
 
     warnings: list[str]
     lacks_values: bool
-    """Whether it may be the output of `etcdctl get --keys-only`. All values are empty then."""
+    """Whether the file may be the output of `etcdctl get --keys-only`. All values are empty then.
+    """
 
 
 def check_format(name: str | None) -> None:

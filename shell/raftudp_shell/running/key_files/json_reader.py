@@ -33,10 +33,12 @@ _KNOWN_FIELDS: Final = frozenset(
 """The fields of an outer object that can have a meaning."""
 _ENTRY_FIELDS: Final = ("key", "value")
 _ETCD_ENTRY = re.compile(r'\{\s*"(?:key|create_revision)"[^{}\[]*\}')
-"""A usual entry. Unlike a whole answer of etcd, it has no list and can be read at once."""
+"""Matches a usual entry of etcd. Unlike a whole answer of etcd, it has no list and can be read at
+once.
+"""
 _ENTRY_START = re.compile(r'\{\s*"(?:key|value)"')
 _FORMAT_FIELD = re.compile(r'"(?:[kK]ey|header)"')
-"""Each format except json has one of these fields."""
+"""Matches a field name that shows the format. Each format except json has one of these fields."""
 _MEMBERS_READ_AHEAD: Final = 1_000
 _INCOMPLETE: Final = (
     'etcd left out keys when it wrote this file ("more": true). To get all keys, run'
@@ -60,7 +62,7 @@ def read_json(
     """
     count, has_values = 0, False
     fields: dict[str, None] = {}
-    """Those of all entries of the format jsonl."""
+    """The field names of all jsonl entries that have more fields than key and value."""
     try:
         is_guessed, name = name is None, name or _format_of(window.text)
         entries = _entries(name, window, warnings, is_guessed=is_guessed)

@@ -14,9 +14,13 @@ _SPACE = re.compile(r"[ \t\n]*")
 _BETWEEN_DOCUMENTS = re.compile(r"[\s\ufeff]*")  # joined files can each have a byte-order mark
 _COMMA = re.compile(r'[ \t\n]*,[ \t\n]*(?=["{])')
 _PLAIN_NAME = re.compile(r'"([^"\\\x00-\x1f]*)": ?(?=\S)')
-"""This and `_COMMA` pass the usual text between two values in one step."""
+"""Matches a field name without escapes, and its colon. With `_COMMA`, it skips the usual text
+between two values quickly.
+"""
 _TOKEN_CHARACTERS: Final = len(r"\ud83d\ude00")
-"""The decoder reports a token that was cut off at its beginning. This is the longest one."""
+"""Length of the longest JSON token that may be cut off at the end of the window. The decoder
+reports such an error at the beginning of the token.
+"""
 
 
 class Number(str):

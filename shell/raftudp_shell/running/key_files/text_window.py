@@ -21,9 +21,10 @@ class TextWindow:
         self._line, self._counted = 1, 0
         """The number of the line at the position `_counted`."""
         self._dropped_columns = 0
-        """The characters of the first line of `text` that are before it."""
+        """The number of characters of the first line that were dropped before the start of `text`.
+        """
         self._filled_until = 0
-        """`is_filled` holds for the positions before this one."""
+        """The first position for which `is_filled` is false."""
         self.fill()
 
     @classmethod
@@ -46,7 +47,7 @@ class TextWindow:
         pieces = [self.text[self.position :]]
         characters = len(pieces[0])
         self.text, self.position, self._counted = "", 0, 0
-        # Some more than needed, so that the text is not copied again for the next entry.
+        # Read more than needed, so that the text is not copied again for the next entry.
         while characters <= IMPORT_ENTRY_CHARACTERS_MAXIMUM * 5 // 4:
             if (piece := next(self._pieces, None)) is None:
                 self.has_end = True
@@ -58,7 +59,7 @@ class TextWindow:
 
     @staticmethod
     def is_too_long(characters: int) -> bool:
-        """Whether this is more than one entry may have."""
+        """Whether this number of characters exceeds the limit for one entry."""
         return characters > IMPORT_ENTRY_CHARACTERS_MAXIMUM
 
     def line(self) -> int:
