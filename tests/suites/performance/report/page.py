@@ -111,15 +111,20 @@ def headlines_text(results: Results) -> str:
         return NOTHING
     machines = {row.machine for row in headlines(results)}
     about = (
-        "Each store has three servers with disks, except Redis, which has one. If several systems"
-        " were measured, the row shows the fastest."
+        "Each store has three servers with disks, except Redis, which has one. If several other"
+        " systems were measured, the row shows the fastest of them."
     )
     if len(machines) == 1:
         about += f" All servers and clients share one machine: {machines.pop()}."
     else:
         about += " The rows are from different machines, which the results name."
+    verdicts = (
+        f"The last column names a system if it is better by a factor of more than {MARGIN:.2f}."
+        ' "Equal" means that the difference is within that factor. "Unclear" means that the'
+        " repeated measurements varied too much to decide."
+    )
     heads = ["figure", "raftudp", "other system", "better"]
-    return f"{_wrapped(about)}\n\n{table(heads, rows)}"
+    return f"{_wrapped(about)}\n\n{_wrapped(verdicts)}\n\n{table(heads, rows)}"
 
 
 def _answer(results: Results) -> str:

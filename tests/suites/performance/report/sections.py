@@ -165,7 +165,12 @@ SECTIONS = (
         " in raftudp, such a write can be applied twice. A watch resumes after its last change.",
         (
             Row("planned-stop", "longest pause of the writes", "put_ms"),
-            Row("planned-stop", "longest pause of a watch of that key", "watch_ms"),
+            Row(
+                "planned-stop",
+                "longest pause of a watch of that key",
+                "watch_ms",
+                "pause of a watch in a planned stop",
+            ),
             Row("planned-stop", "delay of a quiet watch after the next write", "quiet_watch_ms"),
         ),
     ),
