@@ -92,7 +92,7 @@ class LockQueues:
         self._due: OrderedDict[bytes, bool] = OrderedDict()
         """Keys of queues to look at, and whether the time of a client may be up."""
         self._searched = 0
-        """The revision up to which changes were compared with the keys."""
+        """The log index up to which changes were compared with the keys."""
         self._ticks: dict[int, dict[bytes, None]] = {}
         """The keys of the queues that must be looked at later, by the time at which they are due.
         """

@@ -93,7 +93,7 @@ class Watches:
         self._lengths: dict[int, int] = {}
         """The number of prefixes in `_without_changes` that have each length."""
         self._searched = 0
-        """The revision up to which changes were compared with the prefixes."""
+        """The log index up to which changes were compared with the prefixes."""
         self._woken: deque[tuple[int, dict[bytes, dict[_Watch, None]]]] = deque()
         """Groups of watches that wait for a turn. Each group has the log index up to which its
         watches have no changes, and the watches by prefix.
