@@ -135,7 +135,7 @@ class ValueFormat:
         return [one for one in found if not self._is_conversion(one)] if found else found
 
     def _is_conversion(self, difference: ValueDifference) -> bool:
-        """Whether typed-values.md allows this difference."""
+        """Whether this difference is a conversion that the manual allows."""
         path, written, read = difference
         if written is ABSENT or read is ABSENT:
             return False

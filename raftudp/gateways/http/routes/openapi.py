@@ -199,7 +199,7 @@ _SCHEMAS: Final = {
 
 _KEY_IN_PATH: Final = _parameter("key", _KEY, "The key. It may contain slashes.", "path")
 _KEY_IN_QUERY: Final = _parameter("key", _KEY, "A key that no path can hold.")
-_PREFIX: Final = _parameter("prefix", _TEXT, "Only those that begin with this.")
+_PREFIX: Final = _parameter("prefix", _TEXT, "Only the keys or names that begin with this prefix.")
 _SINCE: Final = _parameter(
     "since", {**_INTEGER, "minimum": 1}, "From `next`. It detects a restore."
 )
@@ -211,7 +211,7 @@ _PAGE: Final = (
     _parameter(
         "limit",
         {**_INTEGER, "minimum": 1, "maximum": limits.LIST_ITEMS_MAXIMUM},
-        "At most so many.",
+        "The maximum number of results.",
     ),
 )
 _STALE: Final = _parameter("stale", _FLAG, "Any replica may answer, perhaps with older data.")
