@@ -27,7 +27,9 @@ def has_timeline(bug: PlantedBug) -> bool:
 
 
 def catch(bug: PlantedBug, first_seed: int) -> Caught | Missed:
-    """Run the bug until a check finds it: in its scene, if it has one."""
+    """Run the simulation with the planted bug until a check finds it. If the bug has a scripted
+    scene, that scene is run.
+    """
     if bug.name in BUG_SCENES:
         bug = bug._replace(script=BUG_SCENES[bug.name].play)
     elif bug.timeline_settings is not None:

@@ -122,9 +122,11 @@ class Processor(NamedTuple):
     """How fast the replicas work."""
 
     key_us: int = 2
-    """The time for one key of work."""
+    """The simulated time for one unit of work, which corresponds to processing one key."""
     share_work: int = ITERATION_SHARE_WORK
-    """The work, in keys, in one share of an iteration's budget. See `WorkBudget`."""
+    """The units of work that each kind of work may use in one event-loop iteration. See
+    `WorkBudget`.
+    """
 
 
 SCALED_PROCESSOR: Final = Processor(40, 192)
@@ -175,7 +177,7 @@ class DrawnFaults(NamedTuple):
     compaction: Compaction
     history_limits: HistoryLimits
     data_bytes_maximum: int
-    """The lowest data limit of a server. Every second one has twice as much."""
+    """The limit on the size of a server's store. Every second server has twice this limit."""
     disks: float
     """The fraction of servers with a disk."""
     wants_encryption: bool

@@ -160,13 +160,17 @@ class Counts(NamedTuple):
     crashes_with_pieces: int = 0
     """Processes that ended with an incomplete entry."""
     terms_with_pieces: int = 0
-    """New terms or votes of servers with an incomplete entry."""
+    """The number of times that a server changed its term or vote while it had only some pieces of
+    an entry.
+    """
     snapshots_with_pieces: int = 0
     """Snapshots that servers with an incomplete entry installed."""
     pieces_of_other_terms: int = 0
     """Pieces for the index of an incomplete entry that came from the leader of another term."""
     pieces_of_other_sizes: int = 0
-    """Like `pieces_of_other_terms`, from the same leader, which has cut the entry again."""
+    """The number of pieces that arrived for an incomplete entry after the same leader had cut that
+    entry into pieces of another size.
+    """
     too_large: int = 0
     """Datagrams that their path did not carry."""
     restores_of_same_cluster: int = 0
@@ -397,8 +401,9 @@ class World:
         self.network.links, self.network.is_faulty = links, True
 
     def _run_crowded(self) -> None:
-        """All crowds send the same kind of requests, and nothing else happens. A bystander must be
-        served in time, unless a log below the floor, slow storage or tiny shares are in its way.
+        """Let all crowds send the same kind of requests, without other faults. A `Bystander` checks
+        that small requests are still answered in time. It runs only with `SCALED_PROCESSOR`, and
+        not with the faults `late-upgrade` and `slow-storage`, which would delay it.
         """
         now_us, drawn = self.schedule.now_us, self.drawn_faults
         is_hindered = "late-upgrade" in drawn.faults or "slow-storage" in drawn.faults

@@ -19,7 +19,9 @@ from raftudp.simulation.models.witness import Model
 
 
 def check_service(records: Records, models: Mapping[Cluster, Model], newest: Cluster) -> None:
-    """Raise Violation unless the logs explain the records. The queue must be empty by now."""
+    """Raise Violation unless the committed logs explain all results that the programs have
+    recorded. The job queue must be empty by now.
+    """
     _check_acknowledged(records, models.values())
     for model in models.values():
         _check_finished_once(model)
@@ -56,7 +58,10 @@ def _check_finished_once(model: Model) -> None:
 
 
 def _check_no_job_vanishes(records: Records, model: Model) -> None:
-    """Except in a restore, a job leaves the queue only with its result, or into `failed`."""
+    """Check that a job leaves the queue exactly when its result is written. Failed jobs count as
+    queued. A job may vanish without a result only in a restore, or if its function returned without
+    calling `finish`.
+    """
     switches = {one.index for one in model.restores.switches}
     before: set[str] = set()
     for index, _, keys in model.keyspace.moments:

@@ -141,7 +141,9 @@ class ClientProcess:
         return f"<{self.name}, whose last message is {self._log.text!r}>"
 
     def pause(self, duration_us: int) -> None:
-        """Let the whole process stand still, also its renewals. 0 ends a pause."""
+        """Pause the whole process for `duration_us`, including its lease renewals. A duration of 0
+        ends a pause.
+        """
         self._loop.pause(duration_us)
 
     def call_soon(self, function: Callable[[], object]) -> None:

@@ -32,7 +32,9 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
     def __init__(
         self, schedule: EventQueue, isolated: Callable[[], AbstractContextManager[object]]
     ) -> None:
-        """Each iteration runs in a block of `isolated`."""
+        """Create the loop. Each iteration runs inside the context manager that `isolated`
+        returns.
+        """
         self._schedule, self._isolated = schedule, isolated
         self._ready: deque[asyncio.Handle] = deque()
         self._timers: list[tuple[int, int, asyncio.TimerHandle]] = []

@@ -182,7 +182,9 @@ class Service:
 
     @property
     def unsettled(self) -> str:
-        """What the end of the run must wait for. Empty if there is nothing."""
+        """A description of the producers or jobs that keep the run from ending. The string is empty
+        if there are none.
+        """
         if any(one.is_alive for one in self._producers):
             return "a producer has not ended"
         if not (self.workers and self._pods.running()):

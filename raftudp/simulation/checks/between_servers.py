@@ -58,7 +58,9 @@ class Checks:
         self.newest: EpochRecord | None = None
         """The newest epoch that is open to clients."""
         self.is_level_forced = False
-        """Whether a restore asks for its feature level in the present step."""
+        """Whether the current step raises the feature level for a restore. The leader then need not
+        wait for members whose level it does not know.
+        """
         self.clock_jumped_us = -1
         """When the clock of a server last jumped ahead. A leader may then let keys expire early."""
         self.membership_checks = MembershipChecks(self._durable_index, now_us, rules=rules)
@@ -90,7 +92,9 @@ class Checks:
         return len(self._adopted)
 
     def moment(self) -> Moment:
-        """The newest open epoch and its committed length at this moment."""
+        """Return the newest epoch that is open to clients, and its current number of committed
+        entries.
+        """
         newest = self.newest
         return Moment(None, 0) if newest is None else Moment(newest.cluster, len(newest.committed))
 

@@ -67,17 +67,19 @@ class EpochRecord:
     first_membership: Membership | None = None
     leaders: dict[Term, ServerId] = field(default_factory=dict)
     elected_with: dict[Term, tuple[Term, Index]] = field(default_factory=dict)
-    """For each term, the last entry that its leader had at its election."""
+    """The term and index of each leader's last log entry at its election, by the leader's term."""
     entries: dict[tuple[Index, Term], tuple[Entry, Term]] = field(default_factory=dict)
-    """Every entry that was in any log, with the term of the entry before it."""
+    """Every entry that was in any log and the term of the preceding entry, by the entry's index and
+    term.
+    """
     committed: list[Entry] = field(default_factory=list)
     commit_terms: list[Term] = field(default_factory=list)
     """For each committed entry, the term of the leader that committed it first."""
     memberships: list[tuple[Index, Term, Membership]] = field(default_factory=list)
-    """The committed memberships."""
+    """The committed memberships, as tuples of log index, term and membership."""
     openings: list[tuple[Index, Cluster]] = field(default_factory=list)
     levels: list[tuple[Index, int]] = field(default_factory=list)
-    """The committed feature levels."""
+    """The committed feature levels, as pairs of log index and level."""
     vacated: set[ServerId] = field(default_factory=set)
     vacated_at: dict[str, Index] = field(default_factory=dict)
     """The index at which each member last became a member without a running replica, by name."""
@@ -168,9 +170,10 @@ class EpochRecord:
         )
 
     def next_epoch(self, cluster: Cluster, committed: Index, last_index: Index) -> EpochRecord:
-        """The next epoch, started by a surviving replica.
+        """Create the record of the next epoch, which a surviving replica has started.
 
-        Its log ends at `last_index`, and it knows that the first `committed` entries are committed.
+        That replica's log ends at `last_index`, and the replica knows that the first `committed`
+        entries are committed.
         """
         epoch_record = EpochRecord(cluster, self, last_index, self.first_membership)
         for entry, term in zip(self.committed[:committed], self.commit_terms, strict=False):

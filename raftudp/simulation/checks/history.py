@@ -49,21 +49,22 @@ class Recorded(NamedTuple):
     argument: CallArgument
     """The value of a write, the CompareArgument of a compare, otherwise None."""
     result: CallResult
-    """The value that a read found (None: absent).
+    """The result of the operation. It is None unless the outcome is DONE.
 
-    True for a write. Whether a delete found the key (None: not told). Whether a compare found the
+    A read has the value that it found, or None for an absent key. A write has True. A delete has
+    whether it found the key, or None if the answer did not say. A compare has whether it found the
     expected value.
-    None unless the outcome is DONE.
     """
     invoked: int
     returned: int | None
     """The timestamp at which the operation ended. None if and only if the outcome is UNKNOWN."""
     outcome: KnownEffect
     revision: int | None = None
-    """The revision in the answer, if it had one.
+    """The revision in the answer, if the answer had one.
 
-    For a read it is that of the write that it saw (0: absent). A change has its own. A command that
-    changes nothing may name the latest one of the store. It is not exported.
+    A read has the revision of the write that it saw, or 0 for an absent key. A change has the
+    revision that it created. A command that changes nothing may have the store's latest revision.
+    Exported histories omit this field.
     """
 
 

@@ -54,7 +54,9 @@ class InstanceState:
     """The index of the last committed entry that was delivered to the instance's store."""
     base: SnapshotHead = NOTHING
     match_indexes: dict[ServerId, tuple[Progress, Index]] = field(default_factory=dict)
-    """The match indexes that this server knew as the leader of `term`."""
+    """The `Progress` object and match index of each follower, as this server last had them as the
+    leader of `term`.
+    """
     reads: dict[Hashable, Moment] = field(default_factory=dict)
     """The moment at which each pending read was requested, by its token."""
     hard_state: HardState | None = None

@@ -9,17 +9,18 @@ from raftudp.server.replica.scheduling.budget import WorkBudget
 from raftudp.simulation.checks.violations import Violation
 
 SHARES: Final = 6
-"""The number of shares in the budget of an iteration. Five kinds of work have one share each, and
-small requests have a second one.
+"""The work budget of one event-loop iteration, as a multiple of `WorkBudget.share`. Five kinds of
+work have one share each, and small requests have a second one.
 """
 COMMAND_STEP_WORK: Final = STEP_WORK // 2
 OTHER_STEP_WORK: Final = 2 * STEP_WORK
-"""The work, in keys, by which the last step may exceed a share other than that of commands. No step
-is larger here, because the stores are small.
+"""The units of work by which each kind of work other than commands may exceed its share of an
+iteration's budget. This allows for the last step, which is never larger in the small stores of a
+simulation.
 """
 DATAGRAM_WORK: Final = 64
-"""The additional work, in keys, that is allowed for each received datagram. A small request is
-taken in at once, also if its share is used up.
+"""The units of work that each received datagram adds to the limit of an iteration. A replica
+accepts a small request at once, even if the budget for requests is used up.
 """
 
 

@@ -153,7 +153,9 @@ class _Problem:
         """The unknown operations, grouped by effect."""
 
     def counted(self, numbers: Sequence[int]) -> list[int]:
-        """How often each value occurs. The last item is for `_NONE`."""
+        """Count the occurrences of each value number in `numbers`. The result is indexed by value
+        number, and its last item is the count of `_NONE`.
+        """
         count = Counter(numbers)
         return [count[number] for number in range(self.values)] + [count[_NONE]]
 
@@ -440,8 +442,9 @@ def shrink(
 
 
 def _knowing(operations: Sequence[Recorded], certain: Iterable[int]) -> list[Recorded]:
-    """The history in which only the outcomes of these operations are known, without operations that
-    cannot matter.
+    """Return a history in which only the operations at the indexes `certain` keep their outcomes.
+    Other operations get an unknown outcome if they could help to explain these, and are omitted
+    otherwise.
     """
     history = {i: operations[i] for i in certain}
     effects = [effect(recorded) for recorded in history.values()]

@@ -18,8 +18,9 @@ from raftudp.simulation.checks.epoch_record import EpochRecord, MemberChange, ch
 from raftudp.simulation.checks.violations import Violation
 
 HEARD_US_MAXIMUM = 400_000
-"""The longest time for which a leader may still count on a server that has died: the shortest
-election timeout, plus the error of a slow clock. The time that its answers took is added.
+"""The longest time for which a leader may still regard a dead server as running: the shortest
+election timeout, plus the error of a slow clock. The check adds the measured delay of that server's
+answers.
 """
 
 
@@ -92,10 +93,11 @@ class MembershipChecks:
             self._check_guard(state, new)
 
     def _check_newcomer(self, epoch_record: EpochRecord, newcomer: ServerId) -> None:
-        """A new member must be caught up, and must never have been removed from its place before.
+        """Check that an instance that becomes a member is caught up, and was never replaced as a
+        member before.
 
-        Caught up means that it has the entry with which the previous instance lost its place. A
-        leader counts on a new member only within one election timeout after that.
+        Caught up means that its durable log has the entry that removed the previous instance with
+        the same name. A leader counts on a new member only within one election timeout after that.
         """
         if newcomer in epoch_record.vacated:
             raise Violation(

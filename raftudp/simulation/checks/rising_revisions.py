@@ -21,8 +21,8 @@ class Told(NamedTuple):
 
 
 def check_rising(told: Sequence[Told]) -> None:
-    """Raise Violation if a call got a lower revision than one that had ended before it began, or a
-    change got the same.
+    """Raise Violation if a call got a lower revision than another call that had ended before it
+    began. A call that changed a key must get a strictly higher revision.
     """
     ended = sorted(told, key=lambda one: one.returned_us, reverse=True)
     highest: Told | None = None

@@ -79,7 +79,9 @@ LEASED_PREFIX: Final = b"t"
 KNOWN_MAXIMUM: Final = 4
 """The largest number of keys whose values a client remembers for its transactions."""
 LARGE_VALUE_BYTES: Final = 2_500
-"""Most large values have this size, so that the pieces of one fit into another."""
+"""The size of most large values. With equal sizes, a bug can mix the pieces of two values into one
+of the right length.
+"""
 LARGE_VALUE_BYTES_RANGE: Final = (700, 12_000)
 """The sizes of the other large values. Small sizes are more frequent."""
 SMALL_BYTES: Final = 256
@@ -152,7 +154,9 @@ class _RecordingSession(FastPathSession):
             self.answered_by.setdefault(handle, source.cluster)
 
     def take_outgoing(self, now_us: int) -> list[Outgoing]:
-        """Like `Link.send`, ask only the fast path while the session is quiet."""
+        """Return the requests to send. While the session `is_quiet`, only its fast path
+        `take_request` is used, as in `Link.send`.
+        """
         if not self.is_quiet:
             return super().take_outgoing(now_us)
         if (request := self.take_request(now_us)) is None:
@@ -328,8 +332,8 @@ class SimulatedClient(SimulatedCaller):
         return len(self._open)
 
     def finish(self) -> None:
-        """Start no more random operations. Then repeat one last write until it succeeds. If the
-        store is full, delete keys before.
+        """Start no more random operations, and repeat one last write until it succeeds. If the
+        store is full, the client first deletes keys to make room.
         """
         self._is_asking = False
         self._write_last()
@@ -416,7 +420,9 @@ class SimulatedClient(SimulatedCaller):
         return PutWithTtl(key, value, ttl_ms, expected, None)
 
     def _choose_transaction(self, key: bytes) -> Transaction:
-        """A conditional delete, or a change of several keys. Most expectations may be met."""
+        """Return a random transaction: a conditional delete, or a change of several keys. Its
+        conditions use the values and revisions that this client last saw, so most of them can hold.
+        """
         random = self._random
         keys = {
             key: None,

@@ -82,10 +82,12 @@ def _asked(done: Done) -> list[tuple[bytes, OperationKind, CallArgument]]:
 def _parts(
     transaction: Transaction, *, is_refused: bool
 ) -> Iterator[tuple[bytes, OperationKind, CallArgument]]:
-    """What a transaction does to each key.
+    """Split a transaction into operations on single keys. Yields the key, kind and argument of
+    each.
 
-    The search looks at one key at a time, and the witness at all together. A refusal says something
-    only of a single expectation. Expected revisions are left to the witness.
+    The linearizability search checks one key at a time. A refused transaction yields an operation
+    only if it has a single condition, because otherwise the failed condition is unknown.
+    `models.witness` checks all keys together, and the conditions on revisions.
     """
     values = {
         key: None if isinstance(content, int) else content

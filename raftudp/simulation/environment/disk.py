@@ -119,7 +119,9 @@ class SimulatedFiles:
         self.files: FilesByName = {}
         self.aside: dict[str, FilesByName] = {}
         self._history: list[tuple[FilesByName, dict[str, FilesByName]]] = []
-        """The names before each change since the last sync of the directory."""
+        """Copies of `files` and `aside` from before each change of the directory since its last
+        sync. A power failure may return to any of them.
+        """
         self._operations_left: int | None = None
         self._fails_with: Exception = PowerLost()
         self._fails_for_good = True

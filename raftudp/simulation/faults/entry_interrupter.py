@@ -41,7 +41,9 @@ class EntryInterrupter:
         self._parity = random.randrange(2)
         """Whether the even or the odd pieces are held back."""
         self._is_for_all = random.random() < 0.6
-        """Whether all followers lack pieces. Otherwise the entry can be committed."""
+        """Whether pieces are held back from all followers. Otherwise only one follower is affected,
+        and the entry can be committed.
+        """
         self._first: AddressedMessage | None = None
         self._held: list[HeldPacket] = []
         self._is_fault_planned = self._is_fault_over = False

@@ -59,7 +59,7 @@ class LateUpgrade:
         self._is_active = True
 
     def start(self, duration_us: int) -> None:
-        """Begin to write, and update each server at some moment of this time."""
+        """Begin to write, and upgrade each server at a random time within `duration_us`."""
         self._write()
         for name in self._pods.wanted:
             self._schedule.after(self._random.randint(0, duration_us), self._update, name)

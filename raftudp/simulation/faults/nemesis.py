@@ -47,7 +47,9 @@ class Nemesis:
         crowds: Sequence[Crowd],
         allowed: Collection[str],
     ) -> None:
-        """Schedule the first fault. `allowed`: the faults to cause, if the seed drew them."""
+        """Schedule the first fault. Only faults that are in both `allowed` and `drawn_faults` are
+        caused.
+        """
         self._extra_sync_us = extra_sync_us
         self._crowds = crowds
         self._schedule = schedule
@@ -226,7 +228,9 @@ class Nemesis:
         self._pods.start_duplicate(self._random.choice(processes).name)
 
     def _update(self, processes: list[Process]) -> None:
-        """Restart a replica in the other version, or more often in the new one."""
+        """Restart a random replica. It gets the previous release in 30% of the cases, and otherwise
+        the current one.
+        """
         victim = self._random.choice(processes)
         if self._random.random() < 0.3:
             self._pods.outdated.add(victim.name)

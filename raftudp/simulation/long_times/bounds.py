@@ -28,7 +28,9 @@ seen. An early end has no tolerance.
 
 
 class LedTime(NamedTuple):
-    """How long a run has had a working leader, and how often that has changed."""
+    """The total time for which a run has had a working leader, and the number of leader changes so
+    far.
+    """
 
     led_us: int = 0
     changes: int = 0

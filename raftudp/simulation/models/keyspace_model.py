@@ -19,7 +19,9 @@ _RELATIONS: Final[tuple[Any, ...]] = (operator.eq, operator.gt, operator.lt, ope
 
 
 class KeysAt(NamedTuple):
-    """The keys from a log index on."""
+    """The keys and the revision of the store, from the log index `since` until the next recorded
+    state.
+    """
 
     since: int
     revision: int
@@ -27,7 +29,9 @@ class KeysAt(NamedTuple):
 
 
 class Execution(NamedTuple):
-    """What a transaction must tell its client."""
+    """The expected result of a transaction: whether its conditions held, and the keys that it
+    read.
+    """
 
     succeeded: tuple[bool, ...]
     read: tuple[ModelItems, ...]
@@ -47,12 +51,16 @@ class KeyspaceModel:
     """Follows the changes of `witness.Model`, and executes the commands of etcd's API."""
 
     def __init__(self, change: Callable[[bytes, int, bytes | None], None]) -> None:
-        """`change` changes a key in the witness, which then calls `note_change`."""
+        """Create an empty model. `change(key, index, value)` must change a key in `witness.Model`,
+        which then calls `note_change`.
+        """
         self._change = change
         self.keys: ModelKeys = {}
         self.moments = [KeysAt(0, 0, {})]
         self.events: list[tuple[int, bytes, KeyValue | None, KeyValue | None]] = []
-        """Revision, key, and the key after and before each change."""
+        """All changes of keys, as tuples of revision, key, new item and previous item. An item is
+        None if the key is absent.
+        """
         self.executions: dict[int, Execution | None] = {}
         """The result of each transaction, by log index. None if the transaction failed."""
         self.sums: dict[int, int] = {}
@@ -67,7 +75,9 @@ class KeyspaceModel:
         self.replaced_leases: set[int] = set()
         """The leases that a restore has ended."""
         self.offsets = [(0, 0)]
-        """Each offset of revisions from log indexes, with the log index from which it is added."""
+        """Pairs of log index and offset. From that index on, the revision of a change is its log
+        index plus the offset.
+        """
         self._is_enabled = False
         self.offset = 0
         self.epoch = 1
@@ -105,7 +115,7 @@ class KeyspaceModel:
         self.moments.append(KeysAt(index, index + self.offset, dict(self.keys)))
 
     def between(self, first_index: int, last_index: int) -> Sequence[KeysAt]:
-        """The states that the keys had at these log indexes."""
+        """Return all states that the store had from `first_index` to `last_index`, inclusive."""
         first = bisect_right(self.moments, first_index, key=lambda moment: moment.since)
         last = bisect_right(self.moments, last_index, key=lambda moment: moment.since)
         return self.moments[first - 1 : last]
@@ -178,8 +188,9 @@ class KeyspaceModel:
         return changes
 
     def has_expired(self, lease: int, renewed_at: int, up_to: int) -> bool:
-        """Whether a lease has expired up to a log index. An expiry does not count if a restore had
-        undone it when the lease was renewed.
+        """Whether the lease has expired at or before the log index `up_to`. An expiry does not
+        count if a restore brought the lease back afterwards, at or before the log index
+        `renewed_at`.
         """
         restored = [one.index for one in self.switches if lease in one.returning_leases]
         since = max((index for index in restored if index <= renewed_at), default=0)
@@ -235,7 +246,9 @@ class KeyspaceModel:
         self.note_moment(index)
 
     def _write_again(self, confirmed: int, index: int) -> None:
-        """The keys that were written after an index get a new revision, and keep all else."""
+        """Give the revision of `index` to all keys that were written after the log index
+        `confirmed`. Their values, leases and versions stay.
+        """
         for key in self._written_after(confirmed):
             item = self.keys[key]
             self._lease, self._keeps_version = item.lease, True

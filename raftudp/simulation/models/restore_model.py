@@ -29,8 +29,8 @@ RESERVED: Final = b"raftudp/"
 LOGINS: Final = b"raftudp/system/access/logins/"
 TOKENS: Final = b"raftudp/system/tokens/"
 NO_DATA: Final = (b"raftudp/lock/", b"raftudp/system/access/", b"raftudp/system/etcd-servers/")
-"""The prefixes of keys that do not count as data: locks, ended access, and the records of processes
-that simulated clients write.
+"""The prefixes of keys that a restore does not treat as user data: locks, records of revoked
+access, and the records of processes that simulated clients write.
 """
 
 
@@ -50,7 +50,7 @@ class Switched:
     revoked: frozenset[bytes]
     """The tokens that were deleted during the restore."""
     living: frozenset[int]
-    """The leases just before the switch."""
+    """The IDs of the leases that existed just before the store switched to the restored data."""
 
     @property
     def rule(self) -> LeaseRule:
@@ -96,11 +96,15 @@ class Switched:
         return saved.lease in self.returning_leases and not is_in_queue
 
     def revision_minimum(self, next_revision: int) -> int | None:
-        """The least revision of the switch. None if revisions simply go on."""
+        """Return the lowest revision that the switch to the restored data may get, or None if the
+        revisions need not advance.
+        """
         return _revision_minimum(self.begin, next_revision, self.command.clock_revision)
 
     def changes(self, revision: int) -> dict[bytes, KeyValue | None]:
-        """The keys that the switch writes at this revision. None for those that it deletes."""
+        """Return the new item of each key that the restore changes at `revision`. The item is None
+        if the key is deleted.
+        """
         changes: dict[bytes, KeyValue | None] = {
             key: None for key in self.earlier if not self.keeps(key)
         }
@@ -149,13 +153,17 @@ class RestoreModel:
         leases: Collection[int],
         switch: Callable[[Switched], None],
     ) -> None:
-        """`keys`, `timed` and `leases` are always the present ones. `switch` replaces them."""
+        """Create the model. The caller keeps `keys`, `timed` (the keys with a time to live) and
+        `leases` up to date. `switch` is called to replace their contents when a restore finishes.
+        """
         self._keys, self._timed, self._leases, self._switch = keys, timed, leases, switch
         self._pending: BeginRestore | None = None
         self._blocks: dict[int, RestoreBlock] = {}
         self._revoked: frozenset[bytes] = frozenset()
         self._closings = [(0, False)]
-        """Whether reads are refused, with the log index from which that holds. They alternate."""
+        """Pairs of a log index and whether reads are refused from that index on. A pair is added
+        only when the flag changes.
+        """
         self.has_machine = False
         self.switches: list[Switched] = []
         self.outcomes: list[tuple[int, RestoreOperation, Outcome]] = []
@@ -183,8 +191,8 @@ class RestoreModel:
                 return not getattr(operation, "key", b"").startswith(NO_DATA)
 
     def _only_releases(self, step: object, keeping: Keeping) -> bool:
-        """Whether a command or step changes nothing except to end leases and single keys that would
-        stay.
+        """Whether a command or transaction step at most revokes leases and deletes single keys, and
+        only those that the pending restore would keep.
         """
         keeps_leases = keeping.leases is not LeaseRule.BACKUP
         match step:

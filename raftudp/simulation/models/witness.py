@@ -82,7 +82,10 @@ class Model:
         self.indexes: dict[str, int] = {}
         """The log index of each operation in `applied`, by the ID of its request."""
         self.unified_at = len(log) + 1
-        """The index of the entry from which all answers have revisions. Maybe beyond the log."""
+        """The index of the entry that raised the feature level to `LEVEL_OF_REVISIONS`, from which
+        all answers have revisions and not log indexes. Without such an entry, it is the last index
+        plus one.
+        """
         self.last_index = len(log)
         self._values: dict[bytes, tuple[int, bytes | None]] = {}
         self._sessions: dict[bytes, int] = {}
@@ -93,7 +96,9 @@ class Model:
         self._renewals: dict[bytes, int] = {}
         """For each key with a time to live, the index of its latest renewal."""
         self._windows: set[bytes] = set()
-        """The keys whose latest time to live was that of a counter."""
+        """The keys whose current time to live was set by an increment, as for the window of a rate
+        limit.
+        """
         self._latest_token = 0
         self.keyspace = KeyspaceModel(self._change)
         self.restores = RestoreModel(
@@ -104,13 +109,15 @@ class Model:
         keep their revisions.
         """
         self.first_expiries: dict[int, int] = {}
-        """The log index of the first expiry among times to live that began together, by the index
-        at which they began.
+        """The log index of the first command that expires a key or lease, by the log index at which
+        the time to live began. Several times to live can begin at one index.
         """
         self._skips = [
             (data.skipped, at) for at, (_, _, data) in enumerate(log, 1) if isinstance(data, Skip)
         ]
-        """The indexes of skipped commands and of their SKIP entries."""
+        """Pairs of the log index of a skipped command and the log index of the SKIP entry that
+        names it.
+        """
         parts: list[bytes] = []
         parts_term = 0
         for index, (term, kind, data) in enumerate(log, 1):
@@ -300,11 +307,15 @@ class Model:
         return self.restored_revisions.get((key, index)) or self.revision_of(index)
 
     def latest_change(self, index: int) -> int:
-        """The index of the revision that was current after this entry."""
+        """Return the log index of the last entry, at or before `index`, that changed the store's
+        revision.
+        """
         return self.keyspace.between(index, index)[0].since
 
     def index_at(self, number: int) -> int:
-        """The last index up to the position with this number. It may be beyond the log."""
+        """Convert a revision or watch position to the last log index that it covers. The result may
+        be beyond the end of the log.
+        """
         if number < self.unified_at or self.unified_at > self.last_index:
             return number
         index = bisect_right(range(self.last_index + 2), number, key=self.revision_of) - 1
@@ -492,7 +503,9 @@ def check_watch(model: Model, watched: Watched) -> None:
 
 
 def _with_index(change: Change | KeyChange, model: Model) -> tuple[bytes, bytes | None, int]:
-    """A change with its index in place of its revision. That is 0 if no entry has the revision."""
+    """Return the key, value and log index of a change. The index is 0 if no entry has the change's
+    revision.
+    """
     index = model.index_at(change.revision)
     is_right = change.revision in (
         model.revision_of(index),

@@ -18,7 +18,9 @@ from raftudp.simulation.settings import DrawnFaults
 
 DELAY_US_MINIMUM: Final = 100
 SPREAD_US: Final = 2_000
-"""The usual delay beyond the minimum, if no fault adds to it. Most messages take much less."""
+"""The longest random delay that a packet gets in addition to `DELAY_US_MINIMUM` when there is no
+fault. Most packets get much less.
+"""
 HELD_MAXIMUM: Final = 64
 """The number of messages that are held back at a time. Beyond it, a random one is released."""
 HELD_US_MAXIMUM: Final = 5_000_000
@@ -64,8 +66,10 @@ class Network:
         self._holding = drawn_faults.holding
         self._burst = drawn_faults.burst
         self._latest: dict[bool, tuple[tuple[str, str, int], float]] = {}
-        """The source, destination and send time of the latest packet, with the random number for
-        its delay. The key is True for copies and False for originals.
+        """The most recently scheduled packet, as `((source, destination, send time), random number
+        that set its delay)`. Duplicated packets use the key True, and originals the key False. With
+        the fault `bursts`, the next packet with the same path and send time may reuse the number,
+        so that both arrive together.
         """
         self._spread_us = drawn_faults.delay_us
         self._deliver = deliver

@@ -41,7 +41,7 @@ _RELEASED_NAMES: Final = {
     "ExpireKey": "ExpireLease",
     "ExpireLease": "ExpireSharedLease",
 }
-"""What timelines call these commands."""
+"""The names that timelines show for renamed commands, by current class name."""
 
 
 def entry_text(entry: Entry) -> str:

@@ -9,7 +9,9 @@ from raftudp.timeline.events import Event
 
 
 class Links:
-    """Remembers what was last said about the links of each server."""
+    """Turns changes of connectivity into timeline events. It remembers the last state that it
+    reported for each server.
+    """
 
     def __init__(self) -> None:
         self._events: dict[str, tuple[str, str]] = {}

@@ -23,8 +23,8 @@ _NAMES: dict[type, str] = {
     EntryPiece: "AppendEntries",
     EntryPiecesReceived: "AppendEntriesResponse",
 }
-"""The message names under which pieces are matched with their answers. A piece is a request like
-the whole message, and has either kind of answer.
+"""The message name under which each type is matched with its request or response. A piece of an
+entry counts as `AppendEntries`, because either type of response can answer it.
 """
 
 
@@ -138,7 +138,9 @@ def _name_of(message: object) -> str:
 
 
 def _contents(addressed: AddressedMessage) -> list[Hashable]:
-    """What a request has that its sender would need to send only once, without losses."""
+    """Return identifiers for the entries, piece or vote request in a message. An identifier that is
+    sent twice shows a retransmission.
+    """
     match addressed.message:
         case AppendEntries(term=term, previous_log_index=previous, entries=entries):
             return [(term, previous + place) for place in range(len(entries))]

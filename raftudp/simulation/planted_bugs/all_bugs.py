@@ -76,8 +76,8 @@ EARLIER_NAMES: Final = {
     "response-not-translated": "level-raised-early",
     "translated-watch-skips-a-revision": "level-raised-early",
 }
-"""The current bug for each released name, which stays accepted. If the rule of a released bug was
-replaced, its name leads to the bug of the new rule.
+"""The current name of a planted bug, by its name in earlier releases, which is still accepted. If
+the rule that a bug broke was replaced, the old name leads to the bug that breaks the new rule.
 """
 
 

@@ -82,13 +82,17 @@ def _add_to_one_queue(self: WorkQueues, caller: Hashable, *job: Any, **options: 
 @bug("long-commands-fill-the-log", ["bystander"], settings=_CROWDS)
 @replaces(LogWork, "add")
 def _count_nothing(*_: object) -> None:
-    """A leader appends long commands as they come, so a small write waits for all of them."""
+    """A leader appends expensive commands without a limit, so a small write waits for all of
+    them.
+    """
 
 
 @bug("watches-without-alarm", ["alarm"], settings=_CROWDS)
 @replaces(ClientService, "note_changes")
 def _tell_no_watch(self: ClientService, now_us: int) -> None:
-    """A change sets no alarm for the watches. They get it only when another watch wakes them."""
+    """A change of a key does not wake the pending watches. They get the change only when another
+    watch wakes them.
+    """
     pending, self.watches.pending = self.watches.pending, {}
     _note_changes(self, now_us)
     self.watches.pending = pending
@@ -148,7 +152,9 @@ def _skip_all(store: KeyValueStore, intervals: Sequence[Interval], place: Place)
 @bug("watch-skips-forgotten-deletions", ["watch"], script=watches_resume_late)
 @replaces(ChangeHistory, "add_deletion")
 def _keep_no_name(self: ChangeHistory, key: bytes, revision: int, previous: bytes) -> None:
-    """A range counts as unchanged if all keys that it has now are old."""
+    """Deleted keys are overlooked, so a key range counts as unchanged if none of its remaining keys
+    has changed.
+    """
     self.changes.add(key, (revision | _DELETED).to_bytes(REVISION_BYTES), previous)
 
 

@@ -26,6 +26,6 @@ def _admit_while_there_is_room(self: DataLimit, command: CommandKey, operation: 
 @bug("full-store-stays-full", [STUCK], settings=_SETTINGS)
 @replaces(DataLimit, "forget")
 def _keep(*_: object) -> None:
-    """Writes count as data that is still to come after they were applied, so that there is no room
-    again after keys were deleted.
+    """Applied writes still count as pending against the data limit, so a full store stays full
+    after keys were deleted.
     """

@@ -155,7 +155,7 @@ def _install_keeping_all(self: Log, head: SnapshotHead) -> None:
 @bug("snapshot-kept-for-good", [STUCK], script="two_snapshots_in_a_row")
 @replaces(Server, "_finish")
 def _finish_keeping_produced(self: Server, now_us: int) -> None:
-    """A leader takes a released snapshot for one that it still has."""
+    """A leader believes that it still has a snapshot that it has already released."""
     leadership = self._state.leadership
     before = None if leadership is None else leadership.own_snapshot
     _finish(self, now_us)

@@ -47,7 +47,7 @@ def _as_for_empty_cluster(*_: object, **__: object) -> LeaseDecision:
 @bug("old-lease-comes-back", ["whole file"], script=schedules.lease_runs_out_in_the_file)
 @replaces(restore_steps, "without_ended_leases")
 def _with_all_leases(slices: object, _elapsed_ms: int) -> object:
-    """No time passes for the leases in a backup."""
+    """A restore ignores the age of the backup, and brings back leases that have expired since."""
     return slices
 
 
@@ -61,7 +61,7 @@ def _keep_no_leases(_: Switch) -> Iterator[int]:
 @bug("restore-ends-lease-without-keys", ["store"], script=EACH_KIND)
 @replaces(Switch, "_keep_leases")
 def _only_with_keys(self: Switch) -> Stepwise[None]:
-    """Living leases are found through their keys."""
+    """A restore keeps a current lease only if the lease has keys."""
     yield from _keep_leases(self)
     for name in self._present.leases.times.all_records().keys:
         if not self._present.leases.count_keys(lease_id(name)):
@@ -202,8 +202,8 @@ def _only_if_applied(self: UnappliedCommands, index: int) -> bool:
 @bug("early-revision-falls", ["revision"], script=schedules.new_leader_behind_the_old_one)
 @replaces(SwitchLookahead, "knows_revision")
 def _always_known(_: SwitchLookahead) -> bool:
-    """A new leader answers with its own revision during a switch, although the earlier leader has
-    finished the switch and told later revisions.
+    """A new leader that is still switching to the restored data answers with its own revision,
+    although the previous leader has finished the switch and returned later revisions to clients.
     """
     return True
 

@@ -90,7 +90,9 @@ def _without_time(self: WriteRequests, data: bytes, operation: Operation) -> byt
 @bug("renewal-moves-no-end", ["lease"], settings=RENEWING)
 @replaces(LeaseExpiry, "_renew")
 def _only_answer(self: LeaseExpiry, name: bytes, now_us: int) -> int | None:
-    """The leader says that the lease is renewed, and counts on from the last command."""
+    """The leader confirms the renewal of a lease, but still measures its time to live from the last
+    command in the log.
+    """
     lease = self._ttls.get(name)
     return 0 if lease is None else lease.ttl_ms
 
@@ -117,9 +119,9 @@ def _answer_at_once(
     request: LifetimeRequest | LeaseRequest | LeasesRequest | RenewLeases,
     now_us: int,
 ) -> None:
-    """A leader answers a renewal at once. It does not step down without a majority either, so it
-    goes on while its successor counts. The successor adds no extra second, which would hide most
-    of that.
+    """A leader answers a lease renewal without confirming its leadership, and does not step down
+    without a majority. So it keeps renewing a lease that its successor lets expire. The successor's
+    extra second before an expiry is removed too, because it would mostly hide the bug.
     """
     if isinstance(request, RenewLeases):
         expiry = self._keyspace.expiry
@@ -184,7 +186,7 @@ def _keep_ends(self: TtlExpiry) -> None:
 )
 @replaces(TtlExpiry, "_load")
 def _load_as_older(self: TtlExpiry, now_us: int) -> int:
-    """A new leader gives leases only a part of their time, as if the log told when they were
-    renewed.
+    """A new leader gives leases only a part of their time to live, as if the log recorded when they
+    were last renewed.
     """
     return _load(self, now_us - 1_750_000 * isinstance(self, LeaseExpiry))

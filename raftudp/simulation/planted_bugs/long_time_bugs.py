@@ -43,7 +43,9 @@ def _as_if_logged(*_: object) -> bool:
 @bug("uncertain-ticks-counted", [EARLY], script=_run("transfer"))
 @replaces(LogClock, "passed_us")
 def _all_ticks(self: LogClock, began_us: int) -> int:
-    """The first ticks after a write count, although they include time from before it."""
+    """The first ticks of the log's clock after a write count against its time to live, although
+    they include time from before the write.
+    """
     return self.reading_us - began_us
 
 
@@ -66,14 +68,18 @@ def _without_margin(_: TtlExpiry, ttl: TimeToLive) -> int:
 @also(Patch(Checks, "compare_digest", do_nothing))
 @replaces(TimesToLive, "freeze")
 def _as_for_backup(self: TimesToLive, **_: bool) -> FrozenTtls:
-    """After a snapshot, all times count from the first tick. Digests would show that earlier."""
+    """A snapshot omits when each time to live began, so all count from the first tick of the log's
+    clock. The comparison of state digests would find this bug earlier.
+    """
     return _freeze(self, for_backup=True)
 
 
 @bug("snapshot-loses-passed-time", [LATE], script=_run("restart", under=["compaction", "disks"]))
 @replaces(ReplicatedState, "_clock_slices")
 def _as_after_recovery(self: ReplicatedState) -> list[ClockSlice]:
-    """A replica that loads a snapshot counts no time from before it."""
+    """A replica that loads a snapshot ignores the part of each time to live that had passed before
+    the snapshot.
+    """
     reading_us = self.store.clock.reading_us
     return [ClockSlice(reading_us, reading_us)] if reading_us else []
 

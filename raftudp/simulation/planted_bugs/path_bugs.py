@@ -60,7 +60,9 @@ def _forget_lost_pieces(transfer: SnapshotTransfer, now_us: int) -> None:
 @bug("snapshot-not-cut-again", [STUCK], script="path_shrinks_within_a_snapshot")
 @replaces(snapshotting, "_cut_for")
 def _keep_the_cut(state: State, progress: Progress, own: OwnSnapshot) -> Cut:
-    """A leader keeps the size of a snapshot's pieces, although the path has shrunk."""
+    """A leader keeps the size of a snapshot's pieces, although the network path now carries only
+    smaller datagrams.
+    """
     cut = progress.snapshot_cut
     return cut if cut is not None and cut.source == own.snapshot else _cut_for(state, progress, own)
 
@@ -68,7 +70,9 @@ def _keep_the_cut(state: State, progress: Progress, own: OwnSnapshot) -> Cut:
 @bug("two-cuts-with-one-number", ["snapshot"], script="path_shrinks_within_a_snapshot")
 @replaces(snapshotting, "_cut_for")
 def _keep_the_number(state: State, progress: Progress, own: OwnSnapshot) -> Cut:
-    """Smaller pieces have the snapshot's first number, so the follower mixes both sizes."""
+    """A snapshot that is cut into smaller pieces keeps its number, so the follower mixes pieces of
+    both sizes.
+    """
     return _cut_for(state, progress, own)._replace(snapshot=own.snapshot)
 
 

@@ -67,8 +67,8 @@ def _take_for_latest_round(
 )
 @replaces(replication, "reject")
 def _reject_by_round(state: State, message: AppendEntries) -> AppendEntriesResponse:
-    """The rejection of an old message has its round number, which the same server may have reached
-    again after a restart.
+    """A follower that rejects an old `AppendEntries` echoes its round number. After a restart, the
+    sender may be using the same number to confirm a read.
     """
     return _reject(state, message)._replace(round=message.round)
 
@@ -108,8 +108,8 @@ def _grant_under_lease(state: State, leadership: Leadership) -> list[ReadGrant]:
 @also(*_reject_by_round.changes)
 @replaces(Server, "_check_term")
 def _check_term_unless_leader(self: Server, sender: ServerId, term: int, now_us: int) -> bool:
-    """A leader accepts answers of a higher term, and these have a round number. The rate is high,
-    because the read must still be waiting when the next leader commits.
+    """A leader accepts responses of a higher term, whose round numbers then confirm its reads. The
+    runs use a high request rate, because a read must still be waiting when the next leader commits.
     """
     if self._state.role is Role.LEADER and term > self._state.current_term:
         return True

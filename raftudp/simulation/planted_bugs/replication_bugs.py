@@ -164,7 +164,7 @@ _SEND_AT_ONCE: Final = PlantedBug(
     (Patch(write_barrier, "INDEPENDENT_OF_LOG", object),),
     SHORT._replace(faults=("slow-storage",)),
 )
-"""Votes and acknowledgements are sent before they are durable."""
+"""The planted bug in which votes and acknowledgements are sent before they are durable."""
 
 
 @bug(

@@ -41,12 +41,16 @@ def _without_offset(self: Revisions, record: bytes) -> int:
 @bug("write-names-a-future-revision", ["lost write"], settings=SHORT._replace(faults=()))
 @replaces(ReplicatedState, "revision_at")
 def _of_any_entry(self: ReplicatedState, index: int) -> int:
-    """A write without a change names its own entry, so the next read has a lower revision."""
+    """A write that changes nothing returns the revision of its own log entry, so the next read has
+    a lower revision.
+    """
     return self.store.revisions.of_index(index)
 
 
 @bug("log-index-always-matches", ["result", "lost write", "stale read"], settings=DISASTERS)
 @replaces(Revisions, "is_of")
 def _any_index(self: Revisions, revision: int, record: bytes | None) -> bool:
-    """The log index of a new key meets an expectation, although a lost write may have had it."""
+    """A condition on a key's revision also accepts the key's log index, although a lost write may
+    have had that number.
+    """
     return revision in ((0,) if record is None else (self.of_record(record), index_of(record)))

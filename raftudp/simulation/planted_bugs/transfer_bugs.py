@@ -27,7 +27,9 @@ _resize = PartSender.resize
 )
 @replaces(Writes, "_forget_attempts_of")
 def _keep_sending(self: Writes, write: PendingWrite) -> None:
-    """A message in parts is sent on as long as one of its writes is wanted."""
+    """A client keeps sending a multi-part message that contains an abandoned write, as long as
+    another write in the message is still wanted.
+    """
     for attempt in list(write.attempts.values()):
         attempt.drop(write)
         if not attempt.writes:

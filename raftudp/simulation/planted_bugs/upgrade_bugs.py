@@ -131,5 +131,7 @@ def position_from_an_old_log(_seed: int) -> None:
 @bug("old-position-taken-for-a-revision", ["watch"], script=position_from_an_old_log)
 @replaces(Revisions, "index_of")
 def _without_old_positions(self: Revisions, revision: int) -> int:
-    """A watch that began before the level was raised has a log index, and gets changes again."""
+    """A watch position from before the feature level was raised is read as a revision, although it
+    is a log index. So the watch gets changes twice.
+    """
     return _index_of(self._replace(since=0), revision)

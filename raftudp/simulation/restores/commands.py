@@ -87,7 +87,7 @@ class SimulatedCommand(CoroutineCaller):
             await self._work()
 
     def pause(self, duration_us: int) -> None:
-        """Begin nothing new for this time."""
+        """Keep the command from starting its next step for `duration_us`."""
         self._paused_until_us = self._schedule.now_us + duration_us
 
     def _resume(self, value: object) -> None:
@@ -181,8 +181,8 @@ class CommandOptions(NamedTuple):
     leases: LeaseRule | None = None
     kept_prefixes: tuple[bytes, ...] = ()
     age_ms: int = 0
-    """The age of the backup. This field and those above are as in `RestoreSteps` and its
-    planner.
+    """The age of the backup that is reported to `RestorePlanner`. The fields above are options of
+    that planner and of `RestoreSteps`.
     """
     window: int = 1
     """The number of blocks that are on their way at once."""
@@ -210,7 +210,9 @@ class RestoreCommand(SimulatedCommand):
         self.saved: SimulatedBackup | None = None
         """The earlier data, which the administrator keeps."""
         self.before_expiry: Moment | None = None
-        """A moment at which no restored time to live can be over."""
+        """A moment of the run at which no restored key or lease may have expired yet. It is None
+        until it is recorded, and stays None if a server's clock has jumped meanwhile.
+        """
         self._restore: restore_steps.RestoreSteps | None = None
         self._lock = self._new_lock()
         self._renewals: set[int] = set()
@@ -218,7 +220,9 @@ class RestoreCommand(SimulatedCommand):
 
     @property
     def stage(self) -> restore_steps.RestoreStage:
-        """What the command tells its user if it ends now."""
+        """The stage that the restore has reached, which the command would report to its user if it
+        ended now.
+        """
         return (
             restore_steps.RestoreStage.UNCHANGED if self._restore is None else self._restore.stage
         )

@@ -32,7 +32,9 @@ from raftudp.simulation.servers.process import TIME_OF_DAY_US
 INTERVAL_US: Final = 1_500_000
 """The longest time between two decisions whether to start a command."""
 PAUSE_US: Final = 3_000_000
-"""The longest pause of a command. Its lock ends earlier."""
+"""The longest time for which a restore command is paused. This is long enough for the command's
+lock to expire.
+"""
 STEPS: Final = 18
 """The number of steps at which a command may be killed or paused. A restore has about as many."""
 KEPT_PREFIXES: Final = (b"e", b"e1", b"g", b"k1", b"q/", b"r", b"t", b"x-")
@@ -60,8 +62,9 @@ class Restores:
         new_environment: Callable[[], CallerEnvironment],
         has_room: bool,
     ) -> None:
-        """This object adds its processes to `callers`. Without `has_room`, it adds no keys of its
-        own, because they would leave no room for the last writes of the clients.
+        """Prepare the fault. Each process that it starts is added to `callers`. If `has_room` is
+        false, the fault adds no keys to the store, because they would leave no room for the last
+        writes of the clients.
         """
         self._schedule, self._random, self._checks, self._pods = schedule, random, checks, pods
         self._callers, self._new_environment = callers, new_environment

@@ -24,8 +24,8 @@ blocks.
 """
 LEASED_KEY: Final = b"x-leased"
 TIMED_KEY: Final = b"x-timed"
-"""A key with a time to live of its own. No client writes or renews it or `LEASED_KEY`, so both must
-expire.
+"""A key in invented backups that has a time to live without a lease. No client writes or renews
+this key or `LEASED_KEY`, so both must expire.
 """
 LEASE: Final = 2**41
 """The ID of the lease in invented files. It is above the lease IDs of clients."""

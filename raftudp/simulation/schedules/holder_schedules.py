@@ -23,7 +23,9 @@ from raftudp.simulation.servers.process import Process
 
 HOUR_MS: Final = 3_600_000
 OLD, ENDED, NEW, WITHOUT_KEYS = 26, 27, 28, 29
-"""The IDs of four leases. The backup has the first two. All but the second live at the switch."""
+"""The IDs of four leases. `OLD` and `ENDED` are in the backup. `ENDED` is revoked before the
+restore, while the other three still exist then.
+"""
 OTHER_LOCK: Final = LOCK_PREFIX + b"other"
 ENDLESS: Final = 2**60
 
@@ -51,8 +53,9 @@ class HolderWorld(RestoreWorld):
         self.wait_for_commands()
 
     def begin_switch(self, leases: LeaseRule | None = None, *, pause_us: int = 0) -> None:
-        """Each holder takes a lock after the backup, and pauses. The switch lasts until
-        `end_switch`.
+        """Make a backup, let each holder take a lock, and pause the holders for `pause_us`. Then
+        restore the backup until all replicas are switching to its data. They stay in the switch
+        until `end_switch`.
         """
         self.back_up()
         self.holders = self.start_holders()
@@ -91,7 +94,9 @@ def _leased(lease: int, *keys: bytes) -> Txn:
 def leases_of_each_kind(
     seed: int, leases: LeaseRule | None = LeaseRule.LIVE, **options: Any
 ) -> None:
-    """Keys change their leases in each way after the backup. `options` are those of the restore."""
+    """Restore a backup after keys have gained, lost and changed their leases. `leases` and
+    `options` are passed to the restore.
+    """
     with HolderWorld(seed) as world:
         world.execute(
             *(GrantLease(lease, HOUR_MS) for lease in (OLD, ENDED)),
@@ -183,7 +188,9 @@ def new_leader_behind_the_old_one(seed: int) -> None:
 
 
 def expiry_in_switch(seed: int) -> None:
-    """The holders stand still until their expiries are behind the switch. Then they renew."""
+    """The lock holders pause until their locks expire during a restore's switch, so the expiries
+    follow the switch in the log. Then the holders try to renew.
+    """
     with HolderWorld(seed) as world:
         world.begin_switch(pause_us=(TTL_S + 1) * MILLION)
         world.run_s(TTL_S + 2)
@@ -192,7 +199,9 @@ def expiry_in_switch(seed: int) -> None:
 
 
 def locks_end_in_switch(seed: int) -> None:
-    """The switch replaces the leases, and an administrator deletes the other locks behind it."""
+    """Locks end while the replicas switch to restored data: `--leases backup` ends the locks that
+    use leases, and an administrator deletes the others.
+    """
     with HolderWorld(seed) as world:
         world.begin_switch(LeaseRule.BACKUP)
         world.caller.send(

@@ -137,7 +137,9 @@ class Machine:
         self.reads.update((grant.token, grant) for grant in outputs.reads)
 
     def messages(self, outputs: Outputs) -> Iterator[AddressedMessage]:
-        """What the step sends, with the pieces of snapshots."""
+        """Yield the messages in a step's outputs, including the snapshot pieces, filled with their
+        data.
+        """
         yield from outputs.messages
         for piece in outputs.pieces:
             if message := self._outgoing.fill(piece):
@@ -151,7 +153,10 @@ class Machine:
         self._pieces.clear()
 
     def handle_snapshots(self, outputs: Outputs) -> Iterator[Input | None]:
-        """Load and produce snapshots, all at once. Yields what the server must be told."""
+        """Load the received snapshot pieces, and produce a snapshot if the server wants one,
+        without a limit on the work. Yields the resulting inputs for the server, some of which may
+        be None.
+        """
         for piece in outputs.pieces_received:
             message, _, numbers = piece_of(piece.message)
             for key in [(piece.leader, message.snapshot, number) for number in numbers]:
@@ -305,7 +310,8 @@ class ScriptedCluster:
 
     def persist(self, name: str, *news: Input) -> None:
         """Make all writes of the server durable, and send the messages that waited for them. Then
-        tell the server, together with `news`.
+        pass `EntriesPersisted`, if entries were written, and the inputs `news` to the server in one
+        step.
         """
         machine = self.machines[name]
         written, machine.unwritten = machine.unwritten, []

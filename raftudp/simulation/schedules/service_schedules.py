@@ -68,8 +68,9 @@ class ServiceWorld(RestoreWorld):
 
     @contextmanager
     def undoing(self, *, is_idle: bool) -> Iterator[None]:
-        """The service works on, and then the block undoes that. With `is_idle`, the workers have
-        nothing to do meanwhile, and must then empty the queue before a new job wakes them.
+        """Let the service work before and after a `with` block that rolls its data back, as a
+        restore does. With `is_idle`, the queue is emptied before the block, and the workers must
+        empty it again afterwards before any new job wakes them.
         """
         self.run_s(1)
         if is_idle:

@@ -36,7 +36,9 @@ ARRIVAL_US: Final = 250
 ACTION_US: Final = 1_000
 """The time before a step that no message causes."""
 WAIT_US: Final = 2_500
-"""The time in which an election timer is seen to run."""
+"""The time that a scene adds before a step without inputs, so that the page shows the election
+timer running.
+"""
 
 
 class _NoChecks(Checks):

@@ -13,8 +13,8 @@ from raftudp.simulation.environment.event_queue import EventQueue
 from raftudp.simulation.settings import BODY_BYTES
 
 SIZES_BYTES: Final = (BODY_BYTES, BODY_BYTES, 1_100, 1_340, 2_700, 8_840)
-"""The possible limits of a path for the body of a datagram. The usual large value needs from one to
-four datagrams.
+"""The values from which the maximum datagram body size of a path is drawn. With these sizes, the
+clients' usual large value needs one to four datagrams.
 """
 NOTICE_US_MAXIMUM: Final = 4_000_000
 
@@ -31,8 +31,8 @@ class PathSizes:
         body_bytes_of: Callable[[object], int],
         tell: Callable[[str, str], None],
     ) -> None:
-        """`body_bytes_of` measures a packet. `tell` is called with the source and the destination
-        when `known_bytes` has changed.
+        """Start without any paths. `body_bytes_of` returns the size of a packet's body. `tell` is
+        called with the source and the destination when `known_bytes` has changed.
         """
         self._schedule = schedule
         self._random = random
@@ -44,7 +44,9 @@ class PathSizes:
         """The number of datagrams that were dropped because they were too large."""
 
     def known_bytes(self, source: str, destination: str) -> int:
-        """The size with which the source sends."""
+        """Return the largest datagram body that `source` believes the path to `destination` to
+        carry.
+        """
         return self._known.get((source, destination), BODY_BYTES)
 
     def destinations_of(self, source: str) -> list[str]:

@@ -116,7 +116,9 @@ class Environment(DiskEnvironment):
     stopped_too_early: Callable[[Process], None]
     """Called if a process has permission to stop, but its data is still needed."""
     stop_timed_out: Callable[[Process], None]
-    """Called if the time to stop is over, but the data of the process is still needed."""
+    """Called if a graceful shutdown has timed out, but the cluster still needs the data of the
+    process.
+    """
     may_lose: Callable[[Process], bool]
     """Whether the fault model allows to lose the data of this process now."""
     peers: Callable[[str], tuple[tuple[str, str], ...]]
@@ -200,7 +202,9 @@ class Process:
         self.crash_after: int | None = None
         """The number of crash points before the crash that the nemesis has planned."""
         self.must_lose_data = False
-        """The planned crash happens even if the fault model would not allow it."""
+        """Whether the planned crash also empties the disk, and happens even if the fault model
+        would not allow the loss of this data.
+        """
         self.shutdown: GracefulShutdown | None = None
         """Set when the process was told to stop."""
         self.stopping_since_us = 0
@@ -218,8 +222,8 @@ class Process:
         self._busy_until_us = 0
         self._is_iteration_planned = False
         self._late_us = 0
-        """How long the process has stood still since the latest iteration, as the event loop counts
-        it.
+        """The delay from pauses and unusually long iterations that the next iteration reports to
+        `Replica.note_pause`.
         """
         self._timer_us = -1
         self._timer_due_us = NEVER
@@ -423,7 +427,9 @@ class Process:
 
     @property
     def has_stop_timed_out(self) -> bool:
-        """Whether the time to stop is over, but the data is still needed."""
+        """Whether the graceful shutdown has timed out, but the cluster still needs the data of this
+        process.
+        """
         shutdown = self.shutdown
         return shutdown is not None and self.now_us() >= shutdown.deadline_us and not self.may_end
 
@@ -605,8 +611,9 @@ class Process:
 
 
 class _PreviousServer(WatchedServer):
-    """A server of the previous release. It opens a cluster at its floor, which is the level of a
-    cluster that was upgraded to it. Only a restore needs its highest level.
+    """A server of the previous release. It opens a cluster at that release's minimum feature level,
+    which a cluster also has after an upgrade to that release. It uses its highest level only to
+    open a cluster for a restore.
     """
 
     def _open(self, request: OpenRequested, now_us: int) -> None:
@@ -672,7 +679,7 @@ class _SlowStorage(_Storage):
     def __init__(self, process: Process) -> None:
         super().__init__(process)
         self._begins_us = self._free_us = 0
-        """When the last sync that is planned begins and ends."""
+        """The start time (`_begins_us`) and end time (`_free_us`) of the last scheduled sync."""
         self._writing: deque[tuple[ServerId, Outputs]] = deque()
 
     def write(self, outputs: Outputs) -> bool:

@@ -39,9 +39,10 @@ SLOW_US_MAXIMUM: Final = 30_000
 QUICK_US_MAXIMUM: Final = 1_000
 BATCH_MAXIMUM: Final = 8
 OPERATIONS_MAXIMUM: Final = 14
-"""A disk stops or fails before one of this many operations.
+"""The exclusive upper limit for the random number of disk operations that succeed before a planned
+power failure or error.
 
-Writing a segment takes about as many.
+Writing a log segment takes about this number of operations.
 """
 
 T = TypeVar("T")
@@ -325,7 +326,9 @@ def _judge(process: DiskUser, disk: Disk, recovery: Recovery) -> None:
 
 
 def _parts(identity: ServerId, pending: Iterable[tuple[ServerId, Outputs]]) -> list[Outputs]:
-    """The unfinished writes of one instance, in parts. A crash loses only the last ones."""
+    """Split the unfinished writes of one instance into their atomic parts, in order. A crash keeps
+    a prefix of this list.
+    """
     parts: list[Outputs] = []
     for outputs in (outputs for owner, outputs in pending if owner == identity):
         if outputs.hard_state is not None:

@@ -43,7 +43,9 @@ def try_machine(machine: TestedMachine) -> None:
 def _compare(
     one: MachineRunner, other: MachineRunner, commands: list[bytes], check: str, who: str
 ) -> None:
-    """Let both execute these commands, and raise Violation if anything differs."""
+    """Apply the commands to both state machines. Raises Violation if their results or saved states
+    differ after any command.
+    """
     for command in commands:
         call = f"{one.latest.name}.apply({command!r})"
         answer, other_answer = one.apply(command), other.apply(command)

@@ -252,7 +252,7 @@ class Administrators:
         ]
 
     def _is_lost(self, cluster: Cluster) -> bool:
-        """Whether the cluster's quorum is lost, or no running replica has entered that epoch."""
+        """Whether the recovery epoch `cluster` has lost its quorum, or has no running replica."""
         entered = any(process.state.cluster == cluster for process in self._pods.running())
         return not entered or self._pods.is_lost(cluster)
 

@@ -115,8 +115,9 @@ class Crowd(SimulatedCaller):
         self._settle()
 
     def rush(self, kind: Rush, server: str | None = None) -> None:
-        """Send a few commands and many requests of one kind, unless earlier ones are still open.
-        Reads are stale if they have a `server`. They may get a random one.
+        """Send a few commands and many requests of one kind, unless earlier requests are still
+        pending. With `server`, reads are stale reads at that server. Without it, half of the calls
+        choose a random server for this.
         """
         cluster, committed = self._checks.moment()
         if cluster is None or self._open:

@@ -68,7 +68,9 @@ class Observations:
     so that a run also shows whether a lease has ended early.
     """
     reads: list[tuple[Cluster, int, int, object]] = field(default_factory=list)
-    """The results with data, each with how much was committed before and after it."""
+    """The results that contain data, as tuples of the answering epoch, its commit index before the
+    call, its commit index after the call, and the result.
+    """
 
     def check(self, models: Mapping[Cluster, Model]) -> None:
         """Raise Violation unless the committed logs explain all answers."""
@@ -148,8 +150,8 @@ class KeyspaceUser(CoroutineCaller):
     async def _observe(
         self, call: Awaitable[T], check: Callable[[KeyspaceModel, T, int, int], None]
     ) -> T:
-        """Make a linearizable call. `check` later gets its result, and how much was committed
-        before and after it.
+        """Make a linearizable call, and return its result. `check` is called later with the model,
+        the result, and the commit indexes before and after the call.
         """
         began, highest = self._checks.moment(), dict(self._seen.highest)
         self._answered_by, self._request_id, invoked_us = [], "", self._schedule.now_us
@@ -401,7 +403,9 @@ def _check_of(key_range: tuple[bytes, bytes], after: int, batch: Changes) -> _Ch
 
 
 def _reads(txn: api.Txn, result: api.TxnResult) -> Iterator[ModelItems]:
-    """The keys of each range. A deletion follows a read of the same range."""
+    """Yield the items that each `GetRange` of a transaction returned. Also check that each
+    `DeleteRange` deleted as many keys as the preceding read of the same range found.
+    """
     outcomes, read = iter(result.outcomes), 0
     for step, done in zip(txn.steps(lambda _: next(outcomes)), result.steps, strict=True):
         if isinstance(step, GetRange):

@@ -41,8 +41,8 @@ LINE_UP_SHARE: Final = 0.5
 REST_US: Final = 300_000
 """The longest time between a release and the next attempt."""
 RATES_PPM: Final = (920_000, 1_100_000)
-"""The rates of the clients' clocks. Those of servers are up to a fifth faster, which is what a
-leader allows for.
+"""The lowest and highest rate of a client's clock, in microseconds per simulated second. A server's
+clock is then at most a fifth faster than a client's, which is the margin that a leader allows.
 """
 
 
@@ -198,8 +198,9 @@ class Locker(SimulatedCaller):
         self._submit(request)
 
     def _is_elsewhere(self) -> bool:
-        """Whether there is another cluster. Then a new process starts, because a session stays with
-        its cluster. The lock is lost with the old one.
+        """Restart this client if a new cluster has replaced that of its session, and return whether
+        it was restarted. A session stays with its cluster, and the lock is lost with the old
+        cluster.
         """
         cluster = self._resource.newest_cluster
         known = self._session.cluster_id
