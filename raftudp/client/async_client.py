@@ -76,7 +76,7 @@ TIMER_S_MINIMUM: Final = 0.001
 would end at once.
 """
 SETTLE_S: Final = 0.25
-"""How long a cancelled attempt to get a lock waits until the lock is free again."""
+"""The longest time that a cancelled caller waits for its lock, lease or key to be released."""
 CLOSE_S: Final = 3.0
 """How long a client that is closed waits for answers that show whether its locks are released."""
 POLL_S: Final = 0.002
@@ -789,13 +789,17 @@ class AsyncClient(ClientBase):
             self._cancel(handle)
 
     def _cancel(self, handle: int) -> None:
-        """End an operation. The next turn frees it, and sends one that has waited for its place."""
+        """Cancel an operation. The next run of the session frees the operation, and can then send a
+        request that has waited for room in the send window.
+        """
         self._link.session.cancel(handle)
         if self._next_turn is None and not self._loop.is_closed():
             self._next_turn = self._loop.call_soon(self._turn)
 
     async def _raftudp_settle(self, job: KeeperJob) -> None:
-        """Wait for the job of a cancelled caller, and for the writes that it has given up."""
+        """Wait up to `SETTLE_S` until the keeper's job of a cancelled caller has ended, and the
+        session has released any lock that an abandoned write has taken.
+        """
         session = self._link.session
         await self._wait_while(lambda: not job.has_ended or session.is_ending_locks, SETTLE_S)
 
@@ -852,8 +856,10 @@ class AsyncClient(ClientBase):
                 self._loop.call_soon_threadsafe(self._turn)
 
     def _turn(self, receives: bool = True) -> None:
-        """Run the session once, and set the timer for the next run. A turn for new operations need
-        not receive: the socket and the timer cause their own turns.
+        """Run the session once, and set the timer for the next run.
+
+        `receives` is False for a run that only sends new operations. Such a run need not read the
+        socket, because the socket and the timer trigger their own runs.
         """
         if self._is_link_closed:
             return

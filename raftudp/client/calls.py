@@ -173,7 +173,10 @@ LeaseOrId: TypeAlias = HasLeaseId | int
 
 
 def lease_seconds(ttl: object, typed: str | None = None) -> int:
-    """The time to live of a lease. Raises InvalidRequest, which names `typed` if it is given."""
+    """Validate the time to live of a lease, and return it in whole seconds.
+
+    Raises InvalidRequest. The error quotes `typed`, the text that the user entered, if given.
+    """
     most_s = LEASE_TTL_MS_MAXIMUM // 1_000
     ttl = in_seconds(ttl)
     if is_number(ttl) and 1 <= ttl <= most_s and ttl == int(ttl):

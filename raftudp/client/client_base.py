@@ -103,7 +103,9 @@ class ClientBase(NotCopied):
 
     @property
     def _raftudp_lines(self) -> CallLines:
-        """The calls of `update` that wait for their turn."""
+        """The queues in which this client's read-modify-write calls, such as `update`, wait for
+        earlier calls on the same key.
+        """
         lines: CallLines = vars(self).setdefault("_raftudp_own_lines", CallLines())
         return lines
 
@@ -255,8 +257,10 @@ def is_unrelated_up(client: ClientBase, up: ConnectionSettings) -> bool:
 
 
 def follow_up(client: ClientBase) -> None:
-    """Called before a request: continue with the cluster of the tests. Or continue with a restarted
-    `raftudp up`, unless a block relies on a lock or lease of the old cluster.
+    """Switch the client to another cluster before a request, if necessary.
+
+    Under pytest, the client moves to the test cluster. A client that uses `raftudp up` moves to the
+    new cluster after a restart, unless a `with` block relies on a lock or lease of the old one.
     """
     if client._raftudp_pytest is not None:
         client._raftudp_pytest.follow(client._raftudp_switch_to_tests)

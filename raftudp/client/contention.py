@@ -25,7 +25,9 @@ RESERVE_S: Final = 1.0
 less, a write could end as unknown although the cluster works.
 """
 RESERVED_ATTEMPTS: Final = 3
-"""Number of attempts that the reserved time must cover, if attempts are slow."""
+"""Number of attempts for which a call reserves time before its deadline, if they take longer than
+`RESERVE_S` in total. The reserve is at most half of the timeout.
+"""
 PAUSED_ATTEMPTS: Final = 8
 """The longest pause after the first conflict, as a multiple of the duration of an attempt."""
 PAUSE_S_MAXIMUM: Final = 0.5
@@ -63,7 +65,9 @@ class WaitingClient(Protocol):
 
 
 class CallLine:
-    """The calls of one client for one key. The first one has the turn."""
+    """The queue of one client's read-modify-write calls for one key. Normally only the first call
+    makes attempts: it "has the turn".
+    """
 
     def __init__(self, now_s: float) -> None:
         self.calls: OrderedDict[ContendedCall, None] = OrderedDict()
@@ -72,7 +76,7 @@ class CallLine:
 
 
 class CallLines:
-    """The lines of one client. A line exists while it has a call."""
+    """One client's `CallLine` for each key. A `CallLine` exists only while it contains a call."""
 
     def __init__(self) -> None:
         self._by_process: dict[int, tuple[threading.RLock, dict[str, CallLine]]] = {}
@@ -84,7 +88,9 @@ class CallLines:
         return self._by_process.setdefault(fork_count(), (threading.RLock(), {}))
 
     def join(self, call: ContendedCall, waiter: WaitingClient) -> CallLine:
-        """Add a call at the end. Unless it is the first, it gets an event for its turn."""
+        """Append `call` to the queue of its key, and return that queue. If other calls are ahead,
+        `call.turn` becomes the event that wakes the call.
+        """
         lock, lines = self._own()
         with lock:
             line = lines.setdefault(call.key, CallLine(waiter._raftudp_now_s()))
@@ -106,7 +112,9 @@ class CallLines:
                 first.turn.set()
 
     def let_all_try(self, call: ContendedCall) -> None:
-        """If this call is first, give one early attempt to each other call that has had none."""
+        """If `call` is first in its queue, wake the waiting calls for an attempt out of turn. Each
+        call gets at most one such early attempt.
+        """
         lock, lines = self._own()
         with lock:
             calls = lines[call.key].calls if call.key in lines else ()
@@ -123,7 +131,9 @@ class CallLines:
                 call.turn.clear()
 
     def pass_first(self, line: CallLine, call: ContendedCall) -> None:
-        """Remove the first call of a line, unless it is `call`. It goes on without turns."""
+        """Remove the first call from `line`, unless that is `call` itself. The removed call
+        continues its attempts outside the queue.
+        """
         lock, _ = self._own()
         with lock:
             if (first := next(iter(line.calls), call)) is not call:
@@ -131,7 +141,9 @@ class CallLines:
 
 
 class ContendedCall:
-    """One run of the loop. An attempt asks it for the timeout of each request."""
+    """One read-modify-write call with its retries. Each attempt gets the timeouts of its requests
+    from `seconds`.
+    """
 
     def __init__(self, waiter: WaitingClient, key: object, timeout_s: float) -> None:
         self.key: Final = key.decode(errors="backslashreplace") if type(key) is bytes else str(key)

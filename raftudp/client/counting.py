@@ -128,9 +128,11 @@ async def _attempt(
 async def _new_lease_ms(
     client: ClientBase, item: Item | None, ttl_ms: int, left: ContendedCall
 ) -> int:
-    """The time of the lease that a call with `ttl` must give to the key; 0 if it needs none.
+    """Return the time to live, in milliseconds, of the lease that `increment` with `ttl` must
+    attach to the key. Returns 0 if the key has a lease, or an expiry set by an increment.
 
-    Each write starts a time from `put` again. So a lease takes over the rest of that time.
+    Each write would restart a time to live that `put` has set. For such a key, the lease gets the
+    remaining time instead of `ttl_ms`.
     """
     if item is None:
         return ttl_ms

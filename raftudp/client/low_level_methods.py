@@ -84,9 +84,11 @@ class LowLevelMethods(BlockingBase):
         return many_keys.change_all(self, changes, timeout=timeout)
 
     def restore_machine(self, saved: MachineSlice, expected: bytes, *, timeout: float) -> bool:
-        """Replace the state of the user's own state machine by a saved one. Returns False if its
-        state lacks the SHA-256 `expected`; with an empty one, if commands have changed the state.
-        `timeout` is for each piece. Raises NotDone if the state can't be loaded.
+        """Replace the state of the user's own state machine by `saved`.
+
+        Returns False if the SHA-256 of the current state is not `expected`, or if `expected` is
+        empty and commands have changed the state. The state is sent in pieces, and `timeout`
+        applies to each piece. Raises NotDone if the state can't be loaded.
         """
         name, version, data = saved
         data += sha256(data).digest()

@@ -24,7 +24,9 @@ from raftudp.formats.wire.client_messages import LifetimeAnswer
 from raftudp.limits import KIB, MIB, SESSION_OUTSTANDING_MAXIMUM
 
 TRANSACTIONS_TIMEOUT_S: Final = 3.0
-"""How long to wait for members whose version is not known."""
+"""The longest wait for the check whether all members support transactions, which is delayed by
+members of unknown version.
+"""
 CHANGES_AT_A_TIME: Final = SESSION_OUTSTANDING_MAXIMUM
 CHANGES_BYTES_AT_A_TIME: Final = (128 * KIB, 16 * MIB)
 """The initial and the highest limit for the total size of the changes in flight."""

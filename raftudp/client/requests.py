@@ -128,8 +128,8 @@ class ConditionalChange(NamedTuple):
 
 
 class WatchKey:
-    """Stands for one watch in its requests. The session reads ahead for it, until it is closed or
-    freed.
+    """The identity of one watch, included in its requests. The session prefetches the watch's
+    changes until this object is closed or garbage-collected.
     """
 
     is_closed = False

@@ -33,7 +33,9 @@ class FollowedUp:
         """
 
     def is_used(self, up: ConnectionSettings) -> bool:
-        """Whether this run has the client's directory, perhaps under another name."""
+        """Whether the `raftudp up` described by `up` uses the same directory as the client's
+        cluster, perhaps under another path.
+        """
         return up.key_file == self.connection.key_file or _created_ns(up) == self._created_ns
 
     def is_successor(self, up: ConnectionSettings) -> bool:

@@ -68,16 +68,18 @@ time.
 """
 
 SPARE_HELLO: Final = Hello(INTEGER_MAXIMUM)
-"""The question to a spare address (see `server_addresses`). The session never uses this number."""
+"""The Hello that tests a server's alternative address (see `server_addresses`). The session never
+uses its request number.
+"""
 
 WRITES_AT_A_TIME: Final = 100
-"""Number of unsent operations at which a new write makes the link send all of them at once. The
-servers then work on them while the caller submits the others. Otherwise client and servers would
-take turns, and leave one of two processors idle.
+"""Number of unsent operations at which a new operation other than a `Get` makes the link send all
+of them at once. The servers then work on them while the caller submits the others. Otherwise client
+and servers would take turns, and leave one of two processors idle.
 """
 READS_AT_A_TIME: Final = 32
-"""Like `WRITES_AT_A_TIME`, for reads. Smaller groups are worth it, because the servers need no sync
-for them.
+"""Number of unsent operations at which a new `Get` makes the link send all of them at once. It is
+lower than `WRITES_AT_A_TIME`, because the servers need no disk sync for reads.
 """
 
 DEADLINE_STEP_US: Final = 1_000
@@ -210,8 +212,8 @@ class Link:
         return split_segments(encrypt_requests(self._encryptor, self._identity, requests))[0]
 
     def submit(self, operation: ClientOperation, time_us: int, deadline_us: int) -> int:
-        """Start an operation, as `Session.submit` does. It is sent with the next `send`, or now if
-        many wait for that.
+        """Start an operation, as `Session.submit` does, and return its handle. The operation is
+        sent by the next `send`, or at once if many operations are unsent.
         """
         deadline_us += -deadline_us % DEADLINE_STEP_US
         handle = self.session.submit(operation, time_us, deadline_us)
@@ -226,7 +228,9 @@ class Link:
         return self.session.take_completions()
 
     def send_submitted(self) -> list[Completion]:
-        """Like `turn`, if there are only new operations. It saves a look at the socket."""
+        """Send newly submitted operations, and return the operations that have ended. Unlike
+        `turn`, this reads the socket only if a timer is due.
+        """
         time_us, due_us = monotonic_us(), self.session.next_deadline()
         if due_us is not None and due_us <= time_us:
             return self.turn()  # a write whose time is over must not be sent

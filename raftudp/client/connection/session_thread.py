@@ -38,12 +38,14 @@ WAKE_BYTES: Final = 4_096
 LOCKS_END_US: Final = 3_000_000
 """How long a client that is closed waits for answers that show whether its locks are released."""
 TURN_END_S: Final = 5.0
-"""How long a program that ends waits for the thread's current turn."""
+"""The longest time that an exiting program waits for the session thread to finish its current loop
+iteration. `join` adds the same time to its wait.
+"""
 STANDSTILL_CHECK_S: Final = 0.25
 STANDSTILL_CHECKS: Final = 4
-"""Number of checks in a row without a turn of the thread, after which a caller that is past its
-timeout gives up. One long wait would not do: after a pause of the whole process, it can end before
-the thread runs.
+"""Number of consecutive checks that must find the session thread stalled before a caller that is
+past its timeout gives up. One long wait would not do: after a pause of the whole process, the wait
+can end before the thread runs.
 """
 WAIT_S_MAXIMUM: Final = 3_600.0
 """Longest single wait for a result, in seconds. Queues refuse to wait for more than some years."""
@@ -80,7 +82,7 @@ class _Submission(NamedTuple):
 
 
 class _Renewal(NamedTuple):
-    """A new link for the thread."""
+    """A request to the session thread to replace its link. `done` receives None or an error."""
 
     link: Link
     done: SimpleQueue[ClientError | None]
@@ -129,8 +131,8 @@ class SessionThread:
             self._turns = 0
             self._accepts_releases = True
             self._calls_ended = threading.Event()
-            """Set when the client was closed and nothing is left, or only locks of blocks that have
-            not ended.
+            """The event that `join` waits for. It is set when a closed client has finished its
+            work, except for the locks of `with` blocks that are still running.
             """
             self._thread = _thread_that_debuggers_ignore(self._run)
             if self._pause.is_allowed:
@@ -449,7 +451,7 @@ class SessionThread:
         return self._has_calls or self.is_closed or self.link.session.is_ending_locks
 
     def freeze(self) -> None:
-        """Let the thread finish its turn, and begin no other one."""
+        """Let the session thread finish its current loop iteration, and prevent further ones."""
         if not self.link.is_forked:
             self._in_turn.acquire(timeout=TURN_END_S)
 

@@ -140,7 +140,9 @@ class ComparisonProgress:
         self._answers.clear()
 
     def _silence(self, server: str) -> str:
-        """Why a server that told its status tells no digest."""
+        """Return the error text for a server that reported its status, but does not answer the
+        request for a digest.
+        """
         if server in self._able:
             return "stopped answering: it is overloaded, or has ended"
         status = next(each.answer for each in self._reports if each.server == server)

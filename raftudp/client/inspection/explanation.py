@@ -58,7 +58,9 @@ class DiagnosedCluster(Protocol):
 
 
 def unless_electing(evidence: Evidence) -> Explanation | None:
-    """The explanation. None during an election: then the servers must be asked again."""
+    """Return the explanation of `evidence`, or None if an election is in progress. The servers must
+    then be asked again.
+    """
     found = judge(evidence)
     return None if found.cause == ELECTION.cause else explanation_of(evidence, found)
 
@@ -125,7 +127,9 @@ def with_certificates(evidence: Evidence, items: Iterable[Item]) -> Evidence:
 
 
 def completed(evidence: Evidence) -> Evidence:
-    """Add what servers can't tell, if there is a problem: ports, the marker file and pods."""
+    """Return `evidence` with the facts that servers can't report: whether their ports are open, the
+    marker file, and the pods. These are looked up only if there is a sign of a problem.
+    """
     place = evidence.places.marker
     if evidence.processes is None and is_started_by_up(evidence.places, evidence.names):
         evidence = replace(evidence, is_beside_up=True)

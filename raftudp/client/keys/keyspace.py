@@ -294,11 +294,12 @@ class Keyspace:
         timeout: float | None = None,
         executed: list[Value] | None = None,
     ) -> T:
-        """Like `txn`, but `finish` reads the keys of the ranges with `read_rest`. It gets the first
-        page of each, and may empty that list. It runs again if the transaction does.
+        """Execute a transaction as `txn` does, and return the result of the callback `finish`.
 
-        If the caller has run `transactions.request_of` itself, `executed` has the outcome. The list
-        is emptied, so that the pages are freed.
+        `finish` gets the transaction's result, its range reads, and a list with the first page of
+        each range, which it may empty. It reads the keys with `read_rest`, and runs again if the
+        transaction is retried. If the caller has run `transactions.request_of` itself, the list
+        `executed` holds the outcome. That list is emptied, so that the pages are freed.
         """
         may_write = txn.may_write
         for start in range(STARTS_MAXIMUM):
@@ -405,11 +406,11 @@ class Keyspace:
     async def renew(
         self, leases: Sequence[int], *, timeout: float | None = None
     ) -> dict[int, LeaseInfo | ClientError]:
-        """Like `keep_alive`, for many leases, with few requests. A lease that does not exist gets
-        the time 0.
+        """Renew many leases with few requests. Returns a `LeaseInfo` or an error, by lease ID.
 
-        A lease is left out if the leader has not applied its grant, its end or the renewal of a
-        long time yet. That can take seconds, and the others must not wait. Ask again at once.
+        A lease that does not exist is reported with a time to live of 0. A lease is omitted if the
+        leader has not yet applied its grant, its end, or the renewal of a long time to live. That
+        can take seconds, and must not delay the other leases. Renew an omitted lease again at once.
         """
         timeout_s, size = call_timeout(timeout, self._timeout_s), wire.RENEWALS_MAXIMUM
         batches = [leases[at : at + size] for at in range(0, len(leases), size)]

@@ -128,7 +128,9 @@ class AsyncLease(_Kept):
 
 
 def confirmed_until_us(lease: Lease) -> int:
-    """The end of a lease by its latest renewal, on the boot clock."""
+    """Return the boot-clock time until which the lease is valid, according to its latest confirmed
+    grant or renewal.
+    """
     return lease._until_us
 
 

@@ -63,7 +63,9 @@ class FirstPage(NamedTuple):
 
 
 def bounds(key: bytes, end: bytes) -> tuple[bytes, bytes]:
-    """A range with bounds that a replica accepts. No key is longer than they are."""
+    """Truncate the start and end of a range to a length that replicas accept. The range keeps the
+    same keys, because every key is shorter than a truncated bound.
+    """
     return key[: KEY_BYTES_MAXIMUM + 1], end[: KEY_BYTES_MAXIMUM + 1]
 
 

@@ -39,8 +39,10 @@ that a lost answer does not delay the next changes for long.
 
 _POSITION: Final = re.compile(r"([0-9a-f]{32})-([0-9]{1,19})-([0-9a-f]{32})-([0-9]{1,19})")
 NO_HISTORY: Final = GetRange(RESERVED_PREFIX, b"", 0, False)
-"""A range that can be read at any revision, without the history. But the read refuses a revision
-from before a recovery or restore, and tells the cluster. So it turns a revision into a position.
+"""The range that a watch reads to convert a revision into a `Position`.
+
+The range can be read at any revision, without the history. The answer identifies the cluster, and a
+revision from before a recovery or restore is refused.
 """
 
 WatchStep: TypeAlias = ListKeys | ReadChanges | ReadRange
@@ -97,7 +99,9 @@ class WatchProgress:
         self._read = self.revision or 0
         """The revision up to which all changes were read from the replicas."""
         self._start: ListKeys | ReadRange | None = None
-        """The request that must be answered before changes are asked for."""
+        """The watch's initial request: a list of the current keys, or a read that validates the
+        start revision. None once it is answered, or if the watch needs none.
+        """
         if isinstance(watched, bytes) and after is None:
             self._start = ListKeys(watched, watch=self.key, is_one_key=is_one_key)
         elif isinstance(watched, bytes) and isinstance(after, int):

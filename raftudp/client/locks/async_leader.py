@@ -122,8 +122,8 @@ class _AsyncTermination(SigtermHandler):
 async def until_terminated(
     start: Callable[[], Coroutine[Any, Any, T]], stop: Callable[[], None] | None = None
 ) -> T | None:
-    """Run a coroutine. SIGTERM calls `stop`, or else cancels it. None if the program goes on after
-    the signal.
+    """Run the coroutine `start()`, and return its result. SIGTERM calls `stop`, or cancels the
+    coroutine if `stop` is None. Returns None if the program continues after the signal.
     """
     termination = signal.getsignal(signal.SIGTERM)
     is_main = threading.current_thread() is threading.main_thread()

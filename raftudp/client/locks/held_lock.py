@@ -60,11 +60,15 @@ STILL_INSIDE: Final = (
     " a block when `held.lost` is set"
 )
 _FAILED_LOCK: Final = "_raftudp_failed_lock"
-"""An attribute of the errors of `acquire`: `AcquireCall.order` by the ID of the lock object."""
+"""The name of the attribute that marks an exception as raised by `acquire`. Its value maps the `id`
+of the lock object to the `AcquireCall.order` of the failed call.
+"""
 HeldT = TypeVar("HeldT", "Held", "AsyncHeld")
 KeeperT = TypeVar("KeeperT", bound=Keeper)
 LockUser: TypeAlias = tuple[int, object]
-"""A `fork_count` with the thread or task of a block, or with a call of `acquire`."""
+"""Identifies a user of a lock object, as a pair: the `fork_count` of the process, and either the
+thread or task of a `with` block or a call of `acquire`.
+"""
 _OWN_CALLS: Final[ContextVar[tuple[AcquireCall, ...]]] = ContextVar("acquire", default=())
 """The caller's latest `acquire` of each lock object. A call that has succeeded may be missing.
 
@@ -297,9 +301,11 @@ class AcquireCall:
         """
         self.pool_job = _pool_job()
         self.is_poll = False
-        """Whether the call has raised no error, and no `release` of its caller was refused."""
+        """Whether `acquire` has returned instead of raising an error. Reset to False when a
+        `release` by the same caller is refused.
+        """
         self.holder = ref(holder) if holder else None
-        """The job that had the lock instead."""
+        """A weak reference to the job that held the lock object during this call, or None."""
         self.has_ended: Callable[[], bool] = lambda: True
         self.order = next(_ORDER)
         """The call's number from `_ORDER`, taken when the call began or when it raised its error.
@@ -510,8 +516,8 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         return job.held
 
     def _find(self, who: LockUser) -> tuple[LockUser, LockJob[KeeperT, HeldT]]:
-        """Who entered the block that this thread or task leaves, and its job. It may have been
-        another one, for example with an ExitStack.
+        """Return the user and the job of the `with` block that `who` is leaving. Another thread or
+        task may have entered the block, for example with an ExitStack.
         """
         if who not in self._jobs:
             # The block may have been entered in the parent process.

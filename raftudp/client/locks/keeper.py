@@ -34,12 +34,15 @@ CHECK_S: Final = 1.0
 because timers stand still in a suspended machine.
 """
 SEARCH_INTERVAL_US: Final = 25_000
-"""The least time between two searches of all pauses."""
+"""The shortest time between two scans of the paused jobs for those that are due."""
 
 JobReceiver: TypeAlias = Callable[[Value | ClientError], None]
 Cancel: TypeAlias = Callable[[], None]
 Submit: TypeAlias = Callable[[ClientOperation, float, JobReceiver], Cancel]
-"""Starts a request. The receiver gets an outcome also if the request is cancelled."""
+"""A function that starts a request. It takes the operation, a timeout in seconds and a callback,
+and returns a function that cancels the request. The callback gets an outcome even after a
+cancellation.
+"""
 
 
 class _Pauses:

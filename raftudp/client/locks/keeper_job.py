@@ -14,7 +14,9 @@ from raftudp.formats.wire.forks import fork_count
 RELEASE_TIMEOUT_S: Final = 5.0
 """How long a release waits for its answer. Without a release, the time to live ends by itself."""
 GIVEN_UP_S: Final = 0.25
-"""Like `RELEASE_TIMEOUT_S`, if the block was not entered. The release goes on in the background."""
+"""The longest time that a caller waits for the release if its `with` block was never entered. After
+that, the release continues in the background.
+"""
 
 
 class AskCluster(NamedTuple):
@@ -113,7 +115,7 @@ class KeeperJob(ABC):
         self.is_client_closed = True
 
     def unanswered(self, error: OutcomeUnknown, /) -> ClientError:
-        """What the caller raises if it stops waiting for `begin` with this error."""
+        """Return the exception for a caller whose wait for `begin` has ended with `error`."""
         return error
 
     def take_error(self) -> Exception:

@@ -86,8 +86,8 @@ class Candidate(ABC, Generic[LockT, HeldT]):
     async def lead(
         self, work: Callable[[HeldT], Awaitable[T]], stops: Callable[[], bool] = lambda: False
     ) -> T | None:
-        """Run `work` with the lock, until it ends without a loss. After each loss, `stops` says
-        whether to give up.
+        """Acquire the lock, run `work`, and return its result. If the lock was lost meanwhile,
+        start again. Returns None if the client was closed, or if `stops()` is true after a loss.
         """
         blocked_runs = 0
         while held := await self.wait():

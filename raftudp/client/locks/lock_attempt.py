@@ -15,8 +15,8 @@ from raftudp.core.store.commands import PutWithTtl
 from raftudp.errors import ChangesLost, ClientError, LockHeld, NoAnswer, NotDone, OutcomeUnknown
 
 ATTEMPT_S: Final = 0.1
-"""How long the last attempt of a client that waits may take at least. Otherwise it would often be
-given up while it is executed.
+"""The minimum timeout of the write that takes a lock after waiting for it. Otherwise a write just
+before the deadline would often be abandoned while it is executed.
 """
 CLOCK_TOLERANCE_S: Final = 0.01
 """Seconds by which a call may end before its timeout and still count as timed out."""

@@ -42,8 +42,8 @@ SPREAD_US_MAXIMUM: Final = 200_000
 the lock before most others try.
 """
 SPREAD_US_MINIMUM: Final = 20_000
-"""Like `SPREAD_US_MAXIMUM`, for a client that has waited for long. So it is faster than those that
-just came.
+"""The lower limit to which `SPREAD_US_MAXIMUM` shrinks while a client waits for a lock. A client
+that has waited long thus tends to try before those that have just arrived.
 """
 SPREAD_SHARE: Final = 10
 """The longest random delay shrinks by the time already waited, divided by this number."""
@@ -143,7 +143,7 @@ class LockProgress:
         self._pause_us = 0
         """How long to leave the lock to others at first, if the leader has no queue."""
         self._first_wait_us = 0
-        """How long the leader may hold the first request for a turn."""
+        """How long the leader may delay its answer to the first request that waits for the lock."""
         self._is_unwanted = False
         """Whether no other client wanted the lock when it was released."""
         self._waiting_since_us: int | None = None
@@ -226,7 +226,9 @@ class LockProgress:
         return self._renewal(now_us, self._ttl_ms)
 
     def _renewal(self, now_us: int, least_ms: int) -> RenewTtl:
-        """Renew the lock for the rest of its hold, or for longer."""
+        """Build a renewal whose time to live is the remaining `hold` time, but at least
+        `least_ms`.
+        """
         ttl_ms = max(-(-(self._stays_until_us - now_us) // 1_000), least_ms)
         self._asked_us = ttl_ms * 1_000
         return RenewTtl(self.key, self.value, ttl_ms)

@@ -20,7 +20,9 @@ PAUSE_US: Final = 100_000
 
 
 class _Turn(NamedTuple):
-    """A time in which a client held a lock, with breaks that are shorter than the pause."""
+    """A period in which the client held the same lock repeatedly, with gaps shorter than
+    `PAUSE_US`.
+    """
 
     began_us: int
     ended_us: int
@@ -42,7 +44,7 @@ class OwnLocks:
         self._lock = threading.Lock()
         self._held: dict[bytes, _Held] = {}
         self._ended: dict[bytes, _Turn] = {}
-        """Turns that ended a moment ago, in the order of their ends."""
+        """The latest holding period of each recently released lock, by key, in order of release."""
         self._jobs: dict[KeeperJob, Callable[[], None]] = {}
         """The keeper's jobs, each with the function to call when the client closes. The dict is
         used without `_lock`, which may be locked for ever in a forked process.

@@ -106,7 +106,9 @@ class Termination(SigtermHandler):
     def __init__(self) -> None:
         super().__init__()
         self.held: _Stoppable | None = None
-        """The lock or the worker of a queue, while the function may run."""
+        """The held lock or the queue worker that SIGTERM must ask to stop. None while the caller
+        only waits; SIGTERM then interrupts the wait.
+        """
         self._ended: queue.SimpleQueue[None] = queue.SimpleQueue()
 
     def __enter__(self) -> Termination:

@@ -22,7 +22,9 @@ from raftudp.errors import ChangesLost, JobLost
 SURVEY_INTERVAL_S: Final = 1.0
 SURVEY_S_PER_CLAIM: Final = 0.1
 SURVEY_S_MAXIMUM: Final = 10.0
-"""How often a busy worker looks for jobs whose claim has ended. Many workers share that task."""
+"""The longest time between two checks of a busy worker for jobs whose claim has ended. The interval
+grows with the number of claims, because the workers share that task.
+"""
 PAGE_KEYS: Final = 1_000
 """Number of waiting jobs whose age a worker learns with one survey."""
 WINDOW_MAXIMUM: Final = 512
@@ -54,10 +56,14 @@ class JobSearch:
         self._surveyed_s = 0.0
         self._survey_due_s = 0.0
         self._look_again_s = inf
-        """When an idle worker needs a survey, even without a change."""
+        """The time at which an idle worker must check the queue again, even if no key has
+        changed.
+        """
         self._is_announced = False
         self._lease_check_s = inf
-        """When to check that the lease has no claim."""
+        """When `_check_lease` must next verify that no stray claim is attached to the worker's
+        lease.
+        """
         self._unclaimed: list[bytes] = []
         self._oldest = OldestJobs()
         self._offers: deque[JobOffer] = deque()
@@ -110,7 +116,9 @@ class JobSearch:
         return self._offers.popleft() if self._offers else None
 
     def note(self, offer: JobOffer, *, is_claimed: bool) -> None:
-        """Learn from the result of a claim."""
+        """Adapt the search to the result of claiming `offer`. A conflict over a waiting job widens
+        the random choice of jobs, and a success narrows it.
+        """
         if is_claimed:
             self._is_announced = False
             self._spread = max(self._spread * 0.9, 1)

@@ -75,7 +75,7 @@ class JobOffer(NamedTuple):
 
 
 class QueueSurvey(NamedTuple):
-    """The numbers of keys that a worker needs for its next step."""
+    """The counts of a queue's keys at one revision, from which a worker decides its next step."""
 
     position: Position
     waiting: int
@@ -288,7 +288,10 @@ class QueueKeys(Generic[T]):
     # ---- ending a claim. These change nothing if it is lost, so they can be repeated
 
     def removal(self, claim: JobClaim, changes: Txn) -> Txn:
-        """Remove a job with these changes. The first outcome says whether the claim was valid."""
+        """Build the transaction that removes a claimed job and applies `changes`. Its outer
+        comparison checks that the claim is valid, and its nested one checks the conditions of
+        `changes`.
+        """
         steps = (*self._deletions(claim), *changes.success)
         return Txn(self._is_valid(claim), (Txn(changes.compares, steps),))
 
@@ -326,7 +329,9 @@ class QueueKeys(Generic[T]):
         return await self._succeeds(self.removal(claim, create), timeout_s)
 
     async def postpone(self, claim: JobClaim) -> bool:
-        """Let the claim end after the delay. Workers then find the job as that of a dead worker."""
+        """Make the claim expire after the queue's retry delay. Workers then pick the job up as if
+        its worker had died. Returns whether the claim was still valid.
+        """
         key, ttl = self._claims + claim.id, self.retry_delay_s
         if not ttl:
             return await self._succeeds(Txn((matches(key, claim.token),), (DeleteRange(key),)))

@@ -25,7 +25,7 @@ class _Left(NamedTuple):
     The end of that claim causes a survey.
     """
     revision: int
-    """At this revision, the job was found without a claim."""
+    """The revision at which the job was found without a claim."""
 
 
 class UnfitJobs:
@@ -64,7 +64,9 @@ class UnfitJobs:
         return left is not None and reviewed_s < left.until_s
 
     def leaves(self, queue: QueueKeys[Any], job_id: bytes, job: KeyValue, revision: int) -> bool:
-        """Whether this job is left to others from now on."""
+        """Start to leave the job to other workers, if it does not fit the queue's type and has not
+        been left to them since its last attempt. Returns whether that is the case.
+        """
         left = self._left.get(job_id)
         was_left = left is not None and job.mod_revision <= left.revision  # since its last attempt
         if was_left or queue.fits(job.key, job.value):

@@ -24,8 +24,8 @@ class WorkerGroup:
     """
 
     def __init__(self, size: int = 1, wake: Callable[[], None] = lambda: None) -> None:
-        """Create a group of `size` workers. `wake` ends the rest of one worker. All but the first
-        worker begin with a rest.
+        """Create a group of `size` workers. `wake` wakes one sleeping worker. All workers except
+        the first start asleep.
         """
         if type(size) is not int or not 1 <= size <= CONCURRENCY_MAXIMUM:
             raise InvalidRequest(

@@ -309,6 +309,6 @@ class FeatureChange(PendingAction):
         self.finish(NotDone("not done: ").because(why))
 
     def finish(self, value: Value | ClientError) -> None:
-        """Tell the writes that wait."""
+        """End the request, and pass its outcome to the writes that wait for the feature."""
         self.drop()
         self._on_end(self, value)

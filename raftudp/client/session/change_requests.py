@@ -70,8 +70,8 @@ PROBE_INTERVAL_US: Final = 50_000
 share one question for the server's status.
 """
 MOVE_US: Final = 10_000
-"""How long a watch still waits for the server that it chose after the search has found another one.
-Without this wait, all clients would go to the server that answers first.
+"""The delay before a watch moves from its unconfirmed server to one that has answered the leader
+search. Without this delay, all clients would go to the server that answers first.
 """
 REQUESTS_PER_BURST: Final = 128
 BURST_INTERVAL_US: Final = 10_000
@@ -128,10 +128,13 @@ class WatchedServers:
         self._lost_us = 0
         """When a watched server last announced its end, or fell silent."""
         self.searching: dict[PendingChanges, KnownServer] = {}
-        """The requests that wait for a server which has not answered since `_lost_us`."""
+        """Maps each request to the server that it waits for, if that server had not answered since
+        `_lost_us` when it was asked.
+        """
         self.leaving: dict[tuple[ReadChanges, int], PendingChanges] = {}
-        """The first requests since the latest `flush`, by what they ask and their timeout. None
-        has left yet, so its answer is recent enough for an equal request too.
+        """The unsent requests whose result an identical request can share, by query and rounded
+        timeout. `flush` empties the dict, because the answer to a request that was already sent
+        could be too old for a later one.
         """
         self._burst_end_us = 0
         self._burst_left = 0
@@ -218,7 +221,9 @@ class PendingChanges(PendingRequest):
         self._timeout_us = deadlines.time_of(self.handle) - self.submitted_us
         self._place = Place(wanted.after)
         self._held: list[KeyChange] = []
-        """The first changes of a large revision. They end at `_place`."""
+        """The changes received so far of a revision that needs several answers. They end at
+        `_place`.
+        """
         self._held_from: KnownServer | None = None
         """The server that has sent the changes in `_held`."""
         self.avoided: set[str] = set()
@@ -230,7 +235,9 @@ class PendingChanges(PendingRequest):
         lacks earlier ones.
         """
         self.other_cluster: Cluster | None = None
-        """What a server belongs to instead of the wanted cluster and epoch."""
+        """The cluster and recovery epoch that a server has reported, if they differ from those of
+        the watch.
+        """
         self._rounds = 0
         """How often all servers were asked."""
         self._leader: KnownServer | None = None
@@ -240,10 +247,14 @@ class PendingChanges(PendingRequest):
         self._late_count = 0
         """How often the answer of `_late_at` was late."""
         self._due_us = 0
-        """When the answer to the first message was due, if it took no time."""
+        """When the replica's wait for changes ends, for the first message of this request. The
+        round-trip time is measured from then. 0 before that message is sent.
+        """
         self._may_share = True
         self._first: PendingChanges | None = None
-        """The equal request that asks for this one too."""
+        """The identical request whose result this request shares, or None if this request sends its
+        own message.
+        """
         self._equals: list[PendingChanges] = []
         """The requests that have this one as their `_first`."""
         self._is_time_over = False
@@ -449,7 +460,9 @@ class PendingChanges(PendingRequest):
         self._ask_from(Place(self.wanted.after), None)
 
     def _ask_from(self, place: Place, server: KnownServer | None) -> None:
-        """Use a new number, so that late answers for the previous place are ignored."""
+        """Set the position from which changes are requested next. The request gets a new number, so
+        that late answers for the previous position are ignored.
+        """
         self.renumber()
         self._place, self._held_from = place, server
         self._late_at, self._late_count, self._due_us = None, 0, 0
@@ -489,7 +502,9 @@ class PendingChanges(PendingRequest):
         current: int,
         now_us: int,
     ) -> None:
-        """End with the revisions that are whole. If there is only a part of one, read on."""
+        """Add received changes, and finish the request with all complete revisions. If only part of
+        one revision has arrived, request the rest.
+        """
         if server is not self._leader:
             self._watched.current = server
         held = self._held

@@ -272,7 +272,9 @@ class Session:
     def _dispatch(  # one case for each answer
         self, server: KnownServer | None, source: AnswerSource, answer: Answer, now_us: int
     ) -> None:
-        """Give an answer to its request. Only answers without a number in `pending` have a case."""
+        """Pass an answer to its request. Answers that need more than a lookup by request number
+        have their own `case`.
+        """
         match answer:
             case Part() | Run():
                 address = source.server if server is None else server.address

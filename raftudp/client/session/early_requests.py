@@ -45,7 +45,7 @@ def _is_held(request: Request | None) -> TypeGuard[Watch | LockWait]:
 
 @dataclass(slots=True)
 class _Answered:
-    """A waiting request that got its answer."""
+    """A recently answered Watch or LockWait request."""
 
     number: int
     server: KnownServer
@@ -138,7 +138,9 @@ class EarlyRequests:
             self._keys[request.request] = request.key
 
     def receive_again(self, number: int, now_us: int) -> None:
-        """Called for the answer to a request that has ended: its replica may lack the next one."""
+        """Handle a duplicate answer to a finished Watch or LockWait. The replica may have missed
+        the next request for the same key, so resend that request.
+        """
         if (key := self._keys.get(number)) is not None:
             answered = self._answered[key]
             self._forget(key)

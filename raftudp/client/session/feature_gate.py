@@ -110,7 +110,9 @@ class LevelQuestion(PendingQuestion):
         return self.why_unanswered()
 
     def finish(self, value: Value | ClientError) -> None:
-        """Tell the writes that wait."""
+        """End the request, record the reported feature level, and notify the waiting writes. They
+        get NotDone if the level is still too low.
+        """
         self.drop()
         if isinstance(value, HelloAnswer):
             self._gate.level = max(self._gate.level, value.level)

@@ -36,7 +36,7 @@ from raftudp.formats.wire.client_messages import (
 
 
 class PendingLockWait(PendingRequest):
-    """A request for a turn."""
+    """A request that waits at the leader until this client may try to take a lock."""
 
     def __init__(
         self, submission: Submission, wanted: ReadChanges, window: RequestWindow[PendingRequest]
@@ -136,7 +136,9 @@ class PendingLockWait(PendingRequest):
 
 
 def _changes_in(page: WatchPage, after: int) -> Changes | ChangesLost:
-    """The changes of a page, if it has whole revisions. Otherwise the client tries the lock."""
+    """Decode the changes of a lock's key in `page`. Returns ChangesLost if changes are missing or
+    the page ends inside a revision. The client then tries to take the lock.
+    """
     _, loss, current, place, data = page
     if loss is not Loss.NONE or place != Place(place.after):
         return ChangesLost(f"the changes of the lock after revision {after} are not known")

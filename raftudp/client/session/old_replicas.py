@@ -31,7 +31,9 @@ class OldReplicas:
     def takes(
         self, server: KnownServer | None, source: AnswerSource, answer: wire.Answer, now_us: int
     ) -> bool:
-        """See an answer before its request does. Returns whether the request must not get it."""
+        """Check the version of an answer's sender, before the answer is passed to its request.
+        Returns True if the answer must be dropped because the replica is too old for that request.
+        """
         requests = self._requests
         is_useless = False
         if server is not None:
@@ -57,7 +59,9 @@ class OldReplicas:
     def _has_no_other_way(
         self, server: KnownServer, status: wire.StatusAnswer, now_us: int
     ) -> bool:
-        """Whether the server is too old, and no newer leader may serve without it."""
+        """Whether requests must fail because `server` is too old, and no leader of a newer version
+        can serve them instead.
+        """
         if server.checked_process:
             return False
         if server is self._requests.search.leader:

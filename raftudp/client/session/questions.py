@@ -51,9 +51,13 @@ READ_OVERHEAD_BYTES: Final = 16
 GET_OVERHEAD_BYTES: Final = 16
 """Size in bytes of a get without its key."""
 QUESTIONS_AT_A_TIME: Final = 256
-"""The first size of a window. Each question is a datagram, and Linux's default buffer holds 500."""
+"""The initial limit on unanswered questions of one kind. Each question is a datagram, and Linux's
+default socket buffer holds 500.
+"""
 GETS_AT_A_TIME: Final = 1_024
-"""Like `QUESTIONS_AT_A_TIME`, for gets, which share datagrams."""
+"""The initial limit on unanswered gets. It is higher than `QUESTIONS_AT_A_TIME`, because gets share
+datagrams.
+"""
 
 
 class PendingQuestion(PendingRequest):
@@ -302,9 +306,9 @@ class GetBatches:
     def __init__(self, requests: PendingRequests) -> None:
         self._transport = requests.transport
         self.windows = [requests.window_for((Read, stale), GETS_AT_A_TIME) for stale in (0, 1)]
-        """By whether the gets are stale."""
+        """The send windows of linearizable gets (index 0) and of stale gets (index 1)."""
         self.gets: dict[tuple[KnownServer, bool], list[PendingGet]] = {}
-        """By server, and by whether they are stale."""
+        """The gets that the next `flush` sends, by server and by whether they are stale reads."""
 
     def flush(self, now_us: int) -> None:
         for (server, stale), gets in self.gets.items():

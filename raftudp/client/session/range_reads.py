@@ -28,7 +28,9 @@ from raftudp.limits import (
 )
 
 STARTS_MAXIMUM: Final = 5
-"""How often a read begins, if the history loses its revision meanwhile."""
+"""The maximum number of attempts of a range read. A read starts again if its revision is dropped
+from the history before the last page.
+"""
 VERY_LONG_READS_MAXIMUM: Final = 2
 VERY_LONG_READ_PAGES: Final = 8
 """Number of pages above which one of etcd's ranges is very long. Only `VERY_LONG_READS_MAXIMUM`
@@ -85,7 +87,9 @@ class PendingRange(PendingQuestion):
             self._stale_read = StaleRead(self.requests.seen_keys, self.requests.terms)
         self._timeout_us = deadlines.time_of(self.handle) - self.submitted_us
         self._turn_us: int | None = None
-        """When the read got its turn in its window. 0 once it has got a page there."""
+        """When the read was first sent in its current send window. None until then, and 0 once a
+        page has arrived.
+        """
         self._starts = 1
         self._server: KnownServer | None = None
         """The server that sent the latest page."""

@@ -61,7 +61,9 @@ class ReadAhead:
         self._drop = drop
         self._paused: dict[ref[WatchKey], _Paused] = {}
         self.asked: dict[int, ListKeys | ReadChanges | _Paused] = {}
-        """The pending requests of consumers, and the watches that read ahead, by handle."""
+        """The pending requests of watches, by handle. The value is the consumer's own request, or
+        the paused watch for which the session reads ahead.
+        """
         self._due: list[_Paused] = []
         self._size_bytes = 0
         self._timer: Timer | None = None

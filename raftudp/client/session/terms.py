@@ -20,7 +20,9 @@ REACHABLE_US: Final = 3_000_000
 
 
 def rising_term(cluster: Cluster, term: int) -> int:
-    """A number that also rises in a recovery, whose surviving replica may have missed terms."""
+    """Combine the recovery epoch and the Raft term into a number that never falls. The term alone
+    can fall in a recovery, because the surviving replica may have missed terms.
+    """
     return (cluster.epoch - FIRST_EPOCH) * TERMS_PER_EPOCH + term
 
 

@@ -31,7 +31,9 @@ speed up again after an outage.
 CREDITS_PER_TICK: Final = 8
 TICK_US: Final = 250_000
 BACKLOG_US: Final = 1_000_000
-"""Waiting time of the oldest request from which new requests get every second turn."""
+"""The waiting time of the oldest request at which the window starts to send the newest and the
+oldest request alternately.
+"""
 GIVEN_UP_US_MINIMUM: Final = 100_000
 """Shortest wait after which a caller that gives up is a sign of overload."""
 GIVEN_UP_KEPT_US: Final = 1_000_000
@@ -53,7 +55,7 @@ class RequestWindow(Generic[T]):
         self.progress_us = 0
         """When a list in this window last got a page."""
         self.sent: set[T] = set()
-        """The requests that have a place in the window."""
+        """The requests in flight, which count towards the size of the window."""
         self._waiting: OrderedDict[T, int] = OrderedDict()
         """The requests that wait for a place, each with the time of its submission, oldest first.
         """
@@ -70,7 +72,9 @@ class RequestWindow(Generic[T]):
         """The time of the latest `take_new`."""
         self._given_up_us = -GIVEN_UP_KEPT_US
         self._wait_us_maximum = 0
-        """Half of the time after which the oldest request was given up."""
+        """The waiting time beyond which a request is passed over during an overload. It is half of
+        the time that the oldest request had waited when its caller gave up.
+        """
         self._is_turn_of_newest = False
         self._is_limiting = False
         """Whether the latest `take_new` has left requests waiting."""

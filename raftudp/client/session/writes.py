@@ -339,7 +339,9 @@ class Writes:
             timers, LONG_WRITES_MINIMUM, LONG_CALLS_AT_A_TIME
         )
         self._windows = (self.renewals, self.others, self.long)
-        """All windows. A write gets its sequence number when it gets a place in one of them."""
+        """The send windows of renewals, ordinary writes and long writes. A write gets its sequence
+        number when its window admits it.
+        """
         self._count = 0
         """How many writes with a handle have not ended."""
         self._ready: deque[PendingWrite] = deque()

@@ -79,7 +79,9 @@ def contents_of(value: Any, ignored: frozenset[Any] = frozenset()) -> object:
 
 
 def state_of(value: object, outer: tuple[int, ...] = ()) -> object:
-    """A copy that shows a change in place. Unlike `contents_of`, it has unstored parts too."""
+    """Return a snapshot of `value`, for detecting a later change in place. Unlike `contents_of`,
+    the snapshot includes fields that are not stored.
+    """
     if id(value) in outer:  # a field that is not stored may refer to its owner
         return ...
     if (parts := parts_of(value)) is None:

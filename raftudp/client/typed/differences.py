@@ -137,7 +137,9 @@ def _in_collections(value: Any, copy: Any) -> list[ValueDifference]:
 
 
 def _in_order_of(value: Any, copy: Any) -> list[Any]:
-    """The items of a set, each at the position of its original."""
+    """Return the items of the set `copy`, ordered like the matching items of `value`. Items without
+    an equal match are paired in the order of their `repr`.
+    """
     free = defaultdict(list)
     for item in copy:
         free[contents_of(item)].append(item)

@@ -90,7 +90,9 @@ class UnknownFields:
         return msgspec.json.encode(parsed)
 
     def _add(self, fields: list[Any], parsed: Any, copy: object) -> bool:
-        """Add these fields, unless the JSON would then be read as another value than `copy`."""
+        """Add the unknown `fields` to the JSON `parsed`, unless it would then decode to a value
+        other than `copy`. Returns whether they were added.
+        """
         added = [(field[1], *one) for field in fields for one in self._additions[field]]
         for key, target, unknown in added:
             if isinstance(target, list):

@@ -111,8 +111,11 @@ class ValueFormat:
         raise min(refusals, key=lambda refusal: refusal[0])[1]
 
     def _readable(self, value: Any, data: bytes) -> tuple[bytes, list[ValueDifference]]:
-        """Return readable bytes for `value`, and what differs when they are read. If `data` can't
-        be read, try it without the fields that are like `name: str = None`.
+        """Return JSON for `value` that can be decoded, and the differences between `value` and the
+        decoded copy.
+
+        If `data` can't be decoded, omit the fields that hold a default of None, as in `name: str =
+        None`.
         """
         try:
             return data, self.changes(value, data)
@@ -336,7 +339,9 @@ def _by_name(model: Any) -> msgspec.Raw:
 
 
 def _as_own_type(model: Any) -> msgspec.Raw:
-    """A model inside another type, in the form that its own class can read."""
+    """Encode a pydantic model that is nested in another type, as JSON that the model's own class
+    can read.
+    """
     try:
         return msgspec.Raw(_write_as_own_type(model))
     except ValueError:  # the check of the whole value reports it, with the whole path

@@ -41,7 +41,7 @@ class AsyncWatch(WatchState):
         super().__init__(progress, timeout_s)
         self._result_of = ask
         self._asked: asyncio.Future[Value | ClientError] | None = None
-        """What the iteration waits for."""
+        """The future of the pending request, which `close` cancels. None between requests."""
 
     async def __aenter__(self) -> Self:
         return self

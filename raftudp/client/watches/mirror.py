@@ -32,7 +32,10 @@ if TYPE_CHECKING:  # a blocking program does not load asyncio
 RETRY_S: Final = 1.0
 """How long to wait after a failure before the replicas are asked again."""
 RESTART_S: Final = 1.0
-"""How long the first read in a forked process waits for `on_change`, or with `wait=False`."""
+"""The longest time that the first read in a forked process waits for `on_change` to return, or for
+the contents of a mirror with `wait=False`. It is also the timeout of a read that reloads the
+contents itself.
+"""
 SYNC_POLL_S: Final = 0.002
 """How often `sync` checks whether the mirror has caught up."""
 

@@ -107,7 +107,7 @@ class Watch(WatchState):
         self._client = client
         self._thread = thread
         self._outcome: ResultQueue | None = None
-        """What `next` waits for."""
+        """The queue that receives the result of the pending request. None between requests."""
 
     def __enter__(self) -> Self:
         return self
