@@ -66,6 +66,9 @@ class Script:
     awaits_own_write = True
     latest_entries = None
 
+    def update_lag(self, lag: object, now_us: int) -> None:
+        """A scripted core is never behind."""
+
     def next_deadline(self) -> int:
         return 0
 
