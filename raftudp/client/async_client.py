@@ -910,7 +910,9 @@ class AsyncClient(ClientBase):
 
 
 def follow_terms(client: AsyncClient) -> None:
-    """Keep `cluster_and_term` up to date. That costs some questions for the replicas' status."""
+    """Make the client keep `cluster_and_term` up to date. This costs additional status requests to
+    the replicas.
+    """
     client._link.session.terms.is_followed = True
 
 

@@ -64,7 +64,9 @@ SHUTTING_DOWN: Final = (
 
 
 def failure_of(error: BaseException) -> str:
-    """Why all calls fail after an unexpected exception in the client's own code."""
+    """Return the error text that all calls get after an unexpected exception in the client's own
+    code.
+    """
     return (
         f"the client has stopped because of {error!r}. This is probably a bug in raftudp; please"
         " report it with the traceback. Create a new client to continue"
@@ -289,7 +291,7 @@ def expectation(content: Expected) -> bytes | int:
 
 
 def absent(key: str | bytes) -> KeyNotFound:
-    """The error of a write that must not create its key."""
+    """Build the error for a write that requires `key` to exist, but found it absent."""
     return KeyNotFound(f"not done: the key {key!r} is absent. It may have expired")
 
 
@@ -334,7 +336,7 @@ def lifetime(key: str | bytes) -> Question:
 
 
 def answers(outcomes: Mapping[str, Value | ClientError], kind: type[ValueT]) -> dict[str, ValueT]:
-    """The answers of the servers that gave one."""
+    """Return the outcomes of the type `kind`, by server. Servers with errors are omitted."""
     return {server: outcome for server, outcome in outcomes.items() if isinstance(outcome, kind)}
 
 

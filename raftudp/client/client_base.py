@@ -251,7 +251,9 @@ def begin_anew(client: ClientBase) -> None:
 
 
 def is_unrelated_up(client: ClientBase, up: ConnectionSettings) -> bool:
-    """Whether this `raftudp up` has another cluster, which the client will not follow."""
+    """Whether the client uses a `raftudp up`, and `up` is neither that one nor its successor. The
+    client will not switch to such a cluster.
+    """
     followed = client._raftudp_up
     return followed is not None and not (followed.is_used(up) or followed.is_successor(up))
 

@@ -135,7 +135,9 @@ def _command_for(change: ConditionalChange, has_transactions: bool | None) -> Cl
 
 
 def _is_not_made(result: Value) -> bool:
-    """Whether a conditional change may have found another value."""
+    """Whether `result` reports that a conditional change was not made, possibly because the key had
+    another value.
+    """
     if isinstance(result, Executed):
         return bool(result.receipt.failure)
     return isinstance(result, Swapped | Transacted) and not result

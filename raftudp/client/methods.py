@@ -418,7 +418,7 @@ async def leases(client: ClientBase, *, timeout: float | None) -> list[int]:
 
 
 async def status(client: ClientBase, *, timeout: float | None) -> list[ServerReport]:
-    """Ask until the answers name no further server."""
+    """Return the status of all servers, including those discovered from the answers of others."""
     timeout_s = calls.call_timeout(timeout, client._timeout_s)
     outcomes: dict[str, Value | ClientError] = {}
     while questions := client._directory.questions(outcomes, timeout_s):

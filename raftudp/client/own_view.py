@@ -41,7 +41,9 @@ async def view_of(client: ClientBase) -> ClientView:
 
 
 def _located(reports: Sequence[ServerReport]) -> list[SeenServer]:
-    """Resolve all names now, and try the ports of the silent servers."""
+    """Return each server's report with its IP address, or with the reason why its name can't be
+    resolved. For a server that did not answer, also test whether its port is closed.
+    """
     news, deadline_s = Event(), monotonic_s() + DNS_TIMEOUT_S
     addresses = ServerAddresses(look_up_for(socket.AF_INET6), news.set)
     for report in reports:

@@ -178,7 +178,7 @@ class PageSink(Protocol):
 
 
 NO_KEYS: Final = GetRange(b"", b"", 0, False)
-"""A read of this range only tells the current revision."""
+"""A range without keys, which is read only to learn the current revision."""
 
 
 class ReadRange(NamedTuple):

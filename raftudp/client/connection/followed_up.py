@@ -47,7 +47,9 @@ class FollowedUp:
         return not _created_ns(self.connection) and _created_ns(up) > self._created_ns
 
     def follow(self, switch: Callable[[ConnectionSettings], None]) -> None:
-        """Call `switch` if a successor runs on the same ports. Other threads wait for it."""
+        """Call `switch` if `raftudp up` was restarted on the same ports with a cluster that
+        replaces the client's. Other threads wait until the switch is done.
+        """
         now_s = time.monotonic()
         if now_s < self._next_check_s or sys.is_finalizing():
             return

@@ -72,7 +72,9 @@ class FollowedRun:
         mirrors[id(mirror)] = mirror
 
     def follow(self, switch: Callable[[ConnectionSettings], None]) -> None:
-        """Call `switch` if the client must move. Other threads wait for it."""
+        """Call `switch` if the client does not use the shared test cluster of the current pytest
+        run yet. Other threads wait until the switch is done.
+        """
         if not runs or self._seen == (now := (runs[-1], runs[-1].tests)):
             return
         with self._locks.setdefault(fork_count(), threading.RLock()):

@@ -273,7 +273,9 @@ class ServerAddresses:
                 self._replace(place, found)
 
     def _replace(self, place: _ServerAddress, found: _Found) -> None:
-        """Use these addresses. If those in use are from the other source, they become the spare."""
+        """Switch a server to the addresses in `found`. If its previous addresses came from the
+        other source (DNS, or a replica's report), keep them as the spare addresses.
+        """
         if place.addresses and place.addresses[0] != found.addresses[0]:
             self.moved.add(found.server)
         if found.is_reported != place.is_reported:

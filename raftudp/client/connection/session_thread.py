@@ -173,8 +173,9 @@ class SessionThread:
             self._outcomes.pop(handle).put(value)
 
     def _take_submissions(self) -> None:
-        """Take submissions and renewals together, so that an operation submitted after a renewal
-        uses the new link.
+        """Replace the link if requested, pass new operations to the session, and cancel interrupted
+        calls. Operations and new links are taken together, so that an operation submitted after
+        `renew` uses the new link.
         """
         with self._lock:
             # If this method fails, `_end` must still find those that it has not handled.
@@ -249,7 +250,9 @@ class SessionThread:
         return OutcomeUnknown(f"outcome unknown: {STANDS_STILL}", "")
 
     def wait_for_job(self, done: SimpleQueue[None], timeout_s: float) -> OutcomeUnknown | None:
-        """Wait for work of the keeper. Returns an error if this thread stands still."""
+        """Wait until the keeper signals `done`. Returns OutcomeUnknown if `timeout_s` has passed
+        and the session thread is stalled, otherwise None.
+        """
         try:
             self._take_while_running(done, timeout_s)
         except Empty:

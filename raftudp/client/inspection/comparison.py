@@ -90,7 +90,7 @@ class ComparisonProgress:
         """Servers that have answered a request for a digest before."""
 
     def questions(self) -> TimedQuestions:
-        """What to ask now."""
+        """Return a digest request for each server that has neither failed nor sent its digest."""
         return [
             (Question(DigestRequest(0, self._index), report.server), ANSWER_TIMEOUT_S)
             for report in self._reports

@@ -159,14 +159,18 @@ class Keyspace:
         return self.range_result(wanted, outcome)
 
     def range_request(self, wanted: Range, *, stale: bool) -> Get | ReadRange:
-        """The operation for a range."""
+        """Build the operation that reads the range `wanted`: a `Get` if that suffices, otherwise a
+        `ReadRange`.
+        """
         if not stale and _is_plain_key(wanted):
             # A get tells the same. Gets share datagrams, and cost much less.
             return Get(wanted.key, False)
         return ReadRange(ranges.fetch_of(wanted), max(wanted.revision, 0), stale=stale)
 
     def range_result(self, wanted: Range, outcome: Value | ClientError) -> RangeResult:
-        """The result of `range_request`."""
+        """Convert the outcome of the operation from `range_request` to a `RangeResult`, or raise
+        its error.
+        """
         if isinstance(outcome, Found):
             items = () if outcome.item is None else (_key_value(outcome.item),)
             return RangeResult(outcome.applied_index, items, False, len(items))

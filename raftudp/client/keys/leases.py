@@ -198,8 +198,8 @@ class _LeaseJob(KeeperJob):
         self._due_us = sent_us + self._interval_us
 
     def keep(self) -> JobSteps:
-        """Renew the lease. Leases that are due soon join those that are due, so they share
-        requests.
+        """Renew the lease periodically. A renewal may be sent up to half an interval early, to
+        share a request with other leases.
         """
         lease = self._lease
         renewal = Renew(lease.id, min(lease.ttl / 2, REQUEST_TIMEOUT_S_MAXIMUM))
@@ -275,7 +275,9 @@ class _ExistingLeaseJob(_LeaseJob):
 def new_lease(
     kind: type[LeaseT], ttl: int | timedelta, lease_id: int, timeout_s: float, own_locks: OwnLocks
 ) -> tuple[KeeperJob, LeaseT]:
-    """The job of `Client.lease`, and what its block gets. Raises InvalidRequest."""
+    """Create the keeper's job for `Client.lease`, and the lease object that the `with` block gets.
+    Raises InvalidRequest.
+    """
     chosen = calls.lease_id(lease_id)
     lease = kind(calls.lease_seconds(ttl), chosen or new_lease_id())
     return (_ChosenLeaseJob if chosen else _LeaseJob)(lease, timeout_s, own_locks), lease

@@ -70,7 +70,9 @@ def bounds(key: bytes, end: bytes) -> tuple[bytes, bytes]:
 
 
 def fetch_of(wanted: Range) -> commands.GetRange:
-    """The keys that are needed for the result."""
+    """Build the `GetRange` that fetches the keys for `wanted`, before the client filters and sorts
+    them.
+    """
     limit = wanted.limit if wanted.limit > 0 and not needs_all(wanted) else None
     keys_only = wanted.keys_only and wanted.sort_by != Target.VALUE
     return commands.GetRange(
@@ -88,7 +90,7 @@ def rest_of(fetch: commands.GetRange, first: Page) -> commands.GetRange | None:
 
 
 def result_of(wanted: Range, revision: int, items: Sequence[KeyValue], total: int) -> RangeResult:
-    """The result, from the keys of `fetch_of`."""
+    """Build the result for `wanted` by filtering, sorting and limiting the fetched `items`."""
     count = 0 if wanted.count_only else total
     if needs_all(wanted):
         items = filtered(wanted, items)

@@ -69,7 +69,7 @@ class Renewals:
         return batch
 
     def _close(self, batch: _Batch) -> None:
-        """No further renewal joins this batch."""
+        """Prevent further renewals from joining `batch`."""
         if self._filling is batch:
             self._filling = None
         if self._unsent.get(batch.leases[0]) is batch:

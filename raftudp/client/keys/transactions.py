@@ -116,7 +116,9 @@ def request_of(txn: Txn, within: Prefixes | None, *, stale: bool = False) -> Txn
 
 
 def receipt_of(outcome: Value | ClientError) -> tuple[Receipt, list[Page | None]]:
-    """The receipt for `request_of`, and the first page of each range. Raises ClientError."""
+    """Return the receipt in a transaction's outcome, and the first page of each range that the
+    transaction has read. Raises ClientError.
+    """
     receipt, pages, _, _ = value_or_raise(outcome, Executed)
     if receipt.failure:
         raise error_of(receipt.failure)

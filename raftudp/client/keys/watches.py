@@ -129,7 +129,9 @@ class WatchProgress:
         return Position(self.cluster, self.revision)
 
     def next_request(self, timeout_s: float) -> WatchStep:
-        """What to ask for. A replica never waits for longer than half of the timeout."""
+        """Return the watch's next request. The replica is asked to wait for changes for at most
+        half of `timeout_s`.
+        """
         if self._start:
             return self._start
         assert self.cluster is not None, "the first read has told it"
@@ -179,8 +181,8 @@ class WatchProgress:
         self.cluster = answer.cluster
 
     def next_change(self) -> Change | None:
-        """The next change, or None if more must be read. `revision` moves after the last one of the
-        contents, and of each revision.
+        """Return the next change, or None if more must be read. `revision` advances after the last
+        key of the initial contents, and after the last change of each revision.
         """
         contents, changes = self._contents, self._changes
         if contents:

@@ -505,8 +505,10 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
             raise ClientError(IN_USE)
 
     def _begin(self, who: LockUser, job: LockJob[KeeperT, HeldT]) -> HeldT:
-        """Called when a block has got the lock. Only one may run, even if that has lost the lock.
-        Otherwise `_find` could not know which one is meant.
+        """Record that the `with` block of `who` has got the lock, and return the held lock.
+
+        Raises LockHeld if another block of this object still runs, even one that has lost the lock.
+        Otherwise `_find` could not tell which block is ending.
         """
         if self._inside.setdefault(fork_count(), who) != who:
             raise LockHeld(STILL_INSIDE)

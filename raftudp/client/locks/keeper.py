@@ -46,7 +46,7 @@ cancellation.
 
 
 class _Pauses:
-    """Jobs that wait for a time."""
+    """The keeper's paused jobs, each with the time at which its pause ends."""
 
     def __init__(self) -> None:
         self.of: dict[KeeperJob, Pause] = {}
@@ -77,7 +77,7 @@ class Keeper(ABC):
         self._posted: deque[Callable[[], None]] = deque()
         self._jobs: dict[KeeperJob, JobSteps] = {}
         self._current: dict[KeeperJob, JobStep] = {}
-        """What each job waits for."""
+        """The step that each job is waiting for: a request, a renewal or a pause."""
         self._cancels: dict[KeeperJob, Cancel] = {}
         self._exact, self._with_slack = _Pauses(), _Pauses()
         self._renewals: list[tuple[KeeperJob, Renew]] = []

@@ -61,8 +61,8 @@ class Candidate(ABC, Generic[LockT, HeldT]):
         """Pause."""
 
     async def wait(self) -> HeldT | None:
-        """Get the lock, however long that takes. None if the client was closed. Raises an error
-        that does not pass.
+        """Acquire the lock, however long that takes. Returns None if the client was closed.
+        Transient errors are retried, and other errors are raised.
         """
         while not self._lock.is_client_closed:
             try:

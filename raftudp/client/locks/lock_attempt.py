@@ -83,7 +83,9 @@ class LockAttempt:
         return left_s, request
 
     def take(self, value: Value | ClientError) -> None:
-        """Handle an answer. Raises the error if there is no use in waiting."""
+        """Process the outcome of the latest request for the lock. Raises an error if the attempt to
+        get the lock can't continue.
+        """
         progress = self.progress
         self._has_unknown_write |= self._is_writing and isinstance(value, OutcomeUnknown)
         self._is_writing = False
@@ -119,7 +121,10 @@ class LockAttempt:
         )
 
     def _not_free_after(self, error: ClientError) -> LockHeld:
-        """The error if the time ended during a request. That also happens if all is well."""
+        """Build the error for a wait for the lock that timed out during a request. That also
+        happens in a healthy cluster, so `error` is mentioned only after `OUTDATED_S` without an
+        answer.
+        """
         unknown_s = (boot_us() - self._answered_us) / 1_000_000
         if unknown_s < OUTDATED_S:
             return self.not_free()

@@ -202,7 +202,9 @@ class LockProgress:
         self._cluster, self._read_up_to = earlier._cluster, earlier.revision
 
     def next_request(self, now_us: int, cluster: Cluster | None) -> LockRequest:
-        """What to ask for now. `cluster` is the one that answered last."""
+        """Return the next request to get or renew the lock. `cluster` is the cluster that answered
+        last.
+        """
         self._sent_us = now_us
         if self._phase is _Phase.WAITING:
             where = self._cluster or cluster
@@ -234,8 +236,11 @@ class LockProgress:
         return RenewTtl(self.key, self.value, ttl_ms)
 
     def release(self, now_us: int, cluster: Cluster | None = None) -> Release | None:
-        """The request that releases the lock, if this client may have it. `cluster` is the one that
-        answered last. A lock that must stay taken gets the time that is left.
+        """Return the request that releases the lock, or None if there is nothing that this client
+        can safely release. `cluster` is the cluster that answered last.
+
+        If the `hold` time is not over, the request sets the time to live to the rest of that time
+        instead of deleting the key.
         """
         # Without the value, only the revision names this lock. After a recovery that revision can
         # belong to the lock of another client, so the lock is left to expire.
@@ -348,7 +353,7 @@ class LockProgress:
             self._waiting_since_us = now_us
 
     def _delay_us(self, now_us: int) -> int:
-        """How long after a release to try."""
+        """Return the delay between a release of the lock and this client's attempt to take it."""
         if self._waiting_since_us is None:
             return self._pause_us
         waited_us = now_us - self._waiting_since_us

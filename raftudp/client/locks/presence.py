@@ -72,7 +72,10 @@ class Presence:
         self._revision = calls.value_or_raise(answer, Written).revision
 
     def note_revision(self, answer: Value | ClientError) -> None:
-        """Learn from the answer to `request` what `last` must delete."""
+        """Record the key's revision if `answer` shows that this client has created the key again,
+        or forget the revision if that outcome is unknown. The final deletion (`last`) checks the
+        revision.
+        """
         if isinstance(answer, Swapped) and answer:
             self._revision = answer.revision
         elif isinstance(answer, OutcomeUnknown) and self.request is self._create:

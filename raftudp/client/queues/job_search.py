@@ -176,7 +176,9 @@ class JobSearch:
         self._lease_check_s = inf
 
     async def _offer_again(self, survey: QueueSurvey) -> JobOffer | None:
-        """A running job whose claim has ended."""
+        """Return an offer for a job that is stored as running but whose claim has ended. Returns
+        None if this worker finds no such job that it may take.
+        """
         queue, unfit = self._queue, self._group.unfit
         while self._unclaimed:
             job_id = self._unclaimed.pop()

@@ -382,8 +382,8 @@ class QueueKeys(Generic[T]):
 
 
 def _claim_of(offer: JobOffer, receipt: Receipt) -> JobClaim | None:
-    """Return the offer's claim, or None if it has failed. The last outcome says whether the
-    transaction has made the claim, or found it.
+    """Return the claim of `offer`, or None if claiming has failed. The last entry of
+    `receipt.succeeded` is true if the transaction created the claim or found it already there.
     """
     return offer.claim._replace(revision=receipt.revision) if receipt.succeeded[-1] else None
 

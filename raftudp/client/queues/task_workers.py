@@ -20,7 +20,9 @@ from raftudp.client.queues.worker_group import QueueStop, WorkerGroup
 from raftudp.errors import ClientError
 
 CANCEL_POLL_S: Final = 0.02
-"""How often a cancellation that waits for a request about a claim is tried again."""
+"""Seconds between two attempts to cancel a worker. A worker can't be cancelled while its request to
+make or end a claim is pending.
+"""
 EXPIRED_POLL_S: Final = 0.2
 EXPIRED_TIMEOUT_S: Final = 1.0
 """Interval and timeout, in seconds, of the check whether another worker has claimed a job whose

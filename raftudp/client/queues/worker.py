@@ -21,9 +21,13 @@ from raftudp.client.typed.typed_keys import key_text
 from raftudp.errors import ClientError, InvalidValue, JobLost, LeaseNotFound, StoreFull
 
 GIVE_BACK_S: Final = 2.0
-"""How long a worker that stops tries to return its job. Otherwise the attempt counts."""
+"""The timeout for returning a job to the queue when its worker stops. If that fails, the
+interrupted run counts as one of the job's attempts.
+"""
 _REFUSALS: Final = (LeaseNotFound, StoreFull)
-"""The same request would get these errors again."""
+"""The errors after which a worker does not retry a request, because the request would fail in the
+same way.
+"""
 _LOG: Final = logging.getLogger(__name__)
 
 T = TypeVar("T")
@@ -79,8 +83,8 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
             self._group.stop()
 
     async def _work_until_error(self) -> bool:
-        """Work with one lease, and handle the error that ends the work. Returns whether the worker
-        may rest.
+        """Run jobs under one new lease, and handle any ClientError that ends them. Returns whether
+        the worker may sleep until the group wakes it.
         """
         client = self._queue.client
         try:

@@ -37,7 +37,7 @@ class WorkerGroup:
         self.interruption = ""
         """Why the running functions should end now. `job.check` raises it."""
         self.job_ids: set[bytes] = set()
-        """The jobs that the workers have."""
+        """The IDs of the jobs that the group's workers have at present."""
         self.claimants: set[object] = set()
         """The workers that have a claim, or have asked for one."""
         self.endless: Final = EndlessClaims()
@@ -70,7 +70,9 @@ class WorkerGroup:
         self._searching.add(worker)
 
     def end_search(self, worker: object, *, knows_more: bool) -> None:
-        """Called when a worker has got a job. Another one takes over the search."""
+        """Record that `worker` has found a job, and wake sleeping workers to continue the search:
+        two if `knows_more`, otherwise one if no other worker is searching.
+        """
         with self._lock:
             self._searching.discard(worker)
             # If each worker wakes two others, a thousand workers are awake after ten steps.
@@ -80,7 +82,9 @@ class WorkerGroup:
                 self._wake()
 
     def may_rest(self, worker: object) -> bool:
-        """Called when a worker has found no job. True if another one searches."""
+        """Return whether `worker`, which has found no job, may sleep because another worker is
+        searching. If so, count it as sleeping.
+        """
         with self._lock:
             if len(self._searching) < 2:
                 return False

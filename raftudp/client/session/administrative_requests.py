@@ -95,7 +95,10 @@ class PendingAction(PendingRequest):
         self._refusal: _FinalRefusal | None = None
         """The final refusal, while earlier attempts are still open."""
         self._obstacle = ""
-        """A refusal that may not last, and that the caller can do something about."""
+        """The text of the latest refusal that was caused by a member's version or state machine.
+        The request is retried, and this text explains a timeout. Empty if there was no such
+        refusal.
+        """
         self._unconfirmed_skip = 0
         """The number of an attempt to skip that got NOT_READY. Its entry may be in the log."""
 

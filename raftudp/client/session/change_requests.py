@@ -90,7 +90,8 @@ EQUAL_WITHIN_US: Final = 100_000
 requests also time out together.
 """
 ROUNDS_MAXIMUM: Final = 2
-"""How often servers that are silent or not ready are asked, if the others do not have the changes.
+"""The maximum number of further rounds in which silent or unready servers are asked, when other
+servers have reported that they lack the changes.
 """
 CAUSES: Final = {
     Loss.DROPPED: "later changes have pushed them out of the replicas' history"
@@ -114,9 +115,13 @@ class WatchedServers:
             self._timers, INTEGER_MAXIMUM, INTEGER_MAXIMUM
         )
         self.current: KnownServer | None = None
-        """The server that answered last, unless it was asked for being the leader."""
+        """The server that watches use when they don't ask the leader: normally the last server that
+        answered such a request.
+        """
         self.failed_leader: KnownServer | None = None
-        """The latest leader that did not help, for example because it has no room for watches."""
+        """The latest leader that failed to serve a watch, for example because it had no room for
+        more. A session with few watches stops preferring that leader.
+        """
         self.answered_us = 0
         """When a request for changes was last answered."""
         self.behind_us = -1

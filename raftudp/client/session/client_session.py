@@ -230,8 +230,11 @@ class Session:
             PendingChanges(submission, wanted, self._watched, self._deadlines)
 
     def _spare_writes(self) -> Writes:
-        """The writes of a second session, for renewals only. Keeping a few sequence numbers free
-        for them would not be enough: one late write blocks all numbers that are far beyond its own.
+        """Return the `Writes` of a second replicated session that carries only renewals, creating
+        it on first use.
+
+        Reserving a few sequence numbers for renewals would not be enough: one late write blocks all
+        numbers that are far beyond its own.
         """
         if len(self._all_writes) == 1:
             client_id = self._random.randbytes(IDENTIFIER_BYTES)
@@ -572,8 +575,11 @@ class Session:
         self._requests.give_up(reason, lambda pending: pending.handle not in self._endings)
 
     def _leave_to_itself(self, handle: int, why: NoAnswer | None = None) -> ClientError | None:
-        """End the call of a write that must go on because of a lock, and return its error. None if
-        the handle is not that of such a call. Without `why`, the time of the call is over.
+        """Detach a write that may take or release a lock from its caller, and continue it in the
+        background.
+
+        Returns the error for the caller, or None if the operation with this handle need not
+        continue. `why` is None if the call has timed out.
         """
         write = self._requests.by_handle.get(handle)
         if not isinstance(write, PendingWrite) or handle in self._endings:

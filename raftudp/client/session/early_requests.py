@@ -39,7 +39,7 @@ time.
 
 
 def _is_held(request: Request | None) -> TypeGuard[Watch | LockWait]:
-    """Whether a replica may wait before it answers."""
+    """Whether `request` is a Watch or LockWait that allows the replica to delay its answer."""
     return (type(request) is Watch or type(request) is LockWait) and request.wait_ms > 0
 
 

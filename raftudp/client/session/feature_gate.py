@@ -69,7 +69,9 @@ class FeatureGate:
         return None
 
     def _ask(self, level: int | None, submitted_us: int) -> FeatureRequest:
-        """Ask for this level, or with None for the state machine, unless that is pending."""
+        """Return the pending request to raise the feature level to `level`, starting one if
+        necessary. If `level` is None, the request enables the user's state machine.
+        """
 
         def on_end(request: FeatureChange, value: Value | ClientError) -> None:
             if not isinstance(value, ClientError):

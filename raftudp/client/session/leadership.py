@@ -103,7 +103,9 @@ class LeaderSearch:
         self._since_us = 0
         """When the first round of this search began."""
         self._handover_began_us = self._no_leader_us = -HANDOVER_US
-        """When a request first and last found no leader, in the latest change of leader."""
+        """The times at which a request first (`_handover_began_us`) and last (`_no_leader_us`)
+        found no leader, during the latest change of leader.
+        """
         self._is_round_unanswered = False
         """Whether no server has answered since the latest round began."""
         self._hints_left = HINTS_PER_ROUND

@@ -32,7 +32,9 @@ class LockEndings:
 
     def __init__(self) -> None:
         self.releases: dict[int, int] = {}
-        """Releases with a caller that waits, and for how long each goes on after its timeout."""
+        """The releases whose callers still wait. Maps each handle to the microseconds for which the
+        release continues after its timeout.
+        """
         self._writes: dict[int, PutWithTtl | None] = {}
         """The writes without a caller, by handle: the write that wants a lock, or None for a
         release.

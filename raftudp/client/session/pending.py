@@ -33,7 +33,7 @@ from raftudp.formats.wire.client_messages import (
 
 ASK_VERSION_AGAIN_US: Final = 100_000
 GROWTH_MAXIMUM: Final = 4
-"""A window of reads can grow to this multiple of its first size."""
+"""The default maximum size of a send window for reads, as a multiple of its initial size."""
 
 
 class PendingRequests:
@@ -62,7 +62,7 @@ class PendingRequests:
         self.by_handle: dict[int, PendingOperation] = {}
         self.by_number: dict[int, PendingRequest] = {}
         self.queue: dict[PendingRequest, None] = {}
-        """What the next `flush` sends, in order."""
+        """The requests that the next `flush` sends, in order."""
         self.leaderless: dict[PendingRequest, None] = {}
         """The requests that wait for a leader. They are not in the queue, so that not every `flush`
         checks them.

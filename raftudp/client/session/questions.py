@@ -279,8 +279,9 @@ class PendingGet(PendingQuestion):
         *,
         is_first: bool,
     ) -> None:
-        """Process the value. Only the first one of a message counts for the round-trip time, and
-        only if it is too small to come in parts.
+        """Complete the get with `result`, unless that is too old for a stale read. Only the first
+        result in a message updates the round-trip estimate, and only if its value is too small to
+        arrive in parts.
         """
         if self.is_for_leader:
             self.requests.search.confirm(server)

@@ -295,8 +295,8 @@ class PendingRange(PendingQuestion):
         return bool(self.wanted.fetch.end)
 
     def extend_deadline(self, now_us: int) -> bool:
-        """Called when the time of this page is over. A long read gets more time, if it has only
-        waited for others that make progress. Returns whether it has.
+        """Extend the expired deadline of the current page, if this is a long read that was only
+        delayed by other reads that make progress. Returns whether the deadline was extended.
         """
         window, limit = self.window, self.wanted.fetch.limit
         is_short = self._is_probing or (limit is not None and limit <= SHORT_READ_KEYS)

@@ -32,7 +32,7 @@ class _Paused:
 
     def __init__(self, request: ReadChanges) -> None:
         self.request = request
-        """What the consumer will ask for."""
+        """The request that the watch's consumer is expected to submit next."""
         self.revision = request.after
         """The revision up to which `changes` is complete."""
         self.changes: list[KeyChange] = []

@@ -138,7 +138,9 @@ def _overload(problem: str) -> NoAnswer:
 
 
 def not_sent(waiting_count: int) -> NoAnswer:
-    """The error of a call whose time ended before it got a place in its window."""
+    """Build the error for a call that timed out unsent, because too many earlier requests were
+    unanswered.
+    """
     return _overload(
         "the cluster is overloaded: the request was not sent, because earlier ones of this client"
         f" were not answered yet ({waiting_count:,} are waiting)"

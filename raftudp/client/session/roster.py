@@ -76,7 +76,9 @@ class KnownServer:
         self.told_leader: LeaderHint | None = None
         """The leader that the server has named. It counts only while the server is `SERVING`."""
         self.checked_process: bytes | None = None
-        """The server's process, if that has shown that it speaks the protocol of this version."""
+        """The ID of the server's process, once that process has shown that it speaks this version's
+        protocol. Otherwise None.
+        """
         self.ended_process: bytes | None = None
         """The process that has announced its end, until another process answers here."""
 

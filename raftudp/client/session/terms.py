@@ -44,7 +44,9 @@ class Terms:
         """When a server last told the highest term."""
 
     def take_due(self, addresses: Iterable[str], now_us: int) -> list[str]:
-        """Those of these servers that must be asked for their status now."""
+        """Return the addresses whose servers must be asked for their status now, and schedule their
+        next check after `INTERVAL_US`.
+        """
         due = [one for one in dict.fromkeys(addresses) if now_us >= self.due_us.get(one, 0)]
         self.due_us |= dict.fromkeys(due, now_us + INTERVAL_US)
         return due

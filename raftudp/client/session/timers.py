@@ -53,11 +53,12 @@ class RoundTrips:
         self._was_late = False
 
     def note_unless_lost(self, round_trip_us: int) -> None:
-        """Record a time that counts from the first request, also if that was repeated.
+        """Record a round-trip time, measured from the first transmission of a request. A time above
+        the timeout is ignored, unless the previous one was above it too.
 
-        Otherwise an answer that always takes longer than the timeout would never make the timeout
-        longer. But one late answer alone does not count: a datagram was probably lost, and a longer
-        timeout would only delay the next repetition.
+        A single late answer probably means a lost datagram, and a longer timeout would only delay
+        the next repetition. Consecutive late answers must count, or the timeout would never adapt
+        to a slow server.
         """
         was_late, self._was_late = self._was_late, round_trip_us > self.timeout_us
         if was_late or not self._was_late:

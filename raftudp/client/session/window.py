@@ -20,7 +20,9 @@ from raftudp.limits import INTEGER_MAXIMUM
 
 SIZE_MINIMUM: Final = 16
 SIZE_LOST: Final = 8
-"""How much smaller a window gets for each request that the cluster could not serve."""
+"""Number of requests by which a window shrinks for each request that the cluster could not
+serve.
+"""
 SLOW_GROWTH: Final = 1 / 16
 """How much a window grows for each answer while callers give up. Otherwise it grows by 1."""
 CREDITS_MAXIMUM: Final = 256
@@ -98,12 +100,14 @@ class RequestWindow(Generic[T]):
         return request not in self.sent and self._is_limiting
 
     def add(self, request: T, submitted_us: int) -> None:
-        """Add a request that waits for its first place in the window, or for another one."""
+        """Queue a request until the window has room for it. The request may have been in a window
+        before.
+        """
         self._waiting[request] = submitted_us
         self.has_work = True
 
     def take_over(self, request: T) -> None:
-        """Called when a request was sent by the fast path. It has a place from now on."""
+        """Count a request that the fast path has already sent as in flight."""
         self._waiting.pop(request, None)
         self.sent.add(request)
 

@@ -119,7 +119,9 @@ handles a small Write at once. If there are more, they share Writes with each ot
 LONG_WRITES_MINIMUM: Final = 2
 """The first size of the window for long writes, and its size after a caller has given up."""
 RENEWALS: Final = (RenewTtl, KeepLease)
-"""These writes go before all others. If they are late, a lock or a key is lost."""
+"""The types of writes that renew a time to live. They are sent before all other writes, because a
+late renewal loses a lock or a key.
+"""
 
 RECOVERED: Final = (
     "not done: the cluster was recovered, and the revision may now be that of another write. Read"
@@ -292,8 +294,8 @@ class WriteSession:
         return first
 
     def room(self) -> int:
-        """How many more writes the store accepts. It limits the distance from the lowest incomplete
-        one.
+        """Return how many more writes can get a sequence number. The store limits how far a number
+        may be ahead of the lowest one without an outcome.
         """
         return SESSION_OUTSTANDING_MAXIMUM - (self.next_sequence - self.first_incomplete())
 

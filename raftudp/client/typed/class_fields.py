@@ -105,7 +105,9 @@ def extras_of(record: object) -> dict[str, Any]:
 
 
 def places_in_json(value: Any, parsed: Any) -> dict[Any, Any]:
-    """For each part of a value, its key or index in the parsed JSON of that value."""
+    """Map each field name, key or index of `value` to the matching key or index in `parsed`, the
+    parsed JSON of that value.
+    """
     fields = fields_of(value)
     if isinstance(parsed, dict):
         if fields is not None:

@@ -52,7 +52,9 @@ def _alternatives(hint: Any) -> Iterator[Any]:
 
 
 def _part(hint: Any, step: PathStep) -> list[Any]:
-    """The type of the part, if `hint` can be the type of its owner."""
+    """Return the type that `hint` declares for the field or item that `step` selects, in a list.
+    The list is empty if `hint` can't be the type of `step.owner`.
+    """
     origin, arguments, owner = get_origin(hint) or hint, get_args(hint), step.owner
     if hint is Any:
         return [Any]

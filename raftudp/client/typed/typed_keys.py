@@ -61,7 +61,9 @@ class TypedKeys(Generic[T]):
     def updated(
         self, key: bytes, data: bytes | None, function: Callable[[T | None], T | Deletion | None]
     ) -> bytes | None:
-        """What `update` stores in place of `data`. None is an absent key. Raises InvalidValue."""
+        """Apply the function of `update` to the stored `data`, and return the bytes to store, or
+        None to delete the key. `data` is None if the key is absent. Raises InvalidValue.
+        """
         old = None if data is None else self.decode(key, data)
         try:
             unknown = None if data is None else UnknownFields(self._form, old, data)

@@ -17,7 +17,9 @@ _LOG: Final = logging.getLogger(__name__)
 
 
 class TypedForm(MirrorForm[str, T]):
-    """Short keys with their last good values. These outlive a new watch, and a fork."""
+    """The form of a typed mirror's contents: keys without the prefix, each with its last valid
+    decoded value. These values survive a restart of the watch, and a fork.
+    """
 
     def __init__(self, keys: TypedKeys[T]) -> None:
         self._keys = keys

@@ -187,7 +187,9 @@ class UnknownFields:
     def _equal_items(
         self, old: _OldPart, nested: list[tuple[int, Any]], items: list[object]
     ) -> dict[int, _OldPart]:
-        """For each new object in a collection, an equal old item that is no longer in it."""
+        """Match each new object in a collection with an equal old item that has left the
+        collection. Returns the old items, by the index of the new object.
+        """
         assert old.items is not None
         identities = {index: id(_without_root(item)) for index, item in nested}
         present, gone = {*identities.values()}, defaultdict(list)

@@ -68,7 +68,9 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
         self._start_watch = start_watch
         self._waits = wait
         self._is_restarting = False
-        """Whether the contents were dropped after a fork, and a read must not show that."""
+        """Whether the mirror is reloading its contents after a fork. Reads then wait, so that they
+        don't see an empty mirror.
+        """
         self._failure: ClientError | None = None
         """Why the latest attempt to read has failed."""
         self._reset()
@@ -357,7 +359,9 @@ class ThreadMirror(MirrorState[Watch, K, V]):
         self._is_deferred = uwsgi_will_fork()
         """Whether the thread has yet to start. Until then, reads load the contents themselves."""
         self._next_load_s = -math.inf
-        """When a read loads the contents again, where no thread may run."""
+        """The monotonic time from which a read reloads the contents itself, while the start of the
+        mirror's thread is deferred.
+        """
         if wait:
             run_blocking(self._read_contents)
             self._next_load_s = monotonic_s() + RETRY_S
