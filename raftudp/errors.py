@@ -256,7 +256,9 @@ class ChangesLost(ClientError):
     """
 
     begins_after: int | None = None
-    """A replica still had all changes after this revision. None if there is another reason."""
+    """The revision after which a replica still had all changes. None if the watch has failed for
+    another reason than a history that is too short.
+    """
 
 
 class BackupGone(ClientError):

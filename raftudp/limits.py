@@ -65,7 +65,7 @@ ADDRESS_BYTES_MAXIMUM = 260
 brackets around an IPv6 address.
 """
 CLIENT_ID_BYTES_SHOWN = 4
-"""Request IDs in errors and logs begin with this many bytes of the client ID."""
+"""The number of bytes of the client ID with which a request ID begins in errors and logs."""
 IDENTIFIER_BYTES = 16
 """The size of the IDs of instances, clusters, epochs, processes and clients, and of challenges.
 They are random, so they never repeat.
@@ -83,7 +83,7 @@ FIGURES_MAXIMUM = 22
 datagram.
 """
 VOTERS_MAXIMUM = 7
-"""A leader adds members up to this number."""
+"""The maximum number of members up to which a leader adds new ones."""
 LEARNERS_MAXIMUM = 16
 """The maximum number of servers that get the log without being members."""
 DISMISSED_MAXIMUM = 8
@@ -169,7 +169,7 @@ SNAPSHOT_RECORD_BYTES_MAXIMUM = COMMAND_BYTES_MAXIMUM + 1 * KIB
 command.
 """
 SNAPSHOT_BLOCK_BYTES = 128 * KIB
-"""A snapshot is read from a file in blocks of this size."""
+"""The size of the blocks in which a snapshot is read from a file."""
 RESTORE_NAME_BYTES_MAXIMUM = 256
 """The maximum size of the name of the file that is being restored."""
 RESTORE_KEPT_PREFIXES_MAXIMUM = 256
@@ -204,17 +204,19 @@ LARGE_BATCH_BYTES = 64 * KIB
 advance.
 """
 WRITTEN_AT_ONCE_BYTES_MAXIMUM = 256 * KIB
-"""The event loop writes and syncs up to this size itself if the disk is fast. Larger writes go to
-the writer thread.
+"""The largest write that the event loop performs and syncs itself, if the disk is fast. Larger
+writes go to the writer thread.
 """
 SYNC_QUICK_US = 5_000
-"""A disk is fast if a sync takes less than this time."""
+"""The duration of a sync below which a disk counts as fast."""
 SYNC_DISTRUST_FACTOR = 100
-"""After a slow sync, the writer thread does all writes for this many times as long. So the event
-loop waits for a slow disk at most 1% of its time.
+"""How long the writer thread does all writes after a slow sync, as a multiple of that sync's
+duration. So the event loop waits for a slow disk at most 1% of its time.
 """
 SNAPSHOT_SYNC_BYTES = 4 * MIB
-"""Sync a snapshot file each time after this many bytes, so that the last sync is not a long one."""
+"""The number of bytes written to a snapshot file between two syncs, so that the last sync is
+short.
+"""
 SNAPSHOT_BACKLOG_BYTES = 8 * MIB
 """The most snapshot data that may wait for the disk. Above it, this replica pauses its own snapshot
 and drops pieces from a leader.
@@ -295,23 +297,34 @@ CBOR_DEPTH_MAXIMUM = 8
 # The work of a replica, in keys (`core.store.work`). See
 # raftudp/server/replica/README.md#the-budget.
 ITERATION_SHARE_WORK = 4_096
-"""Each kind of work has a share of this size in an event-loop iteration."""
+"""The units of work in one share of the budget of an event-loop iteration. Each kind of work gets
+such a share.
+"""
 STEP_WORK_MAXIMUM = 15_456
-"""The largest step that can't be interrupted: to decode the largest transaction."""
+"""The maximum units of work in a step that can't be interrupted. It is the cost of decoding the
+largest transaction.
+"""
 PROMPT_WORK_MAXIMUM = 106
-"""The largest request that is taken in even if no budget is left: a renewal of 90 leases."""
+"""The maximum units of work of a request that is accepted even if the iteration's budget is used
+up. It is the cost of renewing 90 leases.
+"""
 SMALL_WORK = 256
-"""The most work that a short request may take. Short requests do not wait behind longer ones."""
+"""The maximum units of work that a short request may take. Short requests do not wait behind longer
+ones.
+"""
 UNAPPLIED_SHARES_MAXIMUM = 4
-"""The unapplied work of long commands in the log, in shares, at which further ones wait outside the
-log.
+"""The limit for the work of the expensive commands that are in the log but not applied yet, in
+multiples of `ITERATION_SHARE_WORK`. At the limit, further expensive commands wait before they are
+appended.
 """
 WAITING_WORK_MAXIMUM = 32 * ITERATION_SHARE_WORK
-"""The maximum total work of the writes that wait for their turn. A replica needs about half a
-second for them.
+"""The maximum total units of work of the writes that are queued at a replica. A replica needs about
+half a second for them.
 """
 WAITING_PER_CALLER_DIVISOR = 4
-"""One caller can take a quarter of the room for requests that wait."""
+"""The divisor that limits one caller's part of a queue of waiting requests: a quarter of its
+capacity.
+"""
 REPEATED_WITHIN_US = 2_500_000
 """The time after which a waiting request is dropped unless its client has repeated it. Clients
 repeat a late request after at most half of this time.
@@ -322,9 +335,9 @@ DATAGRAMS_PER_WAKEUP = 256
 ITERATION_WORK_MAXIMUM = (
     10 * ITERATION_SHARE_WORK + 6 * STEP_WORK_MAXIMUM + DATAGRAMS_PER_WAKEUP * PROMPT_WORK_MAXIMUM
 )
-"""All work of one iteration, if every share ends with its largest step. The five shares have room
-for ten, because some are divided among several kinds of work. Each of four can end with a large
-step, and to take in a transaction counts as three.
+"""The maximum units of work in one event-loop iteration, reached if every share of the budget ends
+with its largest step. The five shares have room for ten, because some are divided among several
+kinds of work. Each of four can end with a large step, and to take in a transaction counts as three.
 """
 IN_FLIGHT_BYTES_MAXIMUM = 16 * MIB
 """The most bytes that are sent to one receiver and not acknowledged yet: 1 Gbit/s for 134 ms."""
@@ -401,7 +414,9 @@ SINGLY_DELETED_KEYS_MAXIMUM = 1_024
 """The most keys of a range that are deleted one by one. A larger range is deleted by whole blocks.
 """
 RECEIPT_NUMBERS_KEPT = 65_536
-"""Receipts of the latest commands are kept for at least this many commands and steps."""
+"""The minimum number of recent commands and transaction steps, counted together, whose receipts a
+replica keeps.
+"""
 REVISION_MINIMUM_MAXIMUM = 2**52
 """The highest revision that a command can demand. Later ones must stay below 2^53, for JSON."""
 ADVANCES_KEPT = 64
@@ -461,15 +476,17 @@ LONG_PAGE_ITEMS = 100_000
 next page then matters little.
 """
 LIST_PAGES_BYTES_MAXIMUM = 32 * MIB
-"""The maximum size of the keys and values in all pages that a replica sends for one request,
-without the last one.
+"""The maximum total size of keys and values that one request can ask for. The replica stops after
+the page that reaches this size.
 """
 
 # Watches.
 HISTORY_BYTES_DEFAULT_MINIMUM = 80 * MIB
 """The memory for the latest changes of keys, if the data limit is small."""
 HISTORY_BLOCK_CHANGES = 4_096
-"""Changes are indexed and dropped in blocks of at most this length."""
+"""The maximum number of changes in one block of the history. Changes are indexed and dropped a
+block at a time.
+"""
 HISTORY_BLOCK_BYTES = 2 * MIB
 """The size at which a block of the history ends, even if it has room for more changes."""
 WATCHES_MAXIMUM = 10_000
@@ -510,7 +527,9 @@ ETCD_OPEN_CALLS_MAXIMUM = 36_864
 send or to read.
 """
 ETCD_UNCOUNTED_BYTES = 4 * KIB
-"""An answer up to this size reserves no memory. The limits of calls count it."""
+"""The size of the largest answer for which an etcd gateway reserves no memory. The limits on the
+number of calls bound the memory of such answers.
+"""
 ETCD_CONNECTION_BYTES = 256 * KIB
 """The memory that each connection gets for small answers, and for events, whatever the others have
 taken.
@@ -572,8 +591,8 @@ TOKEN_MARK_PREFIX = ACCESS_PREFIX + b"tokens/"
 USER_MARK_PREFIX = ACCESS_PREFIX + b"users/"
 LOGIN_RECORD_PREFIX = ACCESS_PREFIX + b"logins/"
 SIGN_OUTS_MAXIMUM = 256
-"""The maximum number of ended browser sessions that are stored for one name. All sessions before
-these have ended.
+"""The maximum number of ended browser sessions that are stored for one name. At the limit, all
+older sessions count as ended too.
 """
 ALL_RIGHTS_REPORT_PREFIX = ETCD_GATEWAY_PREFIX + b"/all-rights/"
 """The prefix of the key that a gateway writes if it gives all rights to unknown certificates. The

@@ -22,7 +22,7 @@ from raftudp.errors import RaftudpError
 from raftudp.operations.local.local_cluster import LocalCluster, is_of_this_process
 
 READY_TIMEOUT_S: Final = 3.0
-"""A shared cluster that is not ready after this time is replaced."""
+"""How long to wait for the shared cluster to become ready before it is replaced."""
 DELETIONS_AT_A_TIME: Final = 1_000
 
 
@@ -66,7 +66,9 @@ class _SharedCluster:
         self.has_variables = False
 
     def empty_cluster(self) -> LocalCluster:
-        """Repair and empty the cluster, or replace it. Then the mirrors are empty too."""
+        """Return the shared cluster with all replicas running and no keys, or a new one if that
+        fails. Open mirrors are synchronised, so that they are empty too.
+        """
         with self._lock:
             if self._cluster is not None and not _reset(self._cluster):
                 self.stop()
@@ -129,7 +131,9 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_fixture_setup(request: pytest.FixtureRequest) -> Iterator[None]:
-    """A fixture that begins on the shared cluster ends there, whichever test is its last."""
+    """If a fixture is set up with the shared cluster's environment variables, set them again for
+    its teardown, whichever test runs last.
+    """
     yield
     if (shared := request.config.stash[_SHARED]).has_variables:
         request.addfinalizer(shared.set_variables)

@@ -46,7 +46,9 @@ class RunningUp(NamedTuple):
 
 
 def running_gateways() -> list[RunningUp]:
-    """Each `raftudp up` with a gateway, unless the environment names the servers of another."""
+    """Return the running `raftudp up` clusters that have a gateway. If `RAFTUDP_SERVERS` is set,
+    only clusters with all of its addresses are returned.
+    """
     named = _given_or(None, "RAFTUDP_SERVERS")
     return [
         up

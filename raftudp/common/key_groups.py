@@ -18,7 +18,9 @@ def group_pattern(prefix: bytes, separators: bytes = SEPARATORS) -> re.Pattern[b
 
 
 def group_of(key: bytes, pattern: re.Pattern[bytes]) -> bytes:
-    """The prefix under which a key is counted. A key without one stands alone."""
+    """Return the prefix under which a key is counted, or the key itself if `pattern` does not
+    match.
+    """
     return found[0] if (found := pattern.match(key)) else key
 
 

@@ -80,7 +80,9 @@ def parse(data: bytes, labels: Collection[str]) -> list[PemBlock]:
 
 
 def _plain_text(data: bytes) -> bytes:
-    """Removes UTF-16, marks, CR and comments. Descriptions may have any superset of ASCII."""
+    """Convert UTF-16 to UTF-8 and CR to LF, and remove byte-order marks and comments. Other input
+    is not decoded, so the text between blocks may use any superset of ASCII.
+    """
     # A block in ASCII that was appended to UTF-16 would be decoded as a description.
     if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) and b"-----" not in data:
         try:

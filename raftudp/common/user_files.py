@@ -36,10 +36,11 @@ def why_odd(path: str) -> str:
 
 
 def why_not_new(path: str) -> str:
-    """Why nothing may be created at a path, as an error; '' if it may.
+    """Return an error message if a path to be created looks like a mistake (see `why_odd`), and
+    otherwise ''.
 
-    What exists was meant, or an earlier version created it, so it stays usable. The same applies to
-    new files in an absolute directory with such a name.
+    An existing path is always accepted, because it was intended or an earlier version created it.
+    Of an absolute path, only the part that does not exist yet is checked.
     """
     if os.path.exists(path):  # no exception
         return ""
@@ -52,8 +53,8 @@ def why_not_new(path: str) -> str:
 
 
 def _why_odd(path: str, part: str) -> str:
-    """The reason that holds for a path and also for this part of it. It continues a sentence about
-    the path.
+    """Return the reason of the first pattern in `_ODD` that matches both `path` and `part`, or ''.
+    The reason continues a sentence about the path.
     """
     found = (why for pattern, why in _ODD if re.search(pattern, path) and re.search(pattern, part))
     return next(found, "")

@@ -1,1 +1,3 @@
-"""The versions, levels, limits and formats of earlier releases. See README.md."""
+"""The versions, levels, limits and formats of earlier releases. See
+raftudp/common/compat/README.md.
+"""

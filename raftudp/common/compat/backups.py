@@ -19,5 +19,7 @@ def format_at(level: int) -> int:
 
 
 def revision_at(level: int, index: int, revision: int) -> int:
-    """The revision of a backup. Format 1 has none, and its clients knew the log index."""
+    """Return the revision that a backup reports: `revision`, or the log index `index` for format 1.
+    That format has no revision, and its clients knew the log index.
+    """
     return revision if level >= KEYSPACE else index

@@ -37,7 +37,7 @@ def is_too_old(version: str) -> bool:
 
 
 def too_old_text(name: str, version: str) -> str:
-    """Why nothing is done at this replica, and what to do."""
+    """Return the error message for a replica whose version is too old, with upgrade advice."""
     return (
         f"{name} runs {version}, which is too old for this version of raftudp. Install {PREVIOUS}"
         " on all replicas first (see raftudp/docs/guides/operate/upgrade.md#from-an-older-release)"
@@ -45,7 +45,9 @@ def too_old_text(name: str, version: str) -> str:
 
 
 def refusal_text(names: Sequence[str]) -> str:
-    """Why a replica does not run beside these members, and what to do."""
+    """Return the error message of a replica that refuses to run because the members `names` are too
+    old, with upgrade advice.
+    """
     return (
         f"The version of {', '.join(names)} is older than {PREVIOUS}, and an upgrade of a"
         f" running cluster can't skip a release. Install version {PREVIOUS} on all replicas"

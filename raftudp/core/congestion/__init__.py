@@ -1,1 +1,1 @@
-"""Congestion control and loss detection for all senders. See README.md."""
+"""Congestion control and loss detection for all senders. See raftudp/core/congestion/README.md."""

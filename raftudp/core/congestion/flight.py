@@ -22,7 +22,7 @@ _SERIAL: Final = attrgetter("serial")
 
 
 def single(key: int) -> range:
-    """The keys of a run of one datagram."""
+    """Return a range that contains only `key`, to identify a single datagram in a `Flight`."""
     return range(key, key + 1)
 
 

@@ -3,8 +3,8 @@
 It measures the *pipe*: the bytes that the path delivers in one round trip without a queue. The
 window is a little larger than the pipe. So the rate grows while the path has room, and a short
 queue remains when it is full. A lost datagram only counts as not delivered, so random loss does not
-halve the rate. Only losses at a full queue set a *ceiling* for the window. README.md explains
-the rules.
+halve the rate. Only losses at a full queue set a *ceiling* for the window.
+raftudp/core/congestion/README.md explains the rules.
 
 This module has no clock and no I/O. All times are microseconds.
 """
@@ -53,7 +53,9 @@ EXCUSED_CYCLES: Final = 8
 CEILING_FACTOR: Final = 0.7
 CEILING_DATAGRAMS_PER_CYCLE: Final = 0.3
 CEILING_DATAGRAMS_PER_CUBIC_S: Final = 0.4
-"""The ceiling falls and rises about as the window of CUBIC does (RFC 9438, section 4)."""
+"""The growth of the window's ceiling after congestion, in datagrams per second cubed. The ceiling
+falls and rises about as the window of CUBIC does (RFC 9438, section 4).
+"""
 SILENT_TIMEOUTS: Final = 3
 """The length of a silence, in timeouts, after which heavy loss counts as persistent congestion (RFC
 9002, 7.6).
@@ -164,7 +166,9 @@ class Path:
         self.delivered_bytes = 0
         """All bytes that have arrived."""
         self._paced_us = 0.0
-        """When the datagrams so far would have left at an even pace."""
+        """The time at which pacing allows the next datagram: all earlier datagrams would have left
+        by then at an even rate.
+        """
         self._timeouts = 0
         """Timeouts since a datagram last arrived."""
         self.may_probe = False
@@ -179,23 +183,27 @@ class Path:
         self._is_starting = True
         """Whether the window doubles in each round trip, as the path seems to have much room."""
         self._ceiling_bytes = self._ceiling_us = self._ceiling_cycles = 0
-        """The window after the latest congestion, or 0; its time; and the full cycles since."""
+        """The upper limit for the window that the latest congestion has set (0 if there is none),
+        the time of that congestion, and the number of cycles with a full window since then.
+        """
         self._clean_cycles = 0
-        """Full cycles in a row without a loss."""
+        """The number of consecutive cycles with a full window and no loss."""
         self._excused_cycles = 0
         self._run_bytes = 1
         """The minimum that `room_bytes` returns when the window and the pace allow sending."""
         self._silent_since_us = 0
-        """Since when an acknowledgement is expected."""
+        """The time since which the sender has been waiting for an acknowledgement."""
         self._unanswered_bytes = 0
         """The bytes in flight at the end of a long silence. Reset to 0 when the cycle ends."""
         self._regained_bytes = 0
-        """The size up to which acknowledged repetitions raise the pipe, in the cycle after
-        persistent congestion. Otherwise 0.
+        """The limit up to which acknowledged retransmissions raise `_pipe_bytes` in the cycle after
+        persistent congestion. It is 0 in all other cycles.
         """
         self._drain_us = NEVER
         self._is_draining = False
-        """The window is half of the pipe for one cycle, to measure the base round trip again."""
+        """Whether the sender is emptying the path's queue, to measure the base round trip again.
+        For this one cycle, the window is half of `_pipe_bytes`.
+        """
         self._measures_base = False
 
     def resize(self, datagram_bytes: int) -> None:
@@ -389,10 +397,11 @@ class Path:
 
     @property
     def _queue_us(self) -> int:
-        """The queueing delay that this sender aims for, in microseconds.
+        """Return the queueing delay that this sender aims for, in microseconds.
 
-        A base that has risen counts less. It may be the queue of other senders with this rule, and
-        they would drive each other up.
+        Within fixed limits, it is a third of the lowest round trip or a tenth of the current base
+        round trip, whichever is more. The base counts less because it may include the queues of
+        other senders with this rule, which would then raise each other's targets.
         """
         wanted_us = self._lowest_rtt_us // 3
         return min(max(wanted_us, self._base_rtt_us // 10, QUEUE_US_MINIMUM), QUEUE_US_MAXIMUM)
@@ -468,8 +477,11 @@ class Path:
             self._drain_us = ((now_us >> bits) + 1) << bits
 
     def _judge_losses(self, cycle: _Cycle, previous: _Cycle, now_us: int) -> None:
-        """Move the ceiling. Random loss also comes without a queue, and does not pause after a
-        reduction. So it never brings the ceiling below what the path delivers.
+        """Adjust the window's ceiling after a cycle with losses, depending on whether they look
+        random or like congestion.
+
+        Random loss also occurs without a queue, and continues after the window is reduced. It never
+        brings the ceiling below what the path delivers.
         """
         base_us = self._base_rtt_us
         queue_us = cycle.loss_rtt_us - base_us
@@ -532,7 +544,9 @@ class _Cycle:
     rtt_us: int = NEVER
     """The shortest round trip. Unlike the average, it is not raised by pauses of a process."""
     loss_rtt_us: int = NEVER
-    """The shortest round trip of the datagrams that showed a loss."""
+    """The shortest of the round trips that were last measured when a loss was detected in this
+    cycle. NEVER if nothing was lost.
+    """
     batch_bytes: int = 0
     """The most bytes that were acknowledged at one time."""
     was_full: bool = False

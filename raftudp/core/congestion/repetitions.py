@@ -17,8 +17,9 @@ FIRST_ROUND_TRIP_US: Final = 10_000
 CREDITS_MAXIMUM: Final = 10
 CREDITS_PER_ANSWER: Final = 1 / 96
 REFUND: Final = 1
-"""The credit that is returned for a repetition that seems to have helped, because the answer came a
-round trip after it. With more, a network that only pauses would pay for ever more repetitions.
+"""The number of credits refunded for an early repetition that seems to have helped, because the
+answer came a round trip after it. With a higher refund, pauses of the network alone would earn more
+and more repetitions.
 """
 CREDIT_US: Final = 15_000_000
 """The time in which a sender earns one credit without any answers. That is 3% of what an idle watch
@@ -56,9 +57,9 @@ class RepetitionBudget:
         self._answered_us = self._taken_us = 0
         self._first_us = FIRST_ROUND_TRIP_US
         self._usual_us: dict[object, int] = {}
-        """The smoothed round trip of each kind of message. Only some wait for a disk."""
+        """The smoothed round trip of each kind of message. Only some kinds wait for a disk."""
         self._late_us: dict[object, int] = {}
-        """The latest round trip of each kind, if it was late."""
+        """The latest round-trip time, by kind of message, if that answer was late; otherwise 0."""
 
     def assume(self, round_trip_us: int) -> None:
         """Set the round trip for kinds of messages that are not measured yet. A value below

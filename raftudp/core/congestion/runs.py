@@ -99,7 +99,7 @@ def with_message(envelope: EnvelopeT, at: int, message: object) -> EnvelopeT:
 
 
 def datagram_count(message: object) -> tuple[type, int]:
-    """The class of the messages on the network, and how many they are."""
+    """Return the message class and the number of datagrams of a `Run` or a single message."""
     if type(message) is not Run:
         return type(message), 1
     return type(message.message), -(-len(message.message.data) // message.piece_bytes)

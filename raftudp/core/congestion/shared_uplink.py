@@ -13,8 +13,8 @@ from raftudp.core.congestion.path import QUEUE_US_MINIMUM, Path
 
 STARTING_MAXIMUM: Final = 4
 TURN_US: Final = 1_000_000
-"""The time after which a starting path loses its turn to a waiting one. If a start takes that long,
-the receiver is gone, or the uplink is full.
+"""The longest time for which a starting path may keep another path waiting. If a start takes that
+long, the receiver is gone, or the uplink is full.
 """
 
 
@@ -23,7 +23,9 @@ class SharedUplink:
 
     def __init__(self) -> None:
         self._starting: dict[Path, int] = {}
-        """The starting paths, with the time at which each one's turn began; the earliest first."""
+        """The paths that are allowed to start, each with the time of its admission, earliest
+        first.
+        """
         self._started: set[Path] = set()
         self._least_rtt_us: dict[Path, int] = {}
 

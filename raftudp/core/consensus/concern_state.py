@@ -1,4 +1,6 @@
-"""The volatile state of each concern. Every role has it, and it outlasts a change of role."""
+"""A server's volatile state, grouped by topic, such as elections or replication. Every role has
+this state, and it survives a change of role.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +58,9 @@ class ReplicationState:
     round: int = 0
     """Counts the steps in which this process sent something as a leader, in all of its terms."""
     body_bytes: dict[str, int] = field(default_factory=dict)
-    """The latest `PathMeasured` for each name."""
+    """The size of the largest message that fits into one datagram, by the peer's name, from the
+    latest `PathMeasured`.
+    """
     reported_commit_index: Index = 0
     """The highest index that a leader reported as committed. A server that has it knows the
     members.
@@ -114,10 +118,8 @@ class QuorumLossState:
     """The signs of a lost quorum that `discovery` has seen. A new leader makes them void."""
 
     replaced_members: dict[str, tuple[ServerId, int]] = field(default_factory=dict)
-    """Servers that use a member's name but are not its instance, by name, and when they were last
-    heard.
-
-    The instance of that member has lost its data.
+    """The members that have lost their data, by name. Each value is the other instance that now
+    uses the name, and the time when it was last heard.
     """
     reported_us: int = -NEVER
     """When a member last reported that the quorum is lost."""
@@ -127,7 +129,9 @@ class QuorumLossState:
 
 @dataclass(slots=True)
 class RollbackCheck:
-    """The questions of a server that was restarted from disk: what have others observed of it?"""
+    """The progress of a restarted server's check that its disk is not an old copy. The server asks
+    the other members what they have observed of it.
+    """
 
     nonce: int
     began_us: int
@@ -170,11 +174,15 @@ class LevelState:
     """Which servers are too old for a feature level."""
 
     too_old_peers: frozenset[str] = frozenset()
-    """The latest `TooOldPeersChanged`, without the members that were heard since."""
+    """The names of the running servers whose version is too old. They come from the latest
+    `TooOldPeersChanged`; a member is removed when a message from it is accepted.
+    """
     too_old_reported: frozenset[str] = frozenset()
     """The names in `too_old_peers` that this server has reported as a leader."""
     left_behind_in: Cluster | None = None
-    """The recovery epoch whose committed level this version does not support, if any."""
+    """The cluster and recovery epoch in which a leader has reported a committed feature level that
+    this version does not support. None if that has not happened.
+    """
 
 
 @dataclass(slots=True)
@@ -187,8 +195,10 @@ class SkippingState:
     """The log index of the command for which the store has not enough memory; 0 if there is none.
     """
     decided_index: Index = 0
-    """A reported commit index that this server has reached. The log has the SKIP entries of all
-    commands up to here.
+    """The index up to which a follower may apply the log. It is a commit index that a leader has
+    reported and this server has reached, so the log has the SKIP entries of all commands up to it.
     """
     awaited_index: Index = 0
-    """The next `decided_index`."""
+    """The commit index from a leader that becomes `decided_index` once this server's own commit
+    index reaches it.
+    """

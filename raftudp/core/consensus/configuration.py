@@ -35,18 +35,20 @@ class ServerConfiguration(NamedTuple):
     is none.
     """
     commit_notice_us: int = 3_000
-    """How long a leader waits for other entries before it sends a new commit index alone. 0: until
-    the next heartbeat, for scripts that name each message.
+    """How long a leader waits for other entries before it sends a new commit index alone. With 0 it
+    waits for the next heartbeat, for scripted scenarios that list every message.
     """
     membership_bytes: int = 0
-    """The largest message with a membership, if that is more than `body_bytes`. It is never cut."""
+    """The size limit of a message with a membership entry, which is never split into pieces. If
+    `body_bytes` is larger, that limit applies.
+    """
     floor: int = FLOOR
     """The feature level to which a leader raises its log, unless `level` is lower. Only tests
     change it.
     """
     has_early_heartbeats: bool = True
-    """Whether a follower whose answer is late gets an early heartbeat. False for scripts that name
-    each message.
+    """Whether a follower whose answer is late gets an early heartbeat. False for scripted scenarios
+    that list every message.
     """
 
     @property

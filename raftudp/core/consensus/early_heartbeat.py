@@ -12,7 +12,9 @@ from raftudp.core.congestion.repetitions import RepetitionBudget
 
 
 class EarlyHeartbeat:
-    """Waits for one follower's answer to the latest round. That shows all earlier losses too."""
+    """The timer that triggers an extra heartbeat if one follower's answer to the latest round is
+    late. Only that round is timed, because its answer also reveals all earlier losses.
+    """
 
     __slots__ = ("_budget", "_has_entries", "_repeated_round", "_sent_us", "due_us", "round")
 

@@ -105,17 +105,18 @@ class EntryTransfer:
         self.lost = Ranges()
         """The keys of the datagrams that wait to be sent again."""
         self._watched: dict[int, int] = {}
-        """Rounds with a heartbeat or a copy, and how many answers each still needs. They measure
-        the path. A heartbeat also shows that the messages before it were lost.
+        """The number of answers still expected, by round, for rounds that sent a heartbeat or a
+        duplicate message. These answers measure the path. The answer to a heartbeat also reveals
+        the loss of earlier messages.
         """
         self._overdue: dict[int, int] = {}
         """The latest watched rounds that were counted as lost, and how many answers each lacks. If
         the answers still come, the network has only reordered them.
         """
         self._lone: SentMessage | None = None
-        """A small message that is the only one under way. It is recorded only if another one
-        follows before its answer. That saves much of the leader's time for a client that writes one
-        key after the other.
+        """A small message that is the only one under way. It is added to `_messages` and `flight`
+        only if another one follows before its answer. That saves much of the leader's time for a
+        client that writes one key after the other.
         """
         self._lone_us = 0
 

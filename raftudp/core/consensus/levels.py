@@ -24,8 +24,11 @@ def is_committed(state: State, level: int) -> bool:
 
 
 def too_old_members(state: State) -> tuple[str, ...]:
-    """The running members that are too old. While there is one, this server starts no election and
-    is not ready. Once the log has the floor, they only count as down, if the others are a quorum.
+    """Return the names of the running members whose version is too old. While the result is not
+    empty, this server starts no election and is not ready.
+
+    Once the log has the feature level `state.floor`, the result is empty if the other members are a
+    quorum: the old members then only count as down.
     """
     names = state.levels.too_old_peers
     if not names:

@@ -77,9 +77,8 @@ def handle_leave(state: State, sender: ServerId, now_us: int) -> bool:
 
 
 def _may_give_up_membership(state: State, sender: ServerId) -> bool:
-    """Whether the sender may have this member removed.
-
-    It must be its instance, or the member must be vacant and not be meant for another server.
+    """Whether the sender may request the removal of the member with its name. The sender must be
+    that member's instance, or the newcomer for that member while it is vacant.
     """
     member = state.membership.member(sender.name)
     newcomer = state.as_leader.newcomers.get(sender.name)

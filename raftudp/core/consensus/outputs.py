@@ -89,7 +89,9 @@ class Proposal:
     """The index of the command's last entry, if it was accepted."""
     term: Term = 0
     member: str = ""
-    """The name of the member that is the reason of NOT_SUPPORTED and the refusals after it."""
+    """The name of the member that caused a refusal such as NOT_SUPPORTED, VERSION_UNKNOWN or
+    OTHER_MACHINE.
+    """
 
 
 class ReadGrant(NamedTuple):

@@ -92,8 +92,9 @@ class Progress:
         time to its timeouts for the follower.
         """
         self.caught_up_us: int | None = None
-        """When the latest round was *sent* whose answer showed that the follower had all entries
-        committed then.
+        """The latest time at which the follower is known to have been caught up. It is the time
+        when a round was *sent* whose answer showed that the follower had all entries committed by
+        then.
         """
         self.matched_round = 0
         """The latest round that was sent when `match_index` last increased."""
@@ -106,7 +107,9 @@ class Progress:
         self.body_bytes = body_bytes
         """The size of the largest message in one datagram."""
         self.snapshot_cut: Cut | None = None
-        """How the snapshot is cut. The next transfer keeps it, to use the pieces that arrived."""
+        """How the snapshot is divided into pieces for this follower. The next transfer keeps this
+        division, so that the pieces that have arrived stay usable.
+        """
         self.path = Path(body_bytes)
         self.entries = EntryTransfer(self.path)
         """In replicate mode: the messages that are not acknowledged yet."""
@@ -242,7 +245,9 @@ class Progress:
         return min(self.path.idle_rtt_us, self.rtt_us or 0)
 
     def holds_committed(self, sent_us: int, commit_index: Index) -> None:
-        """Record the answer to a message sent at `sent_us`, when `commit_index` was committed."""
+        """Advance `caught_up_us` to `sent_us` if the follower has all entries up to `commit_index`.
+        The arguments are the time and the commit index at which the answered message was sent.
+        """
         if self.match_index >= commit_index and not self.has_lost_data:
             if self.caught_up_us is None or sent_us > self.caught_up_us:
                 self.caught_up_us = sent_us

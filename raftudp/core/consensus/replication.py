@@ -43,7 +43,9 @@ from raftudp.limits import (
 ToFollower: TypeAlias = AppendEntries | EntryPiece | LeftBehind
 """A message from `flush` to a follower. In place of an EntryPiece there may be a `Run` of them."""
 _Built: TypeAlias = dict[tuple[Index, Index, int, range], ToFollower]
-"""The messages of one step, by their entries and their pieces."""
+"""A cache of the messages built in one step, which followers share. The key is the previous log
+index, the last index, the size of a piece, and the numbers of the pieces.
+"""
 
 
 # ---- the follower
@@ -522,7 +524,8 @@ def lag_bytes(state: State, progress: Progress) -> int:
 
 
 def heard_from_quorum_us(state: State, now_us: int) -> int:
-    """The time since which a quorum was heard from. The leader itself counts.
+    """Return the latest time at or after which every server of some quorum was heard from. The
+    leader itself counts.
 
     Followers that don't support the log's feature level don't count. If the others are no quorum,
     this leader can't commit anything, and another server must lead.

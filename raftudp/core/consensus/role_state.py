@@ -38,7 +38,9 @@ class Candidacy:
     resend_deadline_us: int = NEVER
     """When the request goes to the members that have not answered."""
     first_ballot: int = 0
-    """The first of the pre-votes that this server has begun in a row, without another role."""
+    """The ballot number of this server's first pre-vote since it last became a pre-candidate.
+    Answers to earlier ballots are ignored.
+    """
     voted_us: int = 0
     """When this server last voted for itself."""
     votes_of_term: set[ServerId] = field(default_factory=set)
@@ -77,7 +79,9 @@ class Leadership:
     """The commit index when each of the rounds in `rounds_sent_us` was sent."""
     heartbeat_deadline_us: int
     send_deadline_us: int = NEVER
-    """When the pace of a path allows more, a datagram counts as lost, or an answer is late."""
+    """The next time at which the leader may have something to send: pacing allows another datagram,
+    a datagram counts as lost, an answer is late, or a new commit index is due.
+    """
     own_snapshot: OwnSnapshot | None = None
 
     # The beginning and the end of the leadership

@@ -55,7 +55,9 @@ def advance_decided_index(state: State) -> None:
 
 
 def is_undecided(state: State) -> bool:
-    """Whether the store has failed at a command, and no SKIP entry names it or leaves it out."""
+    """Whether the store has failed at a command that no SKIP entry covers yet. A SKIP entry covers
+    the indexes from the command that it names up to its own index.
+    """
     failed = state.skipping.failed_index
     return failed > state.log.base.index and not any(
         skipped <= failed < decided_at for skipped, decided_at in state.log.skips.items()

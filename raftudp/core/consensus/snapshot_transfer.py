@@ -24,7 +24,9 @@ from raftudp.limits import (
 )
 
 EARLY_DIVISOR: Final = 50
-"""A transfer begins again with larger pieces only while it has sent at most 1/50 of them."""
+"""The threshold for restarting a transfer with larger pieces: at most 1/EARLY_DIVISOR of the
+snapshot's pieces may have been sent.
+"""
 
 
 def pieces_ahead(piece_bytes: int) -> int:
@@ -44,8 +46,8 @@ class Cut(NamedTuple):
     """
     piece_bytes: int
     may_grow: bool
-    """Whether the transfer may begin again with larger pieces. False after the path has shrunk. So
-    a size that keeps changing can't prevent the end.
+    """Whether the transfer may restart with larger pieces. False once the path's datagram size has
+    shrunk, so that a size that keeps changing can't restart the transfer forever.
     """
 
 
@@ -75,7 +77,9 @@ class SnapshotTransfer:
         self._answered_round = 0
         """The latest round in all answers."""
         self._is_to_probe = False
-        """Nothing is in flight and nothing was acknowledged: ask the follower what it has."""
+        """Whether to resend one piece only to make the follower report what it has. A heartbeat
+        sets this flag if nothing is in flight, lost or newly acknowledged.
+        """
         self._is_moving = True
         """Whether anything was acknowledged since the last heartbeat."""
 
@@ -158,7 +162,8 @@ class IncomingSnapshot:
         """The latest round that brought a piece in the current term, or 0."""
         self._arrived = Ranges()
         self._runs: deque[list[int]] = deque(maxlen=SNAPSHOT_RUNS_MAXIMUM)
-        """The latest runs of pieces that arrived one after the other: the first one, and the end.
+        """The latest ranges of consecutive pieces that arrived, each as [first number, exclusive
+        end].
         """
 
     def receive(self, numbers: range, round_: int, ahead: int) -> list[range]:

@@ -182,9 +182,9 @@ def _is_useful(state: State) -> bool:
 def handle_pieces(
     state: State, leader: ServerId, received: Message | Run
 ) -> AppendEntriesResponse | list[PieceReceived]:
-    """Process a piece or a run from the leader of this term.
-
-    Returns an answer for the leader, or what is new.
+    """Process one or more consecutive snapshot pieces from the leader of this term. Returns an
+    acceptance if this server has already committed the snapshot's index, and otherwise the new
+    pieces for the runtime to store.
     """
     message, piece_bytes, numbers = piece_of(received)
     if message.index <= state.commit_index:

@@ -76,7 +76,8 @@ def _pre_vote_rtt_us(state: State) -> int:
 
 
 def _failed_elections(state: State) -> int:
-    """The terms before the current one in which nothing was committed, since the process began.
+    """Return the number of terms before the current one in which nothing was committed, since the
+    process began.
 
     A term needs a successful pre-vote, so the time without a majority does not count.
     """

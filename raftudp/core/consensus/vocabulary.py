@@ -157,7 +157,7 @@ class Membership:
 
     @property
     def slots(self) -> tuple[Member, ...]:
-        """The released name of `members`."""
+        """An alias of `members`, kept for compatibility with earlier releases."""
         return self.members
 
     def identities(self) -> tuple[ServerId, ...]:

@@ -208,7 +208,9 @@ def changed_keys(operation: Operation) -> list[tuple[bytes, bool]]:
 
 
 def decoding_work(operation: Operation) -> int:
-    """The work to decode the parts of a transaction or a block (`core.store.work`); otherwise 0."""
+    """The units of work to decode the parts of a transaction or a block (`core.store.work`);
+    otherwise 0.
+    """
     if type(operation) is Transaction:
         return sum(map(len, operation))
     if type(operation) is RestoreBlock:
@@ -257,7 +259,9 @@ class Outcome(IntEnum):
     INVALID = 6
     """The entry's bytes are not a valid command at the log's feature level. Nothing was applied."""
     ANSWERED = 7
-    """A Call was executed. The state machine's answer is stored by the revision."""
+    """A Call or RestoreMachine was executed. The answer of the user's state machine is stored under
+    the command's log index (`Sessions.call_results`).
+    """
     RESTORING = 8
     """A restore is pending, so a write of data was not executed."""
     WRONG_MACHINE = 9

@@ -18,8 +18,9 @@ _ALWAYS_EXECUTED: Final = frozenset(
 
 
 def revoked_token(operation: commands.Operation) -> bytes | None:
-    """The key of the token that a command revokes, if it does. A record becomes shorter when one of
-    its two tokens is removed.
+    """Return the key of the token record if the operation revokes an access token, and otherwise
+    None. Deleting or emptying the record counts. So does a compare-and-set that shortens it, which
+    removes one of its two tokens.
     """
     match operation:
         case commands.Delete(key) | commands.Put(key, b"") if key.startswith(TOKEN_RECORD_PREFIX):
@@ -31,7 +32,8 @@ def revoked_token(operation: commands.Operation) -> bytes | None:
 
 
 def is_release(operation: commands.Operation, keeping: Keeping, store: KeyValueStore) -> bool:
-    """Whether a command only ends a lease, or deletes single keys, that the switch would keep.
+    """Whether a command only revokes a lease or deletes single keys, and the pending restore would
+    keep that lease or those keys. Such a command may be an unlock.
 
     Few programs repeat an unlock that has failed, so its lock would stay held after the restore.
     """
@@ -61,8 +63,8 @@ def is_release(operation: commands.Operation, keeping: Keeping, store: KeyValueS
 
 def is_executed(operation: commands.Operation, *, is_closed: bool) -> bool:
     """Whether a command is executed during a restore, apart from the cases of `revoked_token` and
-    `is_release`. `is_closed`: data can't be read either, so no outcome may say that a key, a lease
-    or a revision is absent.
+    `is_release`. `is_closed` says that reads are refused too. In that case no outcome may say that
+    a key, a lease or a revision is absent.
     """
     match operation:
         case commands.RenewTtl(key):

@@ -19,9 +19,9 @@ class LoginRecord:
     """Which logins and sessions of one name have ended. It has no secrets."""
 
     counters: Mapping[tuple[str, str], int] = field(default_factory=dict)
-    """The counters of ended logins, by the ID of a password, and the ID of the users file that has
-    it. Half of a counter says how often the logins have ended. It is odd while the password is in
-    use.
+    """The counters that invalidate logins, by (password ID, ID of the users file with that
+    password). A counter divided by 2 is the number of times that the logins were ended. The counter
+    is odd while the password is in use.
     """
     signed_out: tuple[int, ...] = ()
     """The latest sessions that were ended, sorted. A session's ID is its end time."""
@@ -33,8 +33,8 @@ class LoginRecord:
         )
 
     def is_signed_out(self, session: int) -> bool:
-        """Whether a session has signed out. Sessions before those of a full record count too,
-        because they may have been in it.
+        """Whether a browser session has signed out. If `signed_out` is full, all sessions older
+        than its first one count too, because they may have been dropped from it.
         """
         ended = self.signed_out
         return session in ended or (len(ended) >= SIGN_OUTS_MAXIMUM and session < ended[0])

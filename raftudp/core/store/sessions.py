@@ -43,7 +43,9 @@ class StoredSession:
         results as objects would slow down every full garbage collection.
         """
         self.freeze = freeze
-        """The number of the latest freeze that needs no copy of this session any more."""
+        """The number of the latest call of `Sessions.freeze` that needs no further copy of this
+        session. During a later freeze, the session is copied before it changes.
+        """
 
     def sorted_results(self) -> Iterator[tuple[int, int, int]]:
         """Sequence, outcome and revision of all results, in order of sequence."""
@@ -98,7 +100,7 @@ class Sessions:
         return copied
 
     def unshare(self, client_id: bytes) -> int:
-        """Replace a session by a copy of it. Returns the work."""
+        """Replace a session by a copy of it. Returns the units of work used."""
         if (session := self.by_client.get(client_id)) is None:
             return 0
         self.by_client[client_id] = session.copy()
@@ -200,7 +202,9 @@ class Sessions:
             self.results_count += len(session.results)
 
     def free_some(self) -> int:
-        """Free a session when none is needed any more. Returns the work; 0 if none is left."""
+        """Free one session of a state that is being discarded. Returns the units of work used, or 0
+        if no session is left.
+        """
         if not self.by_client:
             return 0
         return 1 + len(self.by_client.popitem()[1].results) // PASSED_PER_KEY

@@ -15,7 +15,9 @@ from raftudp.core.store.slices import Slice
 
 
 def shared(arrived: Slice, store: KeyValueStore, restore: PendingRestore | None) -> Slice:
-    """An equal slice, made of the objects of `store` and `restore` as far as they have them."""
+    """Return a slice equal to `arrived` that reuses equal keys, records and blocks of `store` and
+    `restore`, to save memory.
+    """
     if isinstance(arrived, RestoreBlock) and restore is not None:
         known = restore.blocks.get(arrived.number, arrived)
         return known if known == arrived else arrived

@@ -70,7 +70,7 @@ def growth_of(executor: KeyspaceExecutor, operation: ShortCommand) -> int:
 
 
 def work_of(operation: ShortCommand) -> int:
-    """An estimate of the work to execute the operation, without its bytes."""
+    """An estimate of the units of work to execute the operation, excluding the cost per byte."""
     return CHANGE_WORK * (sum(map(len, operation)) if type(operation) is Transaction else 1)
 
 

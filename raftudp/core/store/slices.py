@@ -106,7 +106,9 @@ Slice: TypeAlias = (
 
 
 def slice_work(content: Slice) -> int:
-    """The work to read and encode a slice, or to decode and load it, without its bytes."""
+    """The units of work to read and encode a slice, or to decode and load it, excluding the cost
+    per byte.
+    """
     match content:
         case SessionsSlice(sessions):
             return sum(2 + len(session.results) // 3 for session in sessions)

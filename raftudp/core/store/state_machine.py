@@ -134,7 +134,7 @@ class ReplicatedState:
         self.switched_at = 0
         """The log index of the latest switch that this object has applied; 0 if there is none."""
         self.dropped: Final = DroppedData()
-        """What restores have left. The caller frees it."""
+        """The replaced stores and abandoned blocks of restores. The caller frees them in steps."""
         self._parts = CommandParts()
         self._skipped = 0
         """The index of a skipped command, until its SKIP entry is applied."""
@@ -162,7 +162,8 @@ class ReplicatedState:
         allowance: int = STEP_WORK,
     ) -> tuple[int, int]:
         """Apply entries from `position` on with the native module, until one needs `command_steps`
-        or the work exceeds `allowance`. Returns their number, and the work without their bytes.
+        or the work exceeds `allowance`. Returns their number, and the units of work used, excluding
+        the cost per byte.
 
         An entry is a tuple of its term, its kind and its bytes. `kind` is that of whole commands.
         Their results are appended to `applied`.
@@ -295,7 +296,8 @@ class ReplicatedState:
     def new_small_writes(
         self, commands: Sequence[bytes]
     ) -> tuple[list[CommandKey], list[int]] | None:
-        """The keys of these commands, and the number of parts of each one that is not a put.
+        """Return the `CommandKey` of each command, and the number of comparisons and steps of each
+        command that is not a put.
 
         None unless all are small writes of one session, all differ, and none has a result. Without
         the native module it is always None.
@@ -338,7 +340,9 @@ class ReplicatedState:
         return self.keyspace.growth_of(operation) if is_keyspace_operation(operation) else 0
 
     def work_of(self, operation: Operation) -> int:
-        """An estimate of the work to apply the operation now, without its bytes."""
+        """An estimate of the units of work to apply the operation now, excluding the cost per
+        byte.
+        """
         if type(operation) is PlainPut:  # the most frequent operation of etcd's API
             return CHANGE_WORK
         if is_short(operation):
@@ -506,7 +510,8 @@ class ReplicatedState:
         self._parts, other._parts = other._parts, self._parts
 
     def free_some(self) -> int:
-        """Free a limited part of the state. Returns the work; 0 if nothing is left.
+        """Free a limited part of the state. Returns the units of work used, or 0 if nothing is
+        left.
 
         Used when this state machine is no longer needed. Freeing a million keys at once would block
         the event loop for longer than a heartbeat.

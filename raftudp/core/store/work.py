@@ -28,7 +28,7 @@ COMMAND_WORK: Final = 16
 REFUSAL_WORK: Final = 2
 """The units of work to refuse a request, and to report that."""
 STEP_WORK: Final = 1_024
-"""Work that can be cut anywhere is cut into steps of about this size."""
+"""The approximate units of work in one step of a task that can be interrupted at any point."""
 
 
 def work_of(keys: int, size_bytes: int = 0) -> int:

@@ -67,7 +67,9 @@ class Block:
         dropped.
         """
         self.ranges: tuple[int, ...] = ()
-        """Which of the entries stand for a whole range of keys. Each search finds them."""
+        """The numbers of the block's entries that stand for a whole range of keys. Every search
+        returns these entries.
+        """
         self.last_revision = self.size_bytes = self.previous_bytes = 0
         """The block's last revision, its memory without previous records, and the size of those
         records. All three are set when the block is complete.
@@ -77,7 +79,9 @@ class Block:
         """The index: for each of the sorted keys, the number of its entry."""
 
     def search(self, first: int, start: bytes, end: bytes) -> tuple[list[int], int]:
-        """The entries from the number `first` on whose keys are in an interval, and the work."""
+        """Find the entries, from number `first` on, whose keys are in [start, end) or that stand
+        for a range. Returns their numbers and the units of work used.
+        """
         keys, indexed, passed = self.keys, len(self._order), PASSED_PER_KEY
         if len(keys) - max(first, indexed) > UNSORTED_MAXIMUM:
             order = sorted([*self._order, *range(indexed, len(keys))], key=keys.__getitem__)
@@ -181,7 +185,7 @@ class ChangeLog:
 
     def drop_up_to(self, revision: int, kept_bytes: int) -> int:
         """Drop the oldest block, if it has no later revision and at least `kept_bytes` remain.
-        Returns the work; 0 if nothing was dropped.
+        Returns the units of work used, or 0 if nothing was dropped.
         """
         if not self.blocks or self.blocks[0].last_revision > revision:
             return 0
@@ -205,7 +209,7 @@ class ChangeLog:
         return self.blocks[self._without_previous] if has_one else None
 
     def drop_previous(self) -> int:
-        """Drop the previous records of `oldest_with_previous`. Returns the work."""
+        """Drop the previous records of `oldest_with_previous`. Returns the units of work used."""
         block = self.blocks[self._without_previous]
         self._without_previous += 1
         self.previous_bytes -= block.previous_bytes
@@ -224,7 +228,9 @@ class ChangeLog:
             self.blocks.insert(0, block)
 
     def free_some(self) -> int:
-        """Free a part of a log that is no longer needed. Returns the work; 0 if nothing is left."""
+        """Free a part of a log that is no longer needed. Returns the units of work used, or 0 if
+        nothing is left.
+        """
         return 1 + 2 * len(self.blocks.pop().keys) // PASSED_PER_KEY if self.blocks else 0
 
     # ---- reading

@@ -1,4 +1,6 @@
-"""What clients know of the history: a change, a place between two changes, and a loss."""
+"""The types that describe the history to clients: a change of a key, a position between two
+changes, and the reason why changes are missing.
+"""
 
 from enum import IntEnum
 from typing import NamedTuple
@@ -23,7 +25,7 @@ class KeyChange(NamedTuple):
 
 
 class Place(NamedTuple):
-    """A place in the history. It is the same on all replicas."""
+    """A position between two changes in the history of keys. It is the same on all replicas."""
 
     after: int
     """The last revision whose changes are all before this place."""

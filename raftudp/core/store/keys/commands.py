@@ -25,11 +25,15 @@ class Failure(IntEnum):
     KEY_NOT_FOUND = 5
     RESERVED_KEY = 6
     DIFFERENT = 7
-    """A RestoreKey found another value, or an Increment a key that it can't handle."""
+    """A RestoreKey did not find the expected value, or an Increment can't be applied to the key,
+    for example because its value is not a decimal integer.
+    """
     NOT_ENABLED = 8
     """Only for reads: the log does not have the feature level yet."""
     FORGOTTEN = 9
-    """The command was executed, but this replica has only a snapshot from after it."""
+    """The command was executed, but this replica does not have its result, for example because it
+    has loaded a later snapshot. For a watch, the requested changes are no longer in the history.
+    """
     TOO_LARGE = 10
     """A transaction would stop the replicas for too long."""
     LEASE_FORBIDDEN = 11
@@ -190,12 +194,14 @@ class Increment(NamedTuple):
     key: bytes
     by: int
     lease: int = 0
-    """A random lease ID, for feature level 9. There, an absent key gets this lease in place of a
-    window, other keys get no expiry, and the command fails for a key with its own time to live.
+    """A random lease ID, for feature level 9. There, an absent key gets this lease in place of its
+    own time to live, other keys get no expiry, and the command fails for a key with its own time to
+    live.
     """
     ttl_ms: int = 0
-    """The time to live that a key without an expiry gets as a window (`TimeToLive.is_window`). An
-    existing time then does not begin again. Ignored if this field or `lease` is 0.
+    """The time to live that the key gets if it has no expiry yet, as for the window of a rate limit
+    (`TimeToLive.is_window`). An existing time to live is then not restarted. Ignored if this field
+    or `lease` is 0.
     """
 
 

@@ -16,7 +16,9 @@ _DIGITS_MAXIMUM: Final = len(str(COUNTER_MAXIMUM))
 
 
 def sum_of(record: bytes | None, by: int) -> int | None:
-    """The new number of a key with this record. None if the command can't handle it."""
+    """Return the counter in `record` plus `by`. A missing record counts as 0. Returns None if the
+    value is not a decimal integer, or if the value or the sum is out of range.
+    """
     if record is not None:
         start = head_bytes(record)
         value = record[start : start + _DIGITS_MAXIMUM + 2]  # enough to see that it is too long

@@ -40,7 +40,9 @@ class Leftovers:
         self.unvisited_keys = 0
         self.unused: Final[list[OrderedRecords]] = []
         self.with_values: Final[list[tuple[OrderedRecords, int]]] = []
-        """Records whose values are not needed, each with the next block that still has them."""
+        """The deleted ranges whose values must be freed while their keys stay. Each item is the
+        range's records and the number of the next block that still has values.
+        """
 
     def add(self, deleted: DeletedRange) -> None:
         """Queue a deleted range, so that its keys are visited later."""
@@ -48,7 +50,9 @@ class Leftovers:
         self.unvisited_keys += len(deleted.records)
 
     def visit(self) -> tuple[dict[bytes, bytes], int, DeletedRange | None]:
-        """The next block, the size of its keys and records, and its range if it was the last."""
+        """Count the size of the next block of the oldest queued range. Returns the block, the size
+        of its keys and records, and the range if this was its last block (otherwise None).
+        """
         deleted = self.unvisited[0]
         block = deleted.records.blocks[deleted.visited_blocks]
         keys_bytes = sum(map(len, block))
@@ -61,14 +65,18 @@ class Leftovers:
         return block, size_bytes, self.unvisited.popleft() if is_last else None
 
     def keep_only_keys(self, deleted: DeletedRange) -> None:
-        """Free the values of a visited range. It gets a copy, because a freeze may read them."""
+        """Queue the values of a visited range to be freed, and keep its keys. The range gets a
+        shallow copy of its records, because a snapshot in progress may still read the original.
+        """
         self.unused.append(deleted.records)
         deleted.records = deleted.records.with_same_blocks()
         deleted.has_values, deleted.size_bytes = False, deleted.keys_bytes
         self.with_values.append((deleted.records, 0))
 
     def free_some(self) -> int:
-        """Free one block, or its values. Returns the work; 0 if nothing is left."""
+        """Free one block, or its values. Returns the units of work used, or 0 if nothing is
+        left.
+        """
         if self.with_values:
             records, at = self.with_values.pop()
             if at >= len(records.blocks):

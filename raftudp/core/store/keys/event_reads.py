@@ -160,7 +160,9 @@ class _Events:
     def _changes(
         self, block: Block, at: int, after_key: bytes | None
     ) -> Iterator[tuple[bytes, bytes, bytes | None]]:
-        """The keys of one entry, each with its record and its previous one."""
+        """Yield (key, record, previous record) for each watched key that the entry `at` of `block`
+        changes. In a deleted range, keys up to `after_key` are skipped.
+        """
         key, record = block.keys[at], block.records[at]
         for first, end in self._intervals:
             if key is RANGE_KEY:
@@ -172,7 +174,9 @@ class _Events:
                 yield key, record, None if block.previous is None else block.previous[at]
 
     def _place_before(self, block: Block, at: int, revision: int) -> Place:
-        """The place between the latest event and the next one, which is of this entry."""
+        """Return the position in the history between the last collected event and the next event,
+        which belongs to the entry `at` of `block`.
+        """
         latest, position = self.events[-1], block.first + at
         if latest.revision < revision:
             return Place(revision - 1)
@@ -181,7 +185,9 @@ class _Events:
 
 
 def _is_one_old_key(store: KeyValueStore, interval: Interval, after: int) -> bool:
-    """Whether the interval is a single key that was written last up to this revision."""
+    """Whether the interval is a single existing key whose latest write is at or before the log
+    index `after`.
+    """
     start, end = interval
     record = store.records.get(start) if end == start + b"\0" else None
     return record is not None and index_of(record) <= after

@@ -111,7 +111,9 @@ class KeyWrites(NamedTuple):
 
 
 class _Comparisons:
-    """The comparisons of one transaction. All of them see the keys at one place."""
+    """The comparisons of one transaction. All of them see the keys as of the same position in the
+    history.
+    """
 
     __slots__ = ("_after", "_compared", "_store", "succeeded")
 
@@ -184,7 +186,9 @@ class _Comparisons:
 
 
 def _restricted_leases(operation: WithReceipt) -> list[tuple[int, Prefixes]]:
-    """The leases whose keys a command must check, each with the prefixes."""
+    """Return (lease ID, allowed prefixes) for each lease whose keys must be checked against the
+    command's `within`.
+    """
     if (type(operation) is Txn or type(operation) is RevokeLease) and operation.within is not None:
         return [
             (lease, operation.within) for lease in operation.leases if b"" not in operation.within
@@ -262,7 +266,9 @@ class KeyspaceExecutor:
                 return sum(KEY_MEMORY_BYTES + len(key) + value_bytes for key in keys)
 
     def work_of(self, operation: WithReceipt) -> int:
-        """An estimate of the work if the operation was executed now, without its bytes."""
+        """An estimate of the units of work if the operation was executed now, excluding the cost
+        per byte.
+        """
         work = self._work_of_changes(operation)
         for _, prefixes in _restricted_leases(operation):
             work += FIND_WORK * (1 + len(prefixes))
@@ -284,7 +290,9 @@ class KeyspaceExecutor:
                 return CHANGE_WORK
 
     def _work_of_leased(self, count: int) -> int:
-        """The work to find `count` keys of a lease in one block of the index, and delete them."""
+        """The units of work to find `count` keys of a lease in one block of the index, and delete
+        them.
+        """
         seeking = min(INDEX_BLOCK_KEYS, len(self.store.leases.index)) // PASSED_PER_KEY
         return CHANGE_WORK + seeking + LEASED_KEY_WORK * count
 
@@ -420,7 +428,9 @@ class KeyspaceExecutor:
         return refusal
 
     def _kept_bytes(self, steps: list[Step]) -> int:
-        """The size of the values that the writes keep, or of their records."""
+        """Return the total size of the values that puts with `keeps_value` must copy. A value that
+        is already stored counts with its whole record.
+        """
         written: dict[bytes, bytes] = {}
         size_bytes = 0
         for step in steps:
@@ -431,7 +441,7 @@ class KeyspaceExecutor:
         return size_bytes
 
     def _put(self, step: PutKey, index: int) -> int:
-        """Write a key, and return the work."""
+        """Write a key, and return the units of work used."""
         store = self.store
         key, value, lease, keeps_value, keeps_lease = step
         # An earlier step may have deleted the key.

@@ -103,8 +103,9 @@ class FrozenKeys:
     def _with_saved(
         self, keys: list[bytes], records: list[bytes], has_more: bool
     ) -> tuple[list[bytes], list[bytes], bool]:
-        """Add deleted ranges to the current page and replace records by saved ones, up to the last
-        key that is known in all of them.
+        """Turn a page of live keys into the state at the freeze, by merging in the deleted ranges
+        and the saved records. The page ends at the last key up to which all three sources were
+        read. Returns the keys, their records, and whether more may follow.
         """
         merged = dict(zip(keys, records, strict=True))
         end = keys[-1] if has_more else None

@@ -64,7 +64,9 @@ class HistoryLimits(NamedTuple):
     replaced or deleted, and one for the names of deleted keys.
     """
     block_changes: int = HISTORY_BLOCK_CHANGES
-    """The oldest changes are dropped in blocks of at most this length."""
+    """The maximum number of changes in one block of the history. The oldest changes are dropped a
+    block at a time.
+    """
     single_deletions: int = SINGLY_DELETED_KEYS_MAXIMUM
     """The most keys of a deleted range that are recorded one by one. A larger range is one entry.
     All replicas need the same number.
@@ -99,7 +101,9 @@ class ChangeHistory:
         """The memory of the ranges in `_ranges` that `count_range` has counted."""
         self._range_deleted_at = 0
         self.given_up = 0
-        """`Compact` has given up the changes below this revision. The replica frees them."""
+        """The log index of the revision of the latest `Compact`. The replica may free the changes
+        below it.
+        """
 
     def started_after(self, revision: int) -> ChangeHistory:
         """An empty history with the same limits, for a store that was loaded at `revision`."""
@@ -158,7 +162,9 @@ class ChangeHistory:
         return bool(self._ranges_bytes) and index_of(next(iter(self._ranges))) <= self.begins_after
 
     def drop_old_values(self, unused: list[OrderedRecords]) -> int:
-        """Drop the oldest values. A range is added to `unused`, to be freed. Returns the work."""
+        """Drop the oldest values. A range is added to `unused`, to be freed. Returns the units of
+        work used.
+        """
         block = self.changes.oldest_with_previous
         oldest = next(iter(self._ranges)) if self._ranges_bytes else None
         if oldest is None or (block is not None and block.last_revision < index_of(oldest)):
@@ -167,7 +173,7 @@ class ChangeHistory:
 
     def drop_values_up_to(self, revision: int, leftovers: Leftovers) -> int:
         """Drop some values that were replaced or deleted up to a revision. All ranges must have
-        been counted. Returns the work; 0 if nothing is left.
+        been counted. Returns the units of work used, or 0 if nothing is left.
         """
         block = self.changes.oldest_with_previous
         if block is not None and block.last_revision <= revision:
@@ -191,7 +197,7 @@ class ChangeHistory:
 
     def free_some(self, unused: list[OrderedRecords]) -> int:
         """Free a part of a history that is no longer needed. Ranges are added to `unused`. Returns
-        the work; 0 if nothing is left.
+        the units of work used, or 0 if nothing is left.
         """
         unused += [deleted.records for deleted in self._ranges.values()]
         self._ranges.clear()

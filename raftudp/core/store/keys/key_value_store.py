@@ -66,7 +66,9 @@ class KeyValueStore:
         self.changed_at = 0
         """The log index of the current revision. No key has changed since."""
         self.long_heads_bytes = 0
-        """How much larger all heads of records are than those of short records."""
+        """The total number of bytes by which the headers of all long records exceed those of short
+        records. `size_bytes` subtracts it.
+        """
         self._history_limits = history_limits
         self._single_deletions = history_limits.single_deletions
         self._leftovers = Leftovers()
@@ -168,13 +170,15 @@ class KeyValueStore:
         self.put(item.key, item.value, index, item.lease, record_of(index, item))
 
     def _count(self, key: bytes, lease: int) -> None:
-        """Count a long record that the key has got."""
+        """Add a key's new long record to `long_heads_bytes` and to the index of leases."""
         self.long_heads_bytes += LONG_HEAD_BYTES - REVISION_BYTES
         if lease:
             self.leases.attach(lease, key)
 
     def _uncount(self, key: bytes, record: bytes) -> None:
-        """Stop counting a long record that the key has lost."""
+        """Remove a key's replaced or deleted long record from `long_heads_bytes` and from the index
+        of leases.
+        """
         self.long_heads_bytes -= LONG_HEAD_BYTES - REVISION_BYTES
         if lease := lease_of(record):
             self.leases.detach(lease, key)
@@ -226,7 +230,8 @@ class KeyValueStore:
 
     def clean_up(self) -> int:
         """Do one step of dropping old values, and of what is left after large ranges were deleted.
-        Until that is done, `size_bytes` includes some of their keys. Returns the work.
+        Until that is done, `size_bytes` includes some of their keys. Returns the units of work
+        used.
         """
         leftovers = self._leftovers
         if self.history.has_surplus:
@@ -244,7 +249,7 @@ class KeyValueStore:
 
     def drop_old_values(self, index: int) -> int:
         """Do one step of dropping the values that were replaced or deleted up to a log index.
-        Returns the work; 0 if nothing is left, or if `clean_up` must come first.
+        Returns the units of work used, or 0 if nothing is left, or if `clean_up` must come first.
         """
         leftovers = self._leftovers
         return 0 if leftovers.unvisited else self.history.drop_values_up_to(index, leftovers)
@@ -314,8 +319,8 @@ class KeyValueStore:
         self.changed_at = revision
 
     def free_some(self) -> int:
-        """Free a part of a store that is no longer needed. Returns the work; 0 if nothing is
-        left.
+        """Free a part of a store that is no longer needed. Returns the units of work used, or 0 if
+        nothing is left.
         """
         self._leftovers.unvisited.clear()
         return (

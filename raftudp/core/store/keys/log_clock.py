@@ -1,8 +1,9 @@
-"""The *log's clock* is the time that all leaders have measured, added up.
+"""The *log's clock* is the sum of the time that all leaders have measured.
 
-A leader advances it with a `Tick` every few seconds. A long time to live remembers the reading at
-its start. For example, a key begins at 100 s, and a new leader finds the clock at 400 s. Then at
-least 280 s of the key's time have passed. See raftudp/server/replica/expiry/README.md.
+A leader advances the clock with a `Tick` every few seconds. A long time to live stores the clock's
+reading at its start. For example, a key's time to live begins at 100 s, and a new leader finds the
+clock at 400 s. Then at least 280 s have passed: the difference of 300 s, less the safety margin
+`UNCERTAIN_US` of 20 s. See raftudp/server/replica/expiry/README.md.
 """
 
 from __future__ import annotations

@@ -228,7 +228,7 @@ class OrderedRecords:
         return keys, list(map(block.__getitem__, keys)), position + 1 < len(self.blocks)
 
     def free_some(self) -> int:
-        """Free the last block. Returns the work; 0 if nothing is left.
+        """Free the last block. Returns the units of work used, or 0 if nothing is left.
 
         Used when the records are no longer needed: freeing a million of them at once would take 60
         ms.

@@ -49,11 +49,13 @@ def read_page(
     view: View = USER_KEYS,
     counts: bool = True,
 ) -> Stepwise[Page]:
-    """The first keys of a range at a place in the history. Raises ChangesMissing.
+    """Read the first keys of a range as of the history position `place`. Raises ChangesMissing.
 
-    The page has no keys if the first one is larger than `bytes_maximum`. Without that, it has the
-    usual size, or one larger key. Without `counts`, its total only says whether more keys follow:
-    then it is one more than the page has.
+    The page is empty if its first key and record exceed `bytes_maximum`. If `bytes_maximum` is
+    None, the page has up to `LIST_BYTES_MAXIMUM` bytes, or a single larger item.
+
+    If `counts` is false, the range is not counted: `total` is the number of keys in the page, plus
+    1 if more follow.
     """
     is_alone = bytes_maximum is None
     room = LIST_BYTES_MAXIMUM if bytes_maximum is None else bytes_maximum
@@ -90,7 +92,9 @@ def read_page(
 
 
 def _fitting(keys: list[bytes], records: list[bytes], room: int) -> tuple[int, int]:
-    """How many of the first keys fit, and the room that is left. That is negative if not all do."""
+    """Return how many of the first keys fit into `room` bytes with their records, and the bytes
+    left after all keys. The second number is negative if not all keys fit.
+    """
     left = room - sum(map(len, keys)) - sum(map(len, records)) - ITEM_OVERHEAD_BYTES * len(keys)
     if left >= 0:
         return len(keys), left
@@ -115,7 +119,9 @@ def estimate_page(
 def window_at(
     store: KeyValueStore, start: bytes, end: bytes, place: Place, wanted: int = WINDOW_KEYS
 ) -> Stepwise[KeyWindow]:
-    """The first keys that an interval had at a place. Raises ChangesMissing."""
+    """The first keys that an interval had at the history position `place`. Raises
+    ChangesMissing.
+    """
     live, is_single = store.records, end == start + b"\0"
     if is_single:
         record = live.get(start)
@@ -148,7 +154,8 @@ def window_at(
 def _was_unchanged(
     store: KeyValueStore, start: bytes, end: bytes, place: Place, items: list[tuple[bytes, bytes]]
 ) -> Stepwise[bool]:
-    """Whether an interval had the same items at a place: all are older, and no key was deleted.
+    """Whether an interval had the same items at the history position `place`: all are older, and no
+    key was deleted.
 
     So writes to other keys can't push a long read out of the history. Raises ChangesMissing.
     """
@@ -168,8 +175,11 @@ def _was_unchanged(
 def _undo(
     store: KeyValueStore, start: bytes, end: bytes, place: Place
 ) -> Stepwise[tuple[dict[bytes, bytes], bytes, int]]:
-    """The record that each changed key had at a place; empty if it was absent. If there are many,
-    the interval is cut. So this also returns its end, and the work of the last step.
+    """Find the records, as of the history position `place`, of the keys in an interval that have
+    changed since.
+
+    Returns the records by key (empty for a key that was absent), the end of the interval covered,
+    and the units of work of the last step. The end is below `end` if too many keys have changed.
     """
     history, is_single = store.history, end == start + b"\0"
     earlier: dict[bytes, bytes] = {}
@@ -202,7 +212,7 @@ def _cut(earlier: dict[bytes, bytes], end: bytes) -> tuple[dict[bytes, bytes], b
 
 
 def _count_at(store: KeyValueStore, start: bytes, end: bytes, place: Place) -> Stepwise[int]:
-    """How many keys an interval had at a place."""
+    """How many keys an interval had at the history position `place`."""
     history, lost, work = store.history, 0, 0
     position = history.changes.end
     if place.after < store.changed_at:

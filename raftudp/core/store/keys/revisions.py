@@ -39,7 +39,9 @@ class Revisions(NamedTuple):
     """The recovery epoch for which the offset is high enough."""
     offset: int = 0
     before_advance: int = 0
-    """The revisions up to here are from before the latest advance."""
+    """The highest revision from before the latest advance, which is the jump of the revisions at a
+    recovery or a restore.
+    """
     compacted: int = 0
     """Clients have given up the revisions below this one."""
     since: int = 0
@@ -48,7 +50,9 @@ class Revisions(NamedTuple):
     """The log index and the new offset of the latest advances, oldest first. Empty below level 6.
     """
     restored: int = 0
-    """A revision of etcd at which the keys were the same as at `before_advance + 1`; or 0."""
+    """The revision of a restored etcd snapshot whose keys equal this cluster's keys at the revision
+    `before_advance + 1`. It is 0 if there is none.
+    """
 
     def advanced(self, index: int, minimum: int, epoch: int) -> Revisions:
         """The revisions after an advance at `index`, whose own revision is at least `minimum`."""
@@ -103,7 +107,9 @@ class Revisions(NamedTuple):
         return self.advances[0][0] if len(self.advances) == ADVANCES_KEPT else 0
 
     def is_index(self, number: int) -> bool:
-        """Whether this is a log index from before `since`, and there was no advance after that."""
+        """Whether a client's `number` is a log index from before feature level 6 that is still
+        valid as a revision: it is below `since`, and revisions have not been advanced since then.
+        """
         return number < self.since and self.before_advance < self.since + self.offset
 
     def of_index(self, index: int) -> int:
@@ -127,7 +133,9 @@ class Revisions(NamedTuple):
     # ---- in snapshots and digests
 
     def numbers(self) -> tuple[int, ...]:
-        """All fields in a row. Below level 6 these are the four of version 0.5.0."""
+        """Return the fields as a flat tuple of integers. Below feature level 6, it has only the
+        four fields that version 0.5.0 knew.
+        """
         first = (self.epoch, self.offset, self.before_advance, self.compacted)
         last = (self.restored,) if self.restored else ()
         return (*first, self.since, *chain(*self.advances), *last) if self.since else first

@@ -16,14 +16,17 @@ from raftudp.core.store.keys.ordered_records import OrderedRecords
 from raftudp.core.store.keys.slices import TtlsSlice
 
 _PLAIN: Final = struct.Struct(">QQ")
-"""The first two fields of `TimeToLive`, if the others have their defaults."""
+"""The short encoding of a `TimeToLive`: only `renewed_at` and `ttl_ms`. It is used if the other
+fields have their defaults.
+"""
 _WHOLE: Final = struct.Struct(">QQQ?")
 """The encoding of all fields of `TimeToLive`, from feature level 10 on."""
 PLAIN_TTL_BYTES: Final = _PLAIN.size
 WHOLE_TTL_BYTES: Final = _WHOLE.size
 _WINDOW_IN_BACKUP: Final = 1
-"""The `renewed_at` that marks a window in a backup. Backups have only plain records, so that old
-clients can read them. No renewal has this index, because a log begins with its members.
+"""The `renewed_at` that stands for `TimeToLive.is_window` in a backup. Backups have only plain
+records, so that old clients can read them. No renewal has this index, because a log begins with its
+members.
 """
 
 
@@ -36,11 +39,15 @@ class TimeToLive(NamedTuple):
     began_us: int = 0
     """The reading of the log's clock at `renewed_at`, if the time to live is long; otherwise 0."""
     is_window: bool = False
-    """Whether this is the time of a counter. A write that keeps it does not start it again."""
+    """Whether an `Increment` has set this time to live, as for the window of a rate limit. A write
+    that keeps such a time to live does not restart it.
+    """
 
     @property
     def is_long(self) -> bool:
-        """Whether the time that has passed outlasts a change of leader."""
+        """Whether the time to live is above `LONG_TTL_MS`, so that its elapsed time survives a
+        change of leader.
+        """
         return self.ttl_ms > LONG_TTL_MS
 
 
@@ -76,7 +83,9 @@ class TimesToLive:
         self._renewed[key] = None
 
     def restarted(self, saved: Sequence[bytes], index: int, *, has_windows: bool) -> list[bytes]:
-        """The records of a backup, with times that begin at this log index."""
+        """Return the encoded times to live of a backup, changed so that each restarts at the log
+        index `index`.
+        """
         return [
             self._record(index, ttl_ms, has_windows and renewed_at == _WINDOW_IN_BACKUP)
             for renewed_at, ttl_ms in map(_PLAIN.unpack, saved)
@@ -146,7 +155,7 @@ class TimesToLive:
         self.records.append(loaded.keys, loaded.records)
 
     def free_some(self) -> int:
-        """Free some of the memory. Returns the work; 0 if nothing is left."""
+        """Free some of the memory. Returns the units of work used, or 0 if nothing is left."""
         self._renewed.clear()
         return self.records.free_some()
 

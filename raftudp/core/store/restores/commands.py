@@ -41,7 +41,7 @@ class Keeping(NamedTuple):
 
     @property
     def has_living_leases(self) -> bool:
-        """Whether all leases stay that live at the switch."""
+        """Whether the restore keeps all leases that exist when it replaces the data."""
         return self.leases is not LeaseRule.BACKUP
 
 
@@ -109,8 +109,8 @@ class RestoreBlock(NamedTuple):
 
     @property
     def work(self) -> int:
-        """The work to decode the block, or to count its keys (`core.store.work`), without its
-        bytes.
+        """The units of work to decode the block, or to count its keys (`core.store.work`),
+        excluding the cost per byte.
         """
         return 4 * len(self.slices) + self.records // 4
 

@@ -1,4 +1,6 @@
-"""What watches inside kept prefixes need to continue across a switch."""
+"""The history that lets a watch continue across a restore, if it watches only prefixes that the
+restore keeps.
+"""
 
 from __future__ import annotations
 

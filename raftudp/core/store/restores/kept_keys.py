@@ -62,8 +62,9 @@ def has_data(store: KeyValueStore, source: Source) -> bool:
 
 
 def merged_access(key: bytes, present: bytes, saved: bytes) -> bytes:
-    """Merge the present and the saved record of ended access, so that the endings of both stay.
-    Either alone could give rights back.
+    """Merge the present value of an access record with that of the backup. For a login record, the
+    logins and sessions that either has ended stay ended, so that no rights come back. Any other
+    record keeps its present value.
     """
     if not key.startswith(LOGIN_RECORD_PREFIX):
         return present

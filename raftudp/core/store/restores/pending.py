@@ -116,7 +116,9 @@ class PendingRestore:
             yield from self.blocks.pop(number).slices
 
     def free_some(self) -> int:
-        """Free a part of a restore that has ended. Returns the work; 0 if nothing is left."""
+        """Free a part of a restore that has ended. Returns the units of work used, or 0 if nothing
+        is left.
+        """
         if self.blocks:
             return 1 + self.blocks.popitem()[1].records // PASSED_PER_KEY
         return 0 if self.new_store is None else self.new_store.free_some()

@@ -70,8 +70,9 @@ def revisions_after(
 def beyond_lost_switch(
     advance: AdvanceEpoch, present: Revisions, restore: PendingRestore, index: int
 ) -> AdvanceEpoch:
-    """The advance of a recovery during a restore. The lost log may have had the switch, which can
-    put revisions further ahead of the time of day than a recovery does.
+    """Return `advance` with a minimum revision that is high enough for a recovery during a restore.
+    The lost log entries may have included the `SwitchRestore`, which can put revisions further
+    ahead of the time of day than a recovery does.
     """
     clock_revision = advance.minimum - STEP * advance.epoch
     by_clock = index + revisions_after(present, restore, clock_revision, index).offset
@@ -82,7 +83,7 @@ def beyond_lost_switch(
 
 
 def work_of_switch(present: KeyValueStore, restore: PendingRestore) -> int:
-    """An estimate of the work to load the blocks, and to add what stays."""
+    """An estimate of the units of work to load the blocks, and to add what stays."""
     keeping, leases = restore.begin.keeping, present.leases
     kept = sum(present.records.count_roughly(one, prefix_end(one)) for one in keeping.prefixes)
     if keeping.has_living_leases:
@@ -132,7 +133,7 @@ class Switch:
         return new
 
     def _load(self, saved: RecordsSlice, leased: list[tuple[bytes, int]]) -> int:
-        """Add keys of the backup. Returns the work."""
+        """Add keys of the backup. Returns the units of work used."""
         keys, records = self._without_ended(saved, leased)
         revision = None if self._source is Source.ETCD else self._new.revision
         written = restamped(records, self._index, revision)
@@ -167,8 +168,8 @@ class Switch:
         return returns_with_lease(key, lease, self._keeping, is_alive=is_alive)
 
     def _note_difference(self) -> None:
-        """Record that the keys differ from those of etcd's revision, so nobody may continue from
-        it.
+        """Record that the restored keys differ from etcd's snapshot, so that no client may continue
+        from the snapshot's revision.
         """
         if self._new.revisions.restored:
             self._new.revisions = self._new.revisions._replace(restored=0)
@@ -245,7 +246,9 @@ class Switch:
         self._note_difference()
 
     def _with_saved_endings(self, key: bytes, present: bytes) -> Stepwise[bytes]:
-        """The record of a kept key. That of logins gets the endings of the backup too."""
+        """Return the record to store for a key that the restore keeps. A login record is merged
+        with that of the backup, unless the result is too large. Other records are unchanged.
+        """
         saved = self._new.get(key) if key.startswith(LOGIN_RECORD_PREFIX) else None
         if saved is None:
             return present

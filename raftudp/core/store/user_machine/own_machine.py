@@ -42,9 +42,11 @@ class OwnMachine:
         self._restored: list[bytes] = []
         """The pieces of a backup that is being restored."""
         self._saved: Sequence[bytes] | None = None
-        """The present state, if it was saved to find out whether that is possible."""
+        """The serialised state that `is_savable` has produced, cached for the next `_save`. None
+        once it is used or the state has changed.
+        """
         self._executed = self._savable_after = 0
-        """How many commands were executed, and how many there must be before the state is saved
+        """The number of commands executed so far, and the count at which a failed save may be tried
         again.
         """
         self.has_new_results = False
@@ -139,8 +141,8 @@ class OwnMachine:
         return self.in_use is None or self._running().is_new(self.in_use)
 
     def loaded(self, saved_by: UseMachine, pieces: list[bytes]) -> MachineRunner | None:
-        """The state of a backup, for `continue_with`. None if it can't be loaded. Raises
-        MachineOutOfMemory.
+        """Load a backup's state into a new runner, for `continue_with`. Returns None if another
+        machine or version has saved it, or if loading fails. Raises MachineOutOfMemory.
         """
         return self._running().loaded(saved_by, pieces) if saved_by == self.in_use else None
 

@@ -118,7 +118,9 @@ class MachineRunner:
 
     @property
     def _machine(self) -> StateMachine:
-        """The object. Raises MemoryError if it was dropped and can't be created again."""
+        """Return the user's state machine, rebuilt from the journal if it was dropped. Raises
+        MemoryError if rebuilding fails.
+        """
         if self._object is None:
             try:
                 self._object = self._replayed()
@@ -252,7 +254,9 @@ def _sha256(data: bytes) -> bytes:
 
 
 def _checked(result: object, bytes_maximum: int) -> bytes:
-    """Refuse what a class may return in spite of its annotations."""
+    """Return the result of a user's method after checking it. Raises TypeError if it is not bytes,
+    and ValueError if it is longer than `bytes_maximum`.
+    """
     if type(result) is not bytes:
         kind = "None" if result is None else type(result).__name__
         raise TypeError(f"{WRONG_RESULT} {kind} instead of bytes")
