@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import signal
 import sys
 import time
@@ -39,7 +40,7 @@ from raftudp.simulation.settings import FAULTS, Settings
 from raftudp.simulation.state_machines.machine_trial import MISTAKES, try_machine
 from raftudp.simulation.trace_lines import line
 from raftudp.simulation.world import World
-from raftudp.timeline.scene_text import scene_lines
+from raftudp.timeline.scene_text import scene_lines, wrap_lines
 
 SEEDS_DEFAULT = 100
 FAILURES_SHOWN = 3
@@ -254,7 +255,10 @@ def _play(scene: Scene, timeline: Path | None) -> None:
     """Run a scene, and write its page, or print its events."""
     shown = scene.play().timeline(scene.title)
     if timeline is None:
-        click.echo("\n".join(scene_lines(shown)))
+        lines = scene_lines(shown)
+        if sys.stdout.isatty():
+            lines = wrap_lines(lines, shutil.get_terminal_size().columns)
+        click.echo("\n".join(lines))
     else:
         write_page(shown, timeline)
 

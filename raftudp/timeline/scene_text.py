@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import textwrap
+from collections.abc import Iterable, Iterator
 
 from raftudp.timeline.details import Arrow, LogEnd
 from raftudp.timeline.events import NOTHING
@@ -19,7 +20,8 @@ def scene_lines(scene: Timeline) -> Iterator[str]:
     ends_us = [*(note.at_us for note in scene.notes[1:]), scene.end_us]
     shown_logs: list[str] = []
     for note, end_us in zip(scene.notes, ends_us, strict=True):
-        yield f"\n{note.text}"
+        yield ""
+        yield note.text
         yield from (line for at_us, line in happened if note.at_us < at_us <= end_us)
         logs = {log.server: log for log in scene.details.logs if log.at_us <= end_us}
         lines = [_log_line(logs[server]) for server in sorted(logs)]
@@ -27,6 +29,15 @@ def scene_lines(scene: Timeline) -> Iterator[str]:
             shown_logs = lines
             yield "  The logs, as term:entry. A bar follows the committed entries."
             yield from lines
+
+
+def wrap_lines(lines: Iterable[str], width: int) -> Iterator[str]:
+    """Break long lines between words. Each continuation keeps the indentation of its line."""
+    for line in lines:
+        indent = line.removesuffix(line.lstrip())
+        yield textwrap.fill(
+            line, width, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False
+        )
 
 
 def _arrow_line(arrow: Arrow) -> str:

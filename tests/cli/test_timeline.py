@@ -97,6 +97,21 @@ def test_each_scene(tmp_path: Path, scene: str) -> None:
     assert "**" not in printed.stdout and "!!" not in printed.stdout
 
 
+def test_a_scene_is_wrapped_between_words_only_at_a_terminal(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A pipe gets each explanation on one line."""
+    arguments = ["simulate", "--scene", "lost-datagram"]
+    monkeypatch.setenv("COLUMNS", "80")
+    piped = CommandRunner().invoke(main, arguments).stdout
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    main(arguments, standalone_mode=False)
+    wrapped = capsys.readouterr().out
+    assert max(map(len, wrapped.splitlines())) <= 80 < max(map(len, piped.splitlines()))
+    assert wrapped.split() == piped.split()
+    assert {line for line in piped.splitlines() if len(line) <= 80} <= set(wrapped.splitlines())
+
+
 def test_a_printed_scene() -> None:
     """It has the messages, and the logs with their committed part."""
     printed = CommandRunner().invoke(main, ["simulate", "--scene", "figure-8"]).stdout
