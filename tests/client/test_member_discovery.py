@@ -8,9 +8,17 @@ from raftudp.client.session.member_discovery import ENOUGH_SERVERS
 from raftudp.client.session.roster import UNANSWERED_MAXIMUM, Roster
 from raftudp.core.store.commands import Put
 from raftudp.errors import NoAnswer
-from raftudp.formats.wire.client_messages import PROTOCOL, Hello, Read, RefusalReason, Status, Write
+from raftudp.formats.wire.client_messages import (
+    PROTOCOL,
+    AddressRequest,
+    Hello,
+    Read,
+    RefusalReason,
+    Status,
+    Write,
+)
 from raftudp.limits import MEMBERS_MAXIMUM
-from tests.client.world import SECOND, World, expect, for_kind, refuses
+from tests.client.world import SECOND, World, expect, for_kind, ignores, refuses
 
 
 def without_the_given_server() -> World:
@@ -152,3 +160,27 @@ def test_hints_are_limited_while_the_leader_is_the_oldest_of_them() -> None:
         roster.server_at(f"other-{number}:6000")
     assert "host-1:6000" in roster.servers
     assert len(roster.servers) == 1 + MEMBERS_MAXIMUM
+
+
+def test_an_unanswered_request_for_the_members_is_sent_three_times() -> None:
+    """The tries are 500 ms apart."""
+    world = World(configured=("host-0:6000",))
+    expect(world.ask(Put(b"a", b"1")), Written)
+    world.change(script=ignores(Status))
+    world.state.leader = "ss-1"  # a new leader is asked for the members
+    before = len(world.received(Status))
+    expect(world.ask(Get(b"a")), Found)
+    for passed_us, tries in (450_000, 1), (100_000, 2), (500_000, 3), (3 * SECOND, 3):
+        world.run_for(passed_us)
+        assert len(world.received(Status)) - before == tries
+
+
+def test_three_replicas_are_asked_again_for_an_address_after_250_ms() -> None:
+    """Four replicas could tell the address of the silent one."""
+    world = World(5)
+    roster = world.session.roster
+    roster.went_unanswered(roster.server_at("host-4:6000"))
+    for requests in 3, 3, 6, 6, 9:
+        world.session.address_requests.ask("host-4:6000", world.now_us)
+        world.run_for(125_000)
+        assert len(world.received(AddressRequest)) == requests

@@ -13,6 +13,7 @@ from raftudp.core.consensus.entry_transfer import (
     key_of,
 )
 from raftudp.core.consensus.inputs import LogCompacted
+from raftudp.core.consensus.progress import Mode
 from raftudp.core.consensus.replication_messages import AppendEntries, AppendEntriesResponse
 from raftudp.limits import BODY_BYTES_MINIMUM, MIB, REORDER_BYTES_MAXIMUM
 from tests.core.consensus.leading import HEARTBEAT_MS, Leading
@@ -166,3 +167,17 @@ def test_an_overtaken_round_is_lost_only_until_all_its_answers_have_come() -> No
     for lost in (1, 0, 0):
         transfer.answered(1, 60_000)
         assert (path.lost_count, path.arrived_count, path.loss) == (lost, 2 - lost, lost / 2)
+
+
+def test_an_unanswered_log_probe_is_repeated_once_at_each_heartbeat() -> None:
+    """New entries cause no further probe between two heartbeats."""
+    one = Leading()
+    one.state.as_leader.progress[identity("b")].mode = Mode.PROBE
+    one.propose(bytes(700), bytes(700))
+    (probe,) = one.sent(AppendEntries, "b")
+    assert probe.entries
+    for _ in range(3):
+        one.propose(bytes(700))
+        assert not one.sent(AppendEntries, "b")
+        one.time_out()
+        assert [again.entries for again in one.sent(AppendEntries, "b")] == [probe.entries]
