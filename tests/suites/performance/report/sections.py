@@ -181,7 +181,12 @@ SECTIONS = (
         " for the other rows. The slowest 2% are given as their mean. The medians show the time"
         " without a loss: etcd hands a lock over slowly even then.",
         (
-            Row("loss-put", "slowest 2% of writes", "slowest_ms", "slowest writes at 1% loss"),
+            Row(
+                "loss-put",
+                "slowest 2% of writes",
+                "slowest_ms",
+                "slowest 2% of writes at 1% packet loss",
+            ),
             Row("loss-put", "median of writes", "p50_ms"),
             Row("loss-get", "slowest 2% of reads", "slowest_ms"),
             Row("loss-follower-down", "slowest 2% of writes, one follower down", "slowest_ms"),
