@@ -60,7 +60,10 @@ def signed(value: object) -> int:
 
 
 def bound(value: object) -> bytes:
-    """The first key or the end of a range. It may be just above the longest key."""
+    """Check the first key or the end of a range.
+
+    A bound may be one byte longer than the longest key, so that it can lie just above that key.
+    """
     return octets(value, KEY_BYTES_MAXIMUM + 1)
 
 
@@ -178,7 +181,10 @@ def _optional(within: Prefixes | None) -> tuple[Prefixes, ...]:
 
 
 def _split_within(fields: object, count: int) -> tuple[object, Prefixes | None]:
-    """The first `count` fields, and the prefixes if they follow."""
+    """Split a command's fields into the first `count` and the optional last field, `within`.
+
+    The second result has the checked prefixes of `within`, or is None if that field is absent.
+    """
     if type(fields) is tuple and len(fields) == count + 1:
         return fields[:count], each(key, fields[count], TOKEN_PREFIXES_MAXIMUM)
     return fields, None

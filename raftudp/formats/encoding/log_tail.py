@@ -47,7 +47,11 @@ class TailDecoder:
         self._buffer = bytearray()
 
     def feed(self, data: bytes) -> bytes:
-        """Add bytes. Returns those after the last record. Raises DecodeError."""
+        """Decode the next bytes of the stream. Raises DecodeError.
+
+        Returns the bytes that follow the last record, which belong to the snapshot. The result is
+        empty until that record has arrived.
+        """
         buffer = self._buffer
         buffer += data
         while self.base_index is None:

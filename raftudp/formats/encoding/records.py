@@ -130,7 +130,9 @@ _OPERATION_CODES: dict[type[Operation], int] = {
 }
 _OPERATION_TYPES: Final = {code: kind for kind, code in _OPERATION_CODES.items()}
 _BEGIN_RESTORE: Final = _OPERATION_CODES[BeginRestore]
-"""The code of BeginRestore. This command has a session, unless a leader appends it."""
+"""The operation code of BeginRestore, which is valid with or without a session. The command has no
+session if a leader appends it.
+"""
 _WITHOUT_SESSION = frozenset(_OPERATION_CODES[kind] for kind in (OpenSession, *OF_LEADERS))
 _COMMAND_HEAD: Final = struct.Struct(f">{IDENTIFIER_BYTES}sqqqBH")
 _COMMAND_HEAD_BYTES: Final = _COMMAND_HEAD.size
@@ -195,8 +197,9 @@ def encode_command(command: Command) -> bytes:
 
 
 def is_plain_write(data: bytes) -> bool:
-    """Whether a command only writes data, and so hands over no lock. The command is not
-    validated.
+    """Whether an encoded command only writes data, and so can't pass a lock to another client.
+
+    The command is not validated.
     """
     if len(data) < _COMMAND_HEAD_BYTES:
         return False
@@ -228,7 +231,10 @@ def operation_type(data: bytes) -> type[Operation] | None:
 
 
 def operation_key(data: bytes) -> bytes:
-    """The key in the head of a command that has an `operation_type`. It may be empty."""
+    """Return the key field of an encoded command, which may be empty.
+
+    The caller must have checked that the command has an `operation_type`.
+    """
     return data[_COMMAND_HEAD_BYTES : _COMMAND_HEAD_BYTES + _unpack_command(data)[5]]
 
 

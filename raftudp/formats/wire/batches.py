@@ -91,7 +91,7 @@ def encrypt_messages(
     encryptor: DatagramEncryptor,
     messages: Sequence[tuple[tuple[AddressT, Route], Message | Run]],
 ) -> Sequence[tuple[bytes | Segments, AddressT]]:
-    """Encode and encrypt messages to servers. Each has its address and its route."""
+    """Encode and encrypt messages to servers, each given as `((address, route), message)`."""
     return _encrypt(encryptor, messages, encryptor.prefixes, encode_message)
 
 
@@ -101,7 +101,7 @@ def encrypt_answers(
     cluster: Cluster | None,
     answers: Sequence[tuple[tuple[AddressT, bytes], Answer | Run]],
 ) -> Sequence[tuple[bytes | Segments, AddressT]]:
-    """Encode and encrypt answers. Each has the address and the process ID of its client."""
+    """Encode and encrypt answers, each given as `((address, client's process ID), answer)`."""
     prefixes = encryptor.prefixes_of_answers(sender, cluster)
     return _encrypt(encryptor, answers, prefixes, encode_answer)
 
@@ -111,8 +111,10 @@ def encrypt_requests(
     sender: ServerId,
     requests: Sequence[tuple[tuple[AddressT, Cluster | None], Request | Run | bytes]],
 ) -> Sequence[tuple[bytes | Segments, AddressT]]:
-    """Encrypt requests to any server. Each has its address, and the cluster to name. A request may
-    be encoded already.
+    """Encode and encrypt a client's requests, each given as `((address, cluster), request)`.
+
+    The datagram's header names that cluster, and `ANY_SERVER` as the receiver. A request may be
+    encoded already.
     """
     return _encrypt(encryptor, requests, encryptor.prefixes_of_requests(sender), encode_request)
 

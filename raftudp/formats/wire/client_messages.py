@@ -97,7 +97,9 @@ class RefusalReason(IntEnum):
 
     @property
     def label(self) -> str:
-        """The released text in log lines and metrics."""
+        """The name of this reason in log lines and metrics. EMPTY keeps its released name,
+        "blank".
+        """
         return "blank" if self is RefusalReason.EMPTY else self.name.lower()
 
 

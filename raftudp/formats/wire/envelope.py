@@ -82,7 +82,7 @@ class Kind(IntEnum):
 
 
 Route: TypeAlias = tuple[Kind, ServerId, ServerId, Cluster | None]
-"""What a prefix names: the kind, the sender, the receiver and the cluster."""
+"""The fields of a datagram's header that a sender chooses: kind, sender, receiver and cluster."""
 
 
 class DecryptedDatagram(NamedTuple):
@@ -127,7 +127,10 @@ class _Process:
 
 
 class PrefixCache(dict[KeyT, bytes]):
-    """A cache of datagram prefixes that differ only in a `KeyT`. Missing prefixes are built."""
+    """A cache of the prefixes of datagram headers. A missing prefix is built on first use.
+
+    The key is the value in which the prefixes differ, such as the route or the client's process ID.
+    """
 
     def __init__(self, build: Callable[[KeyT], bytes]) -> None:
         self._build = build

@@ -48,7 +48,7 @@ the transfer.
 
 
 class OutgoingParts(PieceProgress):
-    """A large message, and what has become of its parts."""
+    """A large outgoing message, with a record of which parts were sent, lost and acknowledged."""
 
     __slots__ = (
         "_body",
@@ -81,7 +81,9 @@ class OutgoingParts(PieceProgress):
         self.part_bytes = part_bytes
         self.repeated = Ranges()
         self.arrived_bits = 0
-        """`arrived` with one bit for each part, to find what is new in an acknowledgement."""
+        """A bit mask in which bit n is set if part n was acknowledged. It repeats `arrived` in a
+        form that quickly shows what is new in an acknowledgement.
+        """
 
     def begin_again(self, transfer: int, part_bytes: int) -> None:
         """Cut the message into parts again. The parts that were sent so far may still arrive."""
@@ -90,13 +92,16 @@ class OutgoingParts(PieceProgress):
 
     @property
     def copies(self) -> int:
-        """How many whole copies a receiver may get: 0, 1, or at least 2. It accepts each datagram
-        only once, and never joins parts of different transfers.
+        """The number of times that the receiver may get the whole message: 0, 1, or at least 2.
+
+        The receiver accepts each datagram only once, and never joins parts of different transfers.
         """
         return self._earlier_copies + (not self.has_new) + (self.repeated.count == self.count)
 
     def part(self, number: int, count: int = 1) -> Part:
-        """The part with this number, but with the data of `count` parts."""
+        """Build the `Part` with this number. Its data covers `count` consecutive parts, for a
+        run.
+        """
         data = self._body[number * self.part_bytes : (number + count) * self.part_bytes]
         return Part(self.transfer, number, self.count, self.size_bytes, data)
 
@@ -121,7 +126,10 @@ class PartSender:
     """
 
     def __init__(self, body_bytes: int) -> None:
-        """`body_bytes`: the size of the largest encoded message in one datagram."""
+        """Start without messages.
+
+        `body_bytes` is the size of the largest encoded message that fits into one datagram.
+        """
         self.body_bytes = body_bytes
         self.is_throttled = False
         """Whether only one new part may be in flight, whatever the path allows."""
@@ -344,5 +352,5 @@ class PartSender:
 
 
 def _count_in(room_bytes: int, part_bytes: int) -> int:
-    """The number of parts that fill `room_bytes`, limited to one run."""
+    """The number of parts needed to fill `room_bytes`, but no more than one `Run` can hold."""
     return min(-(-room_bytes // part_bytes), RUN_BYTES_MAXIMUM // part_bytes, RUN_PIECES_MAXIMUM)

@@ -164,7 +164,10 @@ class PartReceiver:
                 del self._bytes_of[process]
 
     def arrived(self, key: TransferKey) -> int:
-        """One bit for each part that has arrived."""
+        """Return a bit mask in which bit n is set if part n of the transfer has arrived.
+
+        The mask is 0 for an unknown transfer.
+        """
         incoming = self._incoming.get(key)
         if incoming is not None:
             return incoming.arrived
@@ -218,7 +221,9 @@ class Unacknowledged(Generic[PeerT]):
 
 
 def first_part(parts: Part | Run) -> Part:
-    """The fields of a part or a run, with all its data."""
+    """Return a single part unchanged, or the first part of a `Run` with the data of the whole
+    run.
+    """
     part: Part = parts.message if isinstance(parts, Run) else parts
     return part
 

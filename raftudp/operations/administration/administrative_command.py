@@ -35,8 +35,10 @@ ASK_TIMEOUT_S: Final = 1.5
 PAUSE_S: Final = 0.1
 
 Confirm: TypeAlias = Callable[[bytes, Sequence[str]], None]
-"""Shows lines that say what will be done, and returns only if the administrator confirms it with
-the ID of the cluster; else it raises.
+"""A function that asks the administrator for confirmation.
+
+It gets the cluster's ID and the lines that describe the planned action. It shows the lines, and
+raises an error unless the administrator confirms with that ID.
 """
 
 
@@ -117,7 +119,11 @@ class AdministrativeCommand:
         settings: CommandSettings,
         gone: Collection[str] = (),
     ) -> None:
-        """`expected` are the servers, (name, `host:port`) each. `gone` are those of `--gone`."""
+        """Prepare the command, and start its timeout.
+
+        `expected` has the name and `host:port` of each server. `gone` has the servers that the
+        administrator declared lost with `--gone`.
+        """
         self._expected = tuple(expected)
         self._marker = marker
         self._places = places_of(str(marker), settings.key_file)
@@ -135,7 +141,10 @@ class AdministrativeCommand:
         """Servers whose names could not be resolved when they were asked last, and why."""
 
     def _refusal(self, case: Case, **facts: Any) -> ClientError:
-        """The error for a row of the table of advice. See `Case.found`."""
+        """Build the command's error from the advice text of `case`, filled in with `facts`.
+
+        See `Case.found`.
+        """
         facts = {"site": self._site, "timeout_s": self._settings.timeout_s, **facts}
         return self._error(str(case.found(file=self._marker, **facts)))
 
@@ -192,7 +201,9 @@ class AdministrativeCommand:
         return Evidence(reports, self._places, marker=marker, declared_gone=self._gone)
 
     def _check(self, evidence: Evidence, plan: RepairPlan) -> None:
-        """Raise the error if the diagnosis objects to the plan."""
+        """Raise `_error` if `judge` finds a reason in `evidence` not to carry out the planned
+        repair.
+        """
         if (objection := judge(evidence, plan)) is not None:
             raise self._error(str(objection))
 
@@ -234,7 +245,10 @@ class AdministrativeCommand:
                 return
 
     def _open_again(self, cluster: Cluster) -> ClientError | None:
-        """Open a cluster again that was opened before. Returns why it can't be reached, if so."""
+        """Repeat the request that opens the cluster to clients, with a short timeout.
+
+        Returns the error if the request fails, and otherwise None.
+        """
         timeout_s = min(OPEN_AGAIN_TIMEOUT_S, self._settings.timeout_s)
         try:
             self._opener.open_cluster(cluster, timeout=timeout_s)

@@ -34,7 +34,9 @@ class _SliceRun:
 
 
 class SliceNotes:
-    """Notes where the keys of a backup are, while it is checked."""
+    """Records the key ranges of a backup's slices, and which have leases, during the backup's
+    check.
+    """
 
     def __init__(self) -> None:
         self._runs = [_SliceRun()]

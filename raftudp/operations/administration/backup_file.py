@@ -144,7 +144,9 @@ class BackupFacts(NamedTuple):
     from_member: str = ""
     """The member from whose own copy the backup was made. Empty if a quorum confirmed the data."""
     folders: Folders = MappingProxyType({})
-    """The installations of known programs."""
+    """The known programs, such as Patroni, that have keys in the backup, by the key prefix (folder)
+    of each installation.
+    """
 
     @property
     def data_warnings(self) -> list[str]:

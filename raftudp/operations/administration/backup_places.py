@@ -86,7 +86,10 @@ class NewFile:
     is_partly_out = False
 
     def __init__(self, path: Path, *, may_replace: bool = True) -> None:
-        """Raises BackupError if the path exists and is not a regular file."""
+        """Create the temporary file that will become `path`.
+
+        Raises BackupError if the path exists and is not a regular file.
+        """
         if path.exists() and not path.is_file():
             raise BackupError(
                 f"The backup was not made: {path} exists, and is not a regular file. Give the name"
@@ -317,7 +320,9 @@ class ReadOnce:
     """
 
     def __init__(self, name: str, stream: BinaryIO, timeout_s: float = inf) -> None:
-        """`timeout_s`: the longest pause of a pipe after its first byte."""
+        """Wrap `stream`. After a pipe's first byte, a read waits at most `timeout_s` for more
+        data.
+        """
         self._timeout_s = timeout_s
         self._name = name
         self._stream = stream

@@ -59,7 +59,10 @@ class ChangeCount:
 
     @property
     def names(self) -> str:
-        """The largest groups with their counts, or some keys."""
+        """A text that lists the largest groups of keys with their counts.
+
+        If there are few keys, or no group has more than one, the text lists the first keys instead.
+        """
         largest = self._groups.most_common(GROUPS_SHOWN)
         if self.keys <= EXAMPLES or largest[0][1] == 1:
             return ", ".join(map(shown_key, self._first)) + self._rest(self.keys - len(self._first))

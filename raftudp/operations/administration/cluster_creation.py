@@ -181,8 +181,10 @@ class _Creation(AdministrativeCommand):
         return self._earlier()
 
     def _write_lost_marker(self, answers: dict[str, StatusAnswer]) -> MarkerContent:
-        """Write the missing marker file of a cluster that exists. Write it again when all members
-        answer and agree: then no other member can belong to a later recovery epoch.
+        """Recreate the missing marker file of an existing cluster, and return its content.
+
+        This waits until all members answer and agree, because then no other member can belong to a
+        later recovery epoch.
         """
         name, cluster = next((name, one.cluster) for name, one in answers.items() if one.cluster)
         while (content := self._agreed_by_members(answers)) is None:
@@ -226,7 +228,9 @@ class _Creation(AdministrativeCommand):
         return MarkerContent(MarkerState.CREATING, cluster, Membership(members))
 
     def _earlier(self) -> MarkerContent:
-        """What another run, which was faster, wrote into the marker file."""
+        """Read the marker file that a concurrent run has written first. Fails if the file is
+        gone.
+        """
         earlier = self._marker.read()
         if earlier is None:
             raise self._refusal(advice.INIT_MARKER_CHANGED, how="removed")
@@ -234,7 +238,11 @@ class _Creation(AdministrativeCommand):
         return earlier
 
     def _wait_for_all(self, lost: MarkerContent | None = None) -> dict[str, StatusAnswer]:
-        """Wait until all expected servers answer. `lost`: the cluster that is replaced."""
+        """Wait until all expected servers answer, and return their status by name.
+
+        `lost` is the marker content of the cluster that is being replaced. Without it, the wait
+        also ends as soon as one server reports that it belongs to a cluster.
+        """
         while True:
             answers = self._ask(self._expected)
             silent = ", ".join(name for name, _ in self._expected if name not in answers)

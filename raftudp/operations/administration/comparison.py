@@ -48,7 +48,7 @@ _LIVE: Final = Keeping(LeaseRule.LIVE)
 
 
 def source_of(facts: BackupFacts, cluster_id: bytes) -> Source:
-    """Where a backup is from, for the cluster with this ID."""
+    """Classify a backup's origin: etcd, the cluster with `cluster_id`, or another cluster."""
     if facts.etcd is not None:
         return Source.ETCD
     return Source.SAME_CLUSTER if facts.cluster.cluster_id == cluster_id else Source.OTHER_CLUSTER
@@ -68,7 +68,11 @@ class _Section(NamedTuple):
         return _Section(keys[:at], records[:at], leased), _Section(keys[at:], records[at:], leased)
 
     def data_and_access(self, source: Source) -> tuple[dict[bytes, bytes], dict[bytes, bytes]]:
-        """The records that a restore replaces, and the values that say which access has ended."""
+        """Split the section into two dictionaries, both by key.
+
+        The first has the records that a restore replaces. The second has the values of the keys
+        below `ACCESS_PREFIX`, which record the access that has ended.
+        """
         keys = self.keys
         data, access = dict(zip(keys, self.records, strict=True)), {}
         start = bisect_left(keys, RESERVED_PREFIX)
@@ -119,7 +123,7 @@ class BackupComparison:
         self._omissions = omissions.Omissions(edited_out)
         self.tokens: Final = TokenChanges()
         self.kept_tokens: Final[dict[bytes, bytes]] = {}
-        """The present records of the tokens that stay because of --keep."""
+        """The cluster's current records of the access tokens that --keep preserves, by key."""
         self._token_prefixes = token_prefixes(keeping.prefixes)
         self._new_endings: list[bytes] = []
         self._with_lease = ChangeCount("bring back", "with a lease")
@@ -140,7 +144,9 @@ class BackupComparison:
         self._is_outdated = (
             now.revision < self._revision_minimum or now.latest_token < facts.latest_token
         )
-        """Whether something differs that the preview does not show."""
+        """Whether the cluster needs the restore for a reason that the preview does not list, such
+        as a revision or fencing token that is too low.
+        """
         # The leases of a file follow its keys, so they need a pass of their own.
         may_share_leases = now.leases and facts.leases
         self._living = _LeaseNames(_Pass(present).lease_names() if may_share_leases else iter(()))
@@ -176,8 +182,10 @@ class BackupComparison:
         return lines
 
     def lines_on_holders(self, age: str) -> list[str]:
-        """The rest of the preview: what stays, and what comes back for a limited time. `age` is
-        that of the backup, or empty if it is not known.
+        """Return the preview's lines about keys that are kept, left out, or restored with an
+        expiry.
+
+        Warnings follow these lines. `age` is the backup's age as text, or empty if it is not known.
         """
         returning = [kind for kind in (self._with_lease, self._with_ttl) if kind.keys]
         kinds = self._held, self._by_prefix, *self._of_programs.values()
@@ -258,7 +266,9 @@ class BackupComparison:
         )
 
     def _count_process_records(self, old: _Section, new: _Section) -> None:
-        """Count the locks and the like that only the backup has."""
+        """Count as omitted the records of running processes, such as locks, that only the backup
+        has.
+        """
         saved = {key for key in new.leased if key.startswith(RESERVED_PREFIX)}
         if saved:
             lost = saved.intersection(new.keys).difference(old.keys, [RESTORE_LOCK])
@@ -272,8 +282,11 @@ class BackupComparison:
         leased: dict[bytes, int],
         tokens: set[bytes],
     ) -> None:
-        """Remove the records that stay from `present`, and those that don't come back from
-        `wanted`. `held` and `leased` have the leases of the two.
+        """Remove the keys that the restore does not write from the comparison.
+
+        Kept keys are removed from `present`, the cluster's records. Keys that are not restored are
+        removed from `wanted`, the backup's records. `held` and `leased` map keys to their lease
+        IDs, in the cluster and in the backup respectively.
         """
         keeping = self._keeping
         kept = {*held} if keeping.has_living_leases else set()

@@ -54,7 +54,9 @@ def would_change(
 class _WouldChange(Exception):
     def __init__(self, content: MarkerContent | None = None) -> None:
         self.content = content
-        """The marker content that describes the cluster; None if the present marker file does."""
+        """The content that the command would write to the marker file. None if the existing marker
+        file describes the cluster.
+        """
 
 
 class _ReadOnlyMarker:

@@ -38,8 +38,10 @@ class KnownProgram(NamedTuple):
     gets them.
     """
     identity: bytes = b""
-    """The name of a key that a lost folder gets back. Its value is empty if the backup lacks the
-    key.
+    """The name of the key that marks an installation as initialised.
+
+    A restore writes this key even to a folder that the cluster has lost, whose other keys are left
+    out. The value is empty if the backup lacks the key.
     """
 
     @property

@@ -53,7 +53,9 @@ class MachineChoice(NamedTuple):
     keys_only: bool = False
 
     def replay(self, entries: Sequence[Entry]) -> Replay:
-        """A replay of these entries, with a new machine."""
+        """Build a `Replay` of the entries, with a new instance of the user's state machine if
+        any.
+        """
         machine = None if self.make is None else MachineRunner(self.make())
         return Replay(entries, machine, keys_only=self.keys_only)
 

@@ -40,7 +40,10 @@ class ProgramPlan(NamedTuple):
 
     @property
     def keeps_single_keys(self) -> bool:
-        """Whether a key that a program creates later may have none of the prefixes."""
+        """Whether a prefix that is kept for a known program is not a whole folder.
+
+        A key that the program creates later may then match none of the kept prefixes.
+        """
         return any(not prefix.endswith(b"/") for prefix in self.names)
 
 
@@ -50,7 +53,9 @@ class ProgramKeys:
     def __init__(
         self, backup: CheckedBackup, chosen: tuple[bytes, ...], included: tuple[str, ...]
     ) -> None:
-        """`chosen` has the values of --keep, and `included` those of --include."""
+        """Prepare the planning. `chosen` has the values of --keep, and `included` those of
+        --include.
+        """
         self._backup, self._chosen, self._included = backup, chosen, included
 
     def plan(self, source: Source, present: CheckedBackup) -> ProgramPlan:
@@ -194,7 +199,9 @@ def _next_steps(found: Folders, waiting: Collection[bytes]) -> Iterator[str]:
 
 
 def _cluster_name(folder: bytes) -> str:
-    """The arguments by which the program's commands name this folder."""
+    """The command-line arguments that select this folder's cluster in the known program's own
+    tools.
+    """
     # Citus adds the number of a group to the name of the cluster.
     *_, above, last = ["", *folder.decode(errors="replace").split("/")[:-1]]
     if last.isdigit() and folder.count(b"/") > 3:
@@ -220,7 +227,9 @@ def _line_on_loss(folder: bytes, program: KnownProgram, *, is_guarded: bool) -> 
 
 
 def _written(folder: bytes, program: KnownProgram) -> list[bytes]:
-    """The keys that a guarded folder has."""
+    """The keys that a restore writes to a lost folder: the program's `identity` and `guard`
+    keys.
+    """
     return [folder + program.identity, *(folder + name for name, _ in program.guard)]
 
 
@@ -246,9 +255,10 @@ def _without_keys(data: CheckedBackup, prefixes: tuple[bytes, ...]) -> tuple[byt
 def _around(
     needed: Collection[bytes], prefixes: tuple[bytes, ...], backup: CheckedBackup
 ) -> tuple[list[bytes], list[bytes]]:
-    """Narrower prefixes for the backup's keys below `prefixes`, which cover no `needed` key. Also
-    returns the keys for which there is no such prefix. Unlike edits, prefixes are known to
-    --resume.
+    """Narrow `prefixes`, so that they cover the same keys of the backup except the `needed` ones.
+
+    Returns the new prefixes, and the keys that can't be covered because a needed key begins with
+    them. Prefixes are preferred to edits of the backup, because --resume knows only prefixes.
     """
     taken = {key[:end] for key in needed for end in range(len(key) + 1)}
     narrower, without = set(), []

@@ -73,7 +73,11 @@ def shortened(
 
 
 def widest_prefix(folder: bytes, program: KnownProgram) -> bytes:
-    """The folder, or its namespace."""
+    """Return the widest prefix that may be kept for an installation of a known program.
+
+    This is the folder's parent if the program uses namespaces and the parent is not the root.
+    Otherwise it is the folder itself.
+    """
     above = _parents(folder)[1:-1]  # without the root and the folder itself
     return above[-1] if above and program.has_namespace else folder
 

@@ -37,7 +37,10 @@ def update_report(
 def recorded_run(
     client: Client, settings: CommandSettings, overdue_s: float | None, *, is_offsite: bool
 ) -> Iterator[None]:
-    """Record whether the block succeeds. A report that can't be written never stops the backup."""
+    """Record in the cluster whether the backup in the `with` block succeeds.
+
+    A report that can't be written never stops the backup.
+    """
     record = partial(update_report, client, overdue_s, is_offsite=is_offsite)
     with suppress(ClientError):
         record()  # a job that is always killed becomes overdue too

@@ -122,7 +122,10 @@ def upload(
 
 
 def is_latest(backup: Path) -> bool:
-    """Whether the guide's command fetches exactly this file. Raises BackupError or OSError."""
+    """Whether `restic dump latest`, which a restore uses, returns exactly this file's content.
+
+    Raises BackupError or OSError.
+    """
     read_end, write_end = os.pipe()  # there may be no room for a second copy
     with os.fdopen(read_end, "rb") as pipe, ThreadPoolExecutor(1) as thread:
         with os.fdopen(write_end, "wb") as output:

@@ -241,8 +241,10 @@ def _require_machine(planner: RestorePlanner, servers: NamedAddresses, client: C
 def _replacing(
     loss: AfterLoss, marker: Marker, planner: RestorePlanner, check: Callable[[], None]
 ) -> Create | None:
-    """The function that replaces the lost cluster, after a question with the preview. None if the
-    marker file does not name that cluster, as on new machines or in a second run.
+    """Return a function that creates a new cluster in place of the lost one.
+
+    That function first shows the restore's preview and asks for confirmation. Returns None instead
+    if the marker file is missing or names another cluster, as on new machines or in a second run.
     """
     content = marker.read()
     if content is None or content.cluster.cluster_id != loss.cluster_id:
@@ -402,7 +404,10 @@ class _Run:
         replacement: Replacement,
         is_previewed: bool,
     ) -> None:
-        """`is_previewed`: the preview was shown before the cluster was created."""
+        """Prepare the restore.
+
+        `is_previewed` says whether the preview was already shown before the cluster was created.
+        """
         self._backup = planner.backup
         self._is_previewed = is_previewed
         self._created = created
@@ -512,7 +517,11 @@ class _Run:
             )
 
     def _failure(self, text: str) -> BackupError:
-        """The error, with the state of the cluster."""
+        """Build a BackupError from `text` and a description of the state in which the cluster is
+        left.
+
+        If the restore was cancelled, this also discards the saved copy of the cluster's data.
+        """
         stage = self._steps.stage
         state = _STATES[stage]
         if stage is RestoreStage.CANCELLED:

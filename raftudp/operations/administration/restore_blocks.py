@@ -18,7 +18,10 @@ BLOCK_BYTES: Final = 1 * MIB
 
 
 def without_ended_leases(slices: Iterable[Slice], elapsed_ms: int) -> Iterator[Slice]:
-    """Leave out the leases whose time to live is over. The switch then leaves out their keys."""
+    """Yield the slices without the leases whose time to live is at most `elapsed_ms`.
+
+    The replicas then leave out the keys of those leases when they apply `SwitchRestore`.
+    """
     for taken in slices:
         if not (elapsed_ms and isinstance(taken, LeasesSlice)):
             yield taken

@@ -69,7 +69,10 @@ class RestorePlan(NamedTuple):
 
     @property
     def keeps_tokens(self) -> bool:
-        """Whether `slices` has present tokens. The plan must then be made after `BeginRestore`."""
+        """Whether --keep selects access tokens, so that `slices` includes their current records.
+
+        The plan must then be made after `BeginRestore`.
+        """
         return bool(token_prefixes(self.keeping.prefixes))
 
     def slices(self) -> Iterator[Slice]:

@@ -181,7 +181,11 @@ class RestoreSteps:
         return True
 
     def _begin_with_latest_edits(self) -> Procedure[None]:
-        """Begin the restore. What is sent may depend on keys that changed during the question."""
+        """Begin the restore, and update the plan if it depends on the cluster's current keys.
+
+        Those keys may have changed while the administrator was asked to confirm. `BeginRestore` is
+        sent again whenever the new plan keeps different data.
+        """
         begun = None
         while self.plan.keeping != begun:
             begun = self.plan.keeping

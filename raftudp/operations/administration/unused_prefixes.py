@@ -58,6 +58,6 @@ class UnusedPrefixes:
 
 
 def _cut_like(prefix: bytes, key: bytes) -> bytes:
-    """The beginning of a key, with as many parts as the prefix has."""
+    """Cut `key` after as many slash-separated components as `prefix` has."""
     parts = 1 + prefix.strip(b"/").count(b"/") + key.startswith(b"/")
     return key.removesuffix(b"".join(key.split(b"/", parts)[parts:]))

@@ -46,7 +46,7 @@ the leader.
 
 @dataclass(slots=True)
 class Tally:
-    """The results of the operations of one kind at one level."""
+    """The results of the reads, or of the writes, in one measurement (`Level`)."""
 
     latencies: Latencies = field(default_factory=Latencies)
     done: int = 0
@@ -90,13 +90,17 @@ class _Client:
     def __init__(self, link: Link) -> None:
         self.link = link
         self.under_way: dict[int, tuple[int, Tally]] = {}
-        """For each handle: when the operation began, and where it is counted."""
+        """The start time in microseconds and the `Tally` of each unfinished operation, by its
+        handle.
+        """
         self.idle = 0
         """How many more operations can be submitted now."""
         self.failed = 0
         """The number of failed operations, which are replaced at the next sweep."""
         self.due_us: int | None = None
-        """When the session must be called, if no datagram arrives."""
+        """The session's next deadline, at which it must run even if no datagram arrives; or
+        None.
+        """
 
 
 class LoadGenerator:

@@ -19,7 +19,7 @@ from raftudp.operations.local.process_manager import ProcessManager
 
 
 class Faults(NamedTuple):
-    """The replicas that an action can bring back."""
+    """The names of the replicas that are stopped, paused, or cut off by a partition."""
 
     stopped: Sequence[str]
     paused: Sequence[str]
@@ -35,7 +35,9 @@ class Controls:
         self._lock = threading.Lock()
         self._isolated: list[str] = []
         self.done: deque[tuple[str, str, int]] = deque()
-        """Server, event and time of the actions that are not recorded yet."""
+        """The completed actions that are not recorded yet, as (server, event, time in
+        microseconds).
+        """
         self._actions: dict[str, Callable[[Sequence[str]], None]] = {
             "kill": self._kill,
             "start": self._start,
@@ -56,7 +58,10 @@ class Controls:
         return Faults(stopped, paused, self._isolated)
 
     def completed(self, evidence: Evidence) -> Evidence:
-        """Add what only the parent of the processes knows."""
+        """Return `evidence` with the facts that only the replicas' parent process knows.
+
+        These include which replicas are stopped, paused or cut off, and why a process failed.
+        """
         names = {address: name for name, address in self._cluster.addresses.items()}
         own, faults = self._processes, self.faults()
         return replace(

@@ -81,7 +81,9 @@ class ProcessManager:
         )
 
     def _gone(self) -> list[str]:
-        """The replicas whose data was in memory and ended with the process."""
+        """The replicas that have lost their data, because they have no disks and are not
+        running.
+        """
         if self.has_disks:
             return []
         return [name for name in self._cluster.addresses if not self.is_running(name)]

@@ -63,7 +63,11 @@ class ReplicaProcesses:
     def __init__(
         self, directory: Path, ports: Iterable[int], *, has_disks: bool, machine: str | None = None
     ) -> None:
-        """`has_disks`: each replica has a data directory. `machine`: as in `LocalCluster`."""
+        """Define one replica for each port, without starting any.
+
+        With `has_disks`, each replica has a data directory. `machine` names the user's own state
+        machine, as MODULE:CLASS.
+        """
         self.directory = directory
         self.has_disks = has_disks
         self.machine = machine

@@ -140,7 +140,7 @@ def machine_files(root: Path, wanted: MachineSettings) -> dict[str, MachineFile]
 
 
 def has_part(root: Path, name: str, *, is_wanted: bool) -> bool:
-    """Whether a service is asked for, or was set up before."""
+    """Whether to set up the optional service `name`: it is wanted, or its settings file exists."""
     # A gateway or a timer that was set up before gets the new list of servers too.
     return is_wanted or (root / SETTINGS / f"{name}.env").exists()
 

@@ -57,7 +57,7 @@ class DiskLog:
         """The feature level in the manifest."""
         self._segment: Segment | None = None
         self._last_index_before: dict[int, Index] = {}
-        """For each segment that exists, by number: the last index before it."""
+        """The last log index before each existing segment, by the number of the segment."""
         self._snapshots: list[Index] = []
         """The index of each snapshot that exists, in order."""
 
@@ -235,9 +235,11 @@ class DiskLog:
 
     @property
     def fallback_index(self) -> Index:
-        """The index back to which the log is complete. This is the previous snapshot, in case that
-        the latest one is damaged, or the start of the log. There is nothing before an installed
-        snapshot.
+        """The log index after which all entries are kept, in case the latest snapshot is damaged.
+
+        This is the index of the previous snapshot. Without one, it is 0 if the log is complete from
+        its start. Otherwise it is the index of the latest snapshot, because no entries precede a
+        snapshot that was installed from the leader.
         """
         snapshots = self._snapshots
         if len(snapshots) < SNAPSHOTS_KEPT:

@@ -53,7 +53,10 @@ class Segment:
     """A segment that is being written."""
 
     def __init__(self, file: File, header: Header, sector: int, place: RecordBoundary) -> None:
-        """`sector`: the next free sector. `place`: the position of the next record."""
+        """Continue writing `file` at the free sector `sector`.
+
+        `place` has the sequence number and the initial checksum of the next record.
+        """
         self.header = header
         self.place = place
         self._file = file

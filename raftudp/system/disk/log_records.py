@@ -112,7 +112,7 @@ class Writing:
     last_index: Index | None = None
     installed: Index | None = None
     names: bool = False
-    """Whether a membership in the entries contains this instance."""
+    """Whether a membership in the entries or in the installed snapshot contains this instance."""
     level: int = 0
     """The highest feature level that the entries or the installed snapshot raise the log to."""
     size_bytes: int = field(init=False)

@@ -32,7 +32,7 @@ class KeysDecoder:
     def __init__(self, entries: Iterable[Entry]) -> None:
         """Find the outcomes of the restores in `entries`, which are all that will be decoded."""
         self._begins: dict[int, BeginRestore] = {}
-        """The latest attempt of each restore, by its ID."""
+        """The latest `BeginRestore` of each restore in the log, by the restore's ID."""
         self._with_blocks: set[int] = set()
         self._cancelled: set[int] = set()
         self._switched: BeginRestore | None = None

@@ -53,7 +53,7 @@ class Worker:
     """A thread that runs jobs in order, until one fails."""
 
     def __init__(self, name: str, tell: Callable[[], None]) -> None:
-        """`tell` is called in that thread when a job has failed."""
+        """Start the thread. The callback `tell` is called in that thread when a job has failed."""
         self._tell = tell
         self._jobs: SimpleQueue[DiskJob | Writing | None] = SimpleQueue()
         self._given = 0
@@ -101,8 +101,10 @@ class LogWorker(Worker):
     """The thread that writes the log. Writes that wait at the same time are written together."""
 
     def __init__(self, log: DiskLog, tell: Callable[[], None], *, writes_all: bool) -> None:
-        """`tell` is also called when a write has become durable, unless it was called since the
-        last `take_durable`.
+        """Start the thread.
+
+        The callback `tell` is called when a job has failed. It is also called when a write has
+        become durable, but only once between two calls of `DiskWriter.take_durable`.
         """
         self._log = log
         self._writes_all = writes_all
@@ -122,7 +124,9 @@ class LogWorker(Worker):
         self.writing_since_us = 0
         """When the write in progress began; 0 if there is none."""
         self.slow_writes: tuple[tuple[int, int], ...] = ()
-        """The end and the duration of each recent slow write. Another thread reads the tuple."""
+        """The end time and the duration of each recent slow write, in microseconds. This is an
+        immutable tuple, because another thread reads it.
+        """
         self._lag = Lag()
         self.durations = Durations()
         """The durations of all writes."""
@@ -145,8 +149,10 @@ class LogWorker(Worker):
         super().end()
 
     def take_direct_write(self) -> DiskJob | None:
-        """The call that makes the kept writes durable, if there are any. The caller must make this
-        call. Other threads may add jobs while it runs.
+        """Return a function that writes and syncs the batch that `put` left for the event loop.
+
+        Returns None if there is no such batch. The caller must call the function, because the log
+        is locked until then. Other threads may add jobs while it runs.
         """
         if not self._direct:
             return None
@@ -299,8 +305,11 @@ class DiskWriter:
         *,
         may_block_loop: bool = True,
     ) -> None:
-        """`where`: the directory, for messages. `wake` is called from the threads when
-        `take_durable` has something to report. Without `may_block_loop` there are no direct writes.
+        """Start the threads that write the log and the snapshots.
+
+        `where` names the data directory in messages. The threads call `wake` when `take_durable`
+        has something to report. If `may_block_loop` is False, the event loop never writes the log
+        itself.
         """
         self._log = log
         self._files = files
@@ -314,9 +323,13 @@ class DiskWriter:
         durable.
         """
         self.measure_wait_us = self._writer.measure_wait_us
-        """How far the disk is behind. Call this several times a second."""
+        """A function that returns the age of the log writer's oldest unfinished job, in
+        microseconds. Call it several times a second.
+        """
         self.take_direct_write = self._writer.take_direct_write
-        """The write to a fast disk that the event loop must make now, if there is one."""
+        """`LogWorker.take_direct_write`, which returns the write that the event loop itself must
+        now make to a fast disk, or None.
+        """
 
     def begin(self, identity: ServerId) -> None:
         """Called when a new, empty instance starts."""
@@ -368,7 +381,10 @@ class DiskWriter:
 
     @property
     def slowest_write_us(self) -> int:
-        """The duration of the slowest recent write. 0 if slow writes caused little delay."""
+        """The duration of the slowest recent write to the log.
+
+        It is 0 if all recent slow writes together took less than `SLOW_WRITES_US_MINIMUM`.
+        """
         since_us = monotonic_us() - RECENT_WRITE_US
         slow_us = [took_us for end_us, took_us in self._writer.slow_writes if end_us > since_us]
         return max(slow_us) if sum(slow_us) >= SLOW_WRITES_US_MINIMUM else 0

@@ -31,7 +31,11 @@ class SecretSync:
         application_keys: Sequence[SecretName],
         token: SecretName | None,
     ) -> None:
-        """Raises ConfigurationError if the cluster key would be overwritten."""
+        """Store the names of the Secrets.
+
+        Raises ConfigurationError if `cluster_key` is among `application_keys`, because the cluster
+        key would be overwritten.
+        """
         if cluster_key in application_keys:
             raise ConfigurationError(
                 f"{cluster_key} has the cluster key; name another Secret for the application key"

@@ -88,7 +88,9 @@ class FileMarker:
 
 
 def _write_aside(content: MarkerContent, place: Path, mode: int, owner: os.stat_result) -> Path:
-    """Write a temporary file beside this place."""
+    """Write `content` to a temporary file in the directory of `place`, sync it, and return its
+    path.
+    """
     with NamedTemporaryFile(
         "w", encoding="utf-8", dir=place.parent, prefix=place.name, delete=False
     ) as file:

@@ -203,8 +203,10 @@ class _Place:
         self.resolved: SocketAddress | None = None
         """One of the addresses that DNS returned last."""
         self.heard_from: SocketAddress | None = None
-        """The source of the latest message under this name, from any instance. None if the server
-        was silent and DNS has answered since then.
+        """The source address of the latest message from any instance with this server name.
+
+        It is None before the first message. It is reset to None when DNS returns an address after
+        the server has been silent for `SILENCE_US`, so that the address from DNS is used.
         """
         self.heard_us: int | None = None
         self.asked_us: int | None = None

@@ -67,7 +67,11 @@ class SizeSearch:
         self.datagram_bytes = DATAGRAM_BYTES_MINIMUM
         """The datagram size to use on this path."""
         self.is_settled = False
-        """Whether the search has ended. Rounds then only check its result."""
+        """Whether the search has found the path's datagram size.
+
+        Later rounds check that this size still passes. Every `RAISE_INTERVAL_US`, they also try a
+        larger size if the route allows one. The search resumes if the path has changed.
+        """
         self._passed_bytes = SMALL_PROBE_BYTES
         """The largest size that is known to pass."""
         self._lost_bytes: int | None = None
@@ -84,13 +88,14 @@ class SizeSearch:
 
     @property
     def is_idle(self) -> bool:
-        """Whether the size is known, and no probe of it is missing."""
+        """Whether the search has found a size, and no check of that size is pending or failing."""
         return self.is_settled and not self._unanswered and not self._losses
 
     def begin_round(self, number: int, route_bytes: int, now_us: int) -> list[int]:
-        """The sizes to probe, before the small probe. `number` grows from round to round.
+        """Begin round `number`, and return the sizes of the probes to send before the small probe.
 
-        `route_bytes` is the most that this machine can send there. Most paths carry just that.
+        `number` grows from round to round. `route_bytes` is the largest datagram that this
+        machine's route to the receiver allows. Most paths carry exactly that size.
         """
         self._round, self._route_bytes = number, route_bytes
         self.datagram_bytes = min(self.datagram_bytes, route_bytes)
@@ -130,9 +135,7 @@ class SizeSearch:
             self._settle()
 
     def end_round(self) -> None:
-        """Called when the small probe has arrived, so the others that are still missing were
-        lost.
-        """
+        """End the round after its small probe has arrived. Unacknowledged probes count as lost."""
         lost, self._unanswered = self._unanswered, []
         if self.is_settled:
             self._losses += len(lost)
@@ -151,7 +154,7 @@ class SizeSearch:
         self.datagram_bytes, self.is_settled, self._losses = self._passed_bytes, True, 0
 
     def _start_again(self) -> None:
-        """Called when the path has become narrower. What passed before says nothing now."""
+        """Restart the search, because the path no longer carries a size that passed before."""
         self.datagram_bytes = min(self.datagram_bytes, DATAGRAM_BYTES_MINIMUM)
         self._passed_bytes, self._lost_bytes = SMALL_PROBE_BYTES, None
         self.is_settled, self._losses = False, 0
@@ -159,7 +162,7 @@ class SizeSearch:
 
 
 class _Path:
-    """When the rounds of one search begin and end."""
+    """The size search for one receiver, and the timing of its rounds of probes."""
 
     def __init__(self) -> None:
         self.search = SizeSearch()
@@ -186,7 +189,7 @@ class PathSize(NamedTuple):
 
     datagram_bytes: int
     is_settled: bool
-    """Whether the search has ended. Until then, the size may still change."""
+    """Whether the search has found the path's size. Until then, the size is provisional."""
 
 
 class Paths(Generic[ReceiverT]):
@@ -201,9 +204,11 @@ class Paths(Generic[ReceiverT]):
         encrypt: Callable[[ReceiverT, Part], Datagram | None],
         on_deadline: Callable[[int], None] = lambda _: None,
     ) -> None:
-        """`maximum_bytes`: the largest datagram that is ever sent. `encrypt` makes the datagram for
-        a probe, or returns None if the receiver can't be addressed. `on_deadline` gets each new
-        time at which `send_probes` must be called.
+        """Start without known paths.
+
+        `maximum_bytes` is the size of the largest datagram that is ever sent. `encrypt` makes the
+        datagram for a probe, or returns None if the receiver can't be addressed. `on_deadline` gets
+        each new time at which `send_probes` must be called.
         """
         self._socket = socket
         self._maximum_bytes = maximum_bytes
@@ -212,8 +217,8 @@ class Paths(Generic[ReceiverT]):
         self._paths: OrderedDict[ReceiverT, _Path] = OrderedDict()
         """The paths, by receiver. The path whose latest round is oldest comes first."""
         self._timers: list[tuple[int, int, ReceiverT]] = []
-        """A heap of the times at which paths are due. Entries with another time than the path's
-        `due_us` are stale.
+        """A heap of the paths' timers, as (due time, unique number, receiver). An entry is stale if
+        its time differs from the path's `due_us`.
         """
         self._numbers = count(1)
         self.next_deadline_us = NEVER

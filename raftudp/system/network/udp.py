@@ -51,7 +51,7 @@ SocketAddress: TypeAlias = PlainAddress | AddressPair
 """The source or destination of a datagram. Host and port come first."""
 Datagram: TypeAlias = tuple[bytes, SocketAddress]
 Datagrams: TypeAlias = tuple[bytes | Segments, SocketAddress]
-"""One datagram, or several of one size."""
+"""One datagram, or several of one size (`Segments`), and the address of the peer."""
 
 BUFFER_BYTES_WANTED: Final = 8 * MIB
 """The buffer size that is requested from the kernel. It has room for a burst from all peers at
@@ -164,8 +164,8 @@ class UdpSocket:
                 self._socket.fileno(), is_ipv6, self._pair, self._count_receive_error, Segments
             )
         )
-        """Receives and sends instead of the methods here, except after an error. None if the native
-        module is not active, or the socket is closed.
+        """The native module's socket, which receives and sends in place of the Python code except
+        after an error. None if the native module is not active, or the socket is closed.
         """
         self._pairs: dict[tuple[PlainAddress, bytes], SocketAddress] = {}
         """Results of `_pair`, by the peer's address and the packet info."""

@@ -134,14 +134,14 @@ class _Walk:
     """Visits one tree in the order of its keys. It ends also if pages refer to each other."""
 
     def __init__(self, file: BoltFile, meta: _Meta, flags: int) -> None:
-        """Each element of a leaf must have these `flags`."""
+        """Prepare to visit a tree in which each element of a leaf must have these `flags`."""
         self._flags = flags
         self._read = file.read
         self._meta = meta
         self._pages_left = meta.pages
         self._last_key = b""
         self._key_minimum = b""
-        """The key by which the latest branch names its child."""
+        """The key of the latest branch element, which is a lower bound for the keys that follow."""
 
     def leaves(self, page: int, depth: int = 0) -> Iterator[Element]:
         """The elements of all leaves below a page."""

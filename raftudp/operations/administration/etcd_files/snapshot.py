@@ -56,7 +56,7 @@ from before the restore means nothing.
 _SLICE_LEASES: Final = 2_048
 _KEYS_AT_A_TIME: Final = 512
 _ROW_BYTES: Final = 350
-"""The memory of a row that waits for the index, without its key."""
+"""The estimated memory of a row that is not yet written to the SQLite index, without its key."""
 _SCHEMA: Final = f"""
     PRAGMA page_size = {16 * KIB};
     PRAGMA journal_mode = OFF;
@@ -116,7 +116,7 @@ def _explaining(name: str) -> Iterator[None]:
 def _row_from(
     record: bytes, offset: int, revision: int, *, is_deletion: bool
 ) -> tuple[bytes, _Row | None]:
-    """The key that a record changes, and its row after that."""
+    """Decode a change into its key and that key's new index row. The row is None for a deletion."""
     key, created, modified, version, value, lease, at = records.change_from(record)
     if is_deletion:
         return key, None
