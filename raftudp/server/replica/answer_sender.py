@@ -111,7 +111,8 @@ class AnswerSender:
         self.translator = Translator(state_machine, self.responses)
 
     def send(self, allowance: int, now_us: int) -> int:
-        """Send all small answers, then the parts of large ones that are due. Returns the work."""
+        """Send all small answers, then the parts of large ones that are due. Returns the units
+        of work used."""
         self.large_messages.acknowledge(now_us)
         answers, work = self._take_small(now_us), 0
         if self.large_messages.is_due(now_us):
@@ -227,7 +228,8 @@ def _may_be_large(answer: Answer, body_bytes: int) -> bool:
 
 
 def _request_of(answer: Answer) -> int:
-    """A number that is the same for all answers to one request and its repetitions."""
+    """Return a number that identifies the request of an answer. Retransmissions of the request
+    have the same number."""
     if isinstance(answer, Called):
         # This number is negative, unlike the numbers that clients choose.
         return -int.from_bytes(answer.client_id + answer.sequence.to_bytes(8))

@@ -18,13 +18,13 @@ from raftudp.server.replica.requests.write_requests import WriteRequests
 from raftudp.server.replica.snapshots.snapshot_work import SnapshotWork
 
 PUT_WORK: Final = 2
-"""The least work of a small write: to apply a put and to answer it, without its bytes."""
+"""The units of work to apply and answer one put, not counting its bytes. No write costs less."""
 ENTRIES_PER_STEP: Final = 256
 """The most entries that are applied in one batch. A small write has up to 9 KiB, so the bytes of a
 batch take less than a share of the budget.
 """
 AT_ONCE: Final = 2**62
-"""The allowance to apply all entries without a pause."""
+"""An unlimited allowance of work, with which `apply` applies all entries without a pause."""
 _DATA: Final = itemgetter(2)
 
 
@@ -43,12 +43,11 @@ class Applier:
         self._command: Stepwise[tuple[Command | None, Result]] | None = None
         """The remaining steps of the command that is being applied; None between commands."""
         self.work = 0
-        """The work of the latest `apply`, also after an exception."""
+        """The units of work that the latest call of `apply` used, also after an exception."""
         self.has_paused = False
-        """Whether `apply` has stopped for readers or a snapshot. They have waited for a
-        long command, and the next one may be long too. So it must not begin in this iteration.
-        The caller clears it.
-        """
+        """Whether `apply` has returned after a long command, so that waiting reads or a snapshot
+        can use the store. The next command may be long too, so it must not begin in this
+        iteration. The caller clears this flag."""
 
     def abandon(self) -> None:
         """Called when the store was replaced by a snapshot."""

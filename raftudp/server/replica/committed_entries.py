@@ -68,7 +68,8 @@ class CommittedEntries:
         self._applier.abandon()
 
     def apply(self, outputs: Outputs, now_us: int) -> bool:
-        """Apply entries after a step. Returns whether the core must hear of a failure now."""
+        """Apply committed entries after a step of the core. Returns whether the core must run
+        again at once, to learn that a command of the user's state machine has failed."""
         if self._pacing is not None:
             return self._apply_paced(self._pacing, now_us)
         if outputs.committed or self._committed > self._state_machine.last_applied:
@@ -99,7 +100,8 @@ class CommittedEntries:
         return bool(pacing.stopped_at and news)
 
     def _note_applied(self, work: int, now_us: int) -> None:
-        """Count the work of commands, and tell the components that follow the store."""
+        """Subtract the work of applied commands from the budget, and notify the components that
+        react to changes of the store."""
         self._budget.commands -= work
         if self._applier.has_paused:
             self._applier.has_paused = False

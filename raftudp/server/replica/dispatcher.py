@@ -87,7 +87,8 @@ class Dispatcher:
         """The number of requests with invalid content. They get no answer."""
 
     def run(self, allowance: int, now_us: int) -> int:
-        """Handle the requests whose turn it is, and propose their writes. Returns the work."""
+        """Handle new and queued requests within `allowance`, and propose their writes. Returns
+        the units of work used."""
         self._has_writes = False
         work = self.intake.take_in(allowance, now_us)
         self._core_inputs += self._writes.core_inputs()
@@ -101,7 +102,8 @@ class Dispatcher:
     def _accept_small_writes(
         self, requests: Sequence[ReceivedRequest], allowance: int, now_us: int
     ) -> tuple[Sequence[ReceivedRequest], int]:
-        """Try the fast path for writes. Returns the requests that need `_handle`, and the work."""
+        """Try the fast path for writes. Returns the requests that need `_handle`, and the units
+        of work used."""
         cluster = self._availability.status.cluster
         if cluster is None or Write not in [type(request) for _, request, _ in requests]:
             return requests, 0
@@ -116,7 +118,7 @@ class Dispatcher:
         now_us: int,
         may_be_long: bool,
     ) -> int:
-        """Handle one request, when `Intake` gives it its turn. Returns the work."""
+        """Handle one request that `Intake` has admitted. Returns the units of work used."""
         try:
             if isinstance(origin, UnversionedOrigin) or type(request) in TRANSLATED:
                 origin, request = self._translator.translate(origin, request, now_us)
@@ -154,7 +156,8 @@ class Dispatcher:
     def _dispatch(  # noqa: C901, PLR0912  # one case for each request
         self, origin: Origin, request: Request | Run, cluster: Cluster | None, now_us: int
     ) -> int:
-        """Pass any request but a Write to its handler. Returns the work beyond `intake_work`."""
+        """Pass any request but a Write to its handler. Returns the units of work used beyond
+        `intake_work`."""
         status = self._availability.status
         match request:
             case Part() | Run():

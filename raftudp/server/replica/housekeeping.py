@@ -76,7 +76,8 @@ class Housekeeping:
         self._lease_expiry.reload()
 
     def run(self, stage: WorkStage, allowance: int, now_us: int) -> int:
-        """Do steps of a stage until their work reaches `allowance`, and return it."""
+        """Run the due components of a stage in rotation, until their work reaches `allowance`.
+        Returns the units of work used."""
         work = 0
         while work < allowance and stage.is_due(now_us):
             alarm, step = next(self._turns[stage])

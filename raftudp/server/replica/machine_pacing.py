@@ -49,7 +49,8 @@ class MachinePacing:
         return self._failed_at if self._failed_at > self._state_machine.last_applied else 0
 
     def skip_refusal(self, index: Index, now_us: int) -> RefusalReason | None:
-        """Why an administrator may not skip this command now. None leaves it to the core."""
+        """Return the reason to refuse an administrator's request to skip the command at `index`.
+        Returns None if the core is to decide."""
         if index != self.stopped_at:
             return None
         if self._skip_requests is None:
@@ -58,7 +59,8 @@ class MachinePacing:
         return self._skip_requests.refusal(now_us)
 
     def advance(self, allowance: int, now_us: int) -> tuple[list[Input], int]:
-        """Apply the next entries. Returns what the core must know, and the work."""
+        """Apply the next committed entries. Returns the inputs for the core (progress, failure
+        or a handover of leadership), and the units of work used."""
         store, work = self._state_machine, 0
         entries, is_skipped = self._server.applicable(store.last_applied)
         handover: list[Input] = []
@@ -85,8 +87,7 @@ class MachinePacing:
 
     def _continue_skip_check(self, allowance: int, now_us: int) -> int:
         """Continue to check whether the failed command may be skipped. No commands are applied
-        meanwhile, so the check uses their share. Returns the work.
-        """
+        meanwhile, so the check uses their share. Returns the units of work used."""
         requests = self._skip_requests
         if requests is None or requests.index != self.stopped_at:
             self._skip_requests = None

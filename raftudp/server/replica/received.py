@@ -70,7 +70,7 @@ EARLIER_ORIGINS: Final[dict[str, type[Origin]]] = {
 other clients have an `Origin`.
 """
 BATCHING_ORIGINS: Final = (Origin, PlainLockOrigin)
-"""The clients that know `CalledBatch`."""
+"""The origin classes of clients that can decode a `CalledBatch` answer."""
 
 
 class ReceivedRequest(NamedTuple):

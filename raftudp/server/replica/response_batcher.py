@@ -73,7 +73,7 @@ class ResponseBatcher:
         self._later: Final[deque[Stepwise[None]]] = deque()
         """The jobs from `add_later` that still have answers to add."""
         self.alarm: Final = Alarm(lambda: NOW if self._later else NEVER)
-        """Says when `add_some` must be called."""
+        """The alarm that says when `add_some` must be called."""
         self.faults: list[FormatFault] = []
         """Reports of answers that could not be encoded, for the log. `AnswerSender` empties the
         list.
@@ -141,7 +141,8 @@ class ResponseBatcher:
         self.alarm.set()
 
     def add_some(self, allowance: int) -> int:
-        """Run the steps from `add_later` until their work reaches `allowance`. Returns the work."""
+        """Run the steps from `add_later` until their work reaches `allowance`. Returns the units
+        of work used."""
         work = 0
         while self._later and work < allowance:
             try:
@@ -205,9 +206,8 @@ class ResponseBatcher:
 
 
 def encoding_work(answer: Answer) -> int:
-    """The work to encode the answer of a read. It counts in the iteration that adds the answer,
-    because many reads may end in the same one.
-    """
+    """The units of work to encode the answer of a read. It counts in the iteration that adds the
+    answer, because many reads may end in the same one."""
     if type(answer) is RangePage:
         _, keys, records = answer.page
         return work_of(len(keys) // 2, sum(map(len, keys + records)))
@@ -230,7 +230,8 @@ def encoding_work(answer: Answer) -> int:
 def _group_values(
     results: Sequence[GetResult | LongGetResult], room: int
 ) -> Iterator[tuple[GetResult | LongGetResult, ...]]:
-    """Groups that fit into `room`, and then groups of the results that are larger than that."""
+    """Split read results into groups, one for each answer. The groups of at most `room` bytes
+    come first. Results that alone exceed `room` follow in separate groups."""
     sizes = [GET_OVERHEAD_BYTES[len(one)] + len(one.value or b"") for one in results]
     if max(sizes) <= room:
         yield from _cut(results, sizes, room)

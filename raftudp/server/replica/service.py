@@ -87,7 +87,8 @@ class ClientService:
         self._budget = budget
         self._lag = Lag()
         self.reading = WorkQueues(budget, PENDING_READS_MAXIMUM)
-        """Reads, watches and results that are being read from the store."""
+        """The work queues of the reads, watches and command results that are read from the store
+        in steps."""
         self.log_work = LogWork(budget.share)
         self.history_release = HistoryRelease(state_machine)
         self._machine_comparison = MachineComparison(state_machine)
@@ -235,12 +236,12 @@ class ClientService:
         return 0
 
     def _read(self, allowance: int, now_us: int) -> int:
-        """Continue the reads and watches that take turns. Returns the work."""
+        """Continue the reads and watches that take turns. Returns the units of work used."""
         self.history_release.now_us = now_us
         return 0 if self._state_machine.is_half_applied else self.reading.run(allowance, now_us)
 
     def send_answers(self, allowance: int, now_us: int) -> int:
-        """Send the answers of this iteration. Returns the work."""
+        """Send the answers of this iteration. Returns the units of work used."""
         return 0 if self.sender.responses.is_empty else self.sender.send(allowance, now_us)
 
     # ---- news from the core and the store
@@ -296,8 +297,7 @@ class ClientService:
 
     def update(self, status: ServerStatus, now_us: int) -> int:
         """Called when the server's status has changed. If it is no longer the leader of the same
-        term, refuse all pending writes. Returns the work.
-        """
+        term, refuse all pending writes. Returns the units of work used."""
         before = self.availability.status
         self.availability.note_status(status)
         if status.is_open:
@@ -331,8 +331,7 @@ class ClientService:
 
     def refuse_pending(self, now_us: int) -> int:
         """The instance has ended: refuse all pending requests. Their outcome is unknown. Returns
-        the work.
-        """
+        the units of work used."""
         self.writes.refuse_pending(now_us)
         self.reads.refuse_pending(now_us)
         work = self.watches.refuse_all(RefusalReason.NOT_READY)
@@ -350,10 +349,11 @@ class ClientService:
 
     @property
     def waiting(self) -> int:
-        """How many requests wait for their turn."""
+        """The number of requests in the work queues."""
         return len(self.intake) + len(self.reading)
 
 
 def _with_fraction(divisor: int, work: Work) -> Work:
-    """Give a component only a fraction of the allowance: with 4, a quarter."""
+    """Return a function that calls `work` with its allowance divided by `divisor`, but at least
+    1."""
     return lambda allowance, now_us: work(allowance // divisor or 1, now_us)

@@ -19,10 +19,9 @@ from raftudp.server.replica.received import Transport
 from raftudp.server.replica.storage import Storage
 
 SIGNS_OF_LIFE_US: Final = range(50_000, 60_000_000)
-"""The ages of its oldest unfinished write at which a follower sends signs of life to the leader.
-Before, they are not needed. Afterwards its disk counts as broken, and the leader must not count on
-it.
-"""
+"""The range of disk delays in which a follower tells the leader that it is still alive. The
+delay is the age of its oldest unfinished write. A shorter delay needs no such message. After a
+longer one the disk counts as broken, and the leader must not rely on this follower."""
 
 
 class _AwaitingSync(NamedTuple):

@@ -203,9 +203,9 @@ class Configuration:
 
     @property
     def membership_bytes(self) -> int:
-        """The largest message with a membership. It is never cut, so by default it must fit every
-        path, also to a replica that joins later.
-        """
+        """The maximum size of a message that carries a membership, in bytes. Such a message is
+        never split, so by default it must fit every network path, also to a replica that joins
+        later."""
         if self.datagram_bytes is None and not _is_all_loopback(self.listen, self.servers):
             return BODY_BYTES_MINIMUM
         return self.datagram_bytes_maximum - ENVELOPE_BYTES_MAXIMUM
@@ -322,7 +322,9 @@ class _Checker:
         return self._options.get(option, DEFAULTS.get(option))
 
     def _parsed(self, option: str, parse: Callable[[str], T], if_missing: str = "") -> T | None:
-        """The value, or None. With `if_missing`, which says what to do, the option is required."""
+        """Return the parsed value of an option, or None if it is absent or invalid. An invalid
+        value is recorded as a problem. So is an absent one if `if_missing`, the advice for the
+        user, is given."""
         text = self._text(option)
         if text is None and if_missing:
             self._problem(option, f"is missing; {if_missing}")
@@ -437,9 +439,9 @@ class _Checker:
         return Path(text)
 
     def _is_possible(self, option: str, path: str) -> bool:
-        """Whether a path can be meant as it is written. One that exists is used with a warning:
-        an earlier version may have stored data there.
-        """
+        """Check the path of an option, and return whether it is accepted. A path that looks like
+        a mistake is recorded as a problem. If such a path exists, it is used with a warning,
+        because an earlier version may have stored data there."""
         why = why_not_new(path)
         if why and not (option == "marker" and self._has_data()):
             self._problem(option, why)
@@ -453,9 +455,8 @@ class _Checker:
         return True
 
     def _has_data(self) -> bool:
-        """Whether there is a data directory, which must open as it did with earlier versions. They
-        ignored a marker file at a wrong path.
-        """
+        """Whether the configured data directory exists. If so, a wrong path of the marker file
+        must not prevent the start, because earlier versions ignored it."""
         directory = self._text("data_directory")
         return directory is not None and Path(directory).exists()
 

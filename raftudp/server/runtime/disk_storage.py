@@ -101,7 +101,8 @@ class DiskStorage:
         self.is_due = self._log_cost_bytes >= self._due_cost_bytes
 
     def _log_bytes_after(self, snapshot_bytes: int, /) -> int:
-        """How far the log may grow after a snapshot of this size."""
+        """The number of bytes by which the log may grow after a snapshot of `snapshot_bytes`,
+        before the next snapshot is due."""
         return max(SNAPSHOT_LOG_BYTES, snapshot_bytes // 4)
 
     def begin_own(self) -> SnapshotFileStream:

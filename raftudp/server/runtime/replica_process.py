@@ -292,7 +292,8 @@ def _end_stuck(telemetry: Telemetry, log_worker: FileWorker) -> None:
 
 
 def _places(configuration: Configuration) -> Places:
-    """What the commands in log lines need, so that they can be copied to any terminal."""
+    """Collect the paths, addresses and pod details for the commands that log lines suggest, so
+    that those commands can be copied to any terminal."""
     marker, key_file = configuration.marker, configuration.key_file
     place = str(marker.path.absolute()) if isinstance(marker, FileMarker) else marker
     return Places(

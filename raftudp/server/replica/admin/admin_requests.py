@@ -70,7 +70,7 @@ FOR_LEADER: Final = (Transfer, *_OPENINGS, RemoveMember, AddMember, SkipCommand,
 
 @dataclass(slots=True)
 class _Challenge:
-    """A challenge, and what it was used for."""
+    """A random token that allows one administrative request, and the request that has used it."""
 
     process: bytes
     expires_us: int
@@ -83,7 +83,7 @@ class _Challenge:
 
 
 class Administration:
-    """The challenges that this process has given."""
+    """Handles administrative requests, and remembers the challenges that this process has given."""
 
     def __init__(
         self,
@@ -113,7 +113,8 @@ class Administration:
     def challenge(
         self, origin: Origin, request: ChallengeRequest, status: ServerStatus, now_us: int
     ) -> None:
-        """Give a challenge to one client process."""
+        """Send a client process a new challenge: random bytes that allow one administrative
+        request."""
         challenge = self._random_bytes(IDENTIFIER_BYTES)
         expires_us = now_us + CHALLENGE_VALID_US
         self._challenges[challenge] = _Challenge(origin.process, expires_us, origin, status.term)

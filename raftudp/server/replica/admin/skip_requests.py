@@ -44,7 +44,7 @@ class SkipRequests:
         return None if is_complete else RefusalReason.NOT_READY
 
     def advance(self, allowance: int) -> int:
-        """Check the next entries. Returns the work."""
+        """Check the next entries. Returns the units of work used."""
         check, self._check = self._check, None
         assert check is not None, "only called while `is_checking`"
         try:

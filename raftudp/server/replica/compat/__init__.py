@@ -1,1 +1,2 @@
-"""Translates the requests and answers of clients up to 0.6.0. See README.md."""
+"""Translates the requests and answers of clients up to 0.6.0. See
+raftudp/server/replica/compat/README.md."""

@@ -52,7 +52,8 @@ def _refusal(request: int, reason: RefusalReason = RefusalReason.TOO_LARGE) -> w
 def range_answer(
     request: old.List | old.ListPages | old.RangeRequest, page: wire.RangePage
 ) -> old.ListAnswer | old.ListPage | old.RangeAnswer | wire.RequestRefused | None:
-    """A page in the form for an old client; None if it must ask again."""
+    """Convert a page of a range to the format of an old client. Returns None if the client must
+    repeat its request."""
     total, keys, records = page.page
     count = readable_count(keys, records)
     if keys and not count:
@@ -75,9 +76,8 @@ def range_answer(
 
 
 def watch_answer(page: wire.WatchPage) -> old.WatchAnswer:
-    """Changes in the form for an old client. Changes that the client can't decode count as lost.
-    After a refusal it would ask again.
-    """
+    """Convert a page of changes to the format of an old client. Changes that the client can't
+    decode are reported as lost, because after a refusal it would only ask again."""
     number, loss, current, (reached, _, _), data = page
     data, lost_at = _changes_in(data) if data else (b"", 0)
     if loss or lost_at:
@@ -101,7 +101,8 @@ def _changes_in(data: bytes) -> tuple[bytes, int]:
 
 
 def events_answer(answer: wire.EventsAnswer) -> wire.EventsAnswer:
-    """Like `watch_answer`, for etcd's API."""
+    """Return a watch answer of etcd's API that an old client can decode. If an event is too
+    large for the client, the result is the failure FORGOTTEN."""
     for revision, key, record, previous in reversed(answer.events):
         if len(key) > KEY_BYTES_OLD or len(record) + len(previous) > VALUE_BYTES_OLD:
             if not (can_read(key, record) and can_read(key, previous)):
@@ -123,7 +124,8 @@ def _session(opened: wire.SessionOpened) -> wire.WriteAnswer:
 
 
 def _known(reason: RefusalReason) -> RefusalReason:
-    """A reason for a refusal that old clients know."""
+    """Replace the refusal RESTORING, which old clients do not know, by NOT_READY. Other reasons
+    are returned unchanged."""
     # After NOT_READY, all versions ask again with growing pauses until their time is over.
     return RefusalReason.NOT_READY if reason is RefusalReason.RESTORING else reason
 

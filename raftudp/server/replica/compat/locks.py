@@ -21,7 +21,8 @@ from raftudp.server.replica.compat.changes import decode_changes, encode_changes
 OLD_CLIENT_US: Final = 10_000_000
 """For how long a lock has no queue after an old client tried to get it."""
 PROMPT_INTERVAL_US: Final = 5_000_000
-"""How often a waiting client is prompted to try."""
+"""The shortest time between two prompts to an old client. A prompt withholds the changes after a
+lock's release, so that the client tries to take the lock."""
 SPREAD_MS: Final = 200
 """The longest wait that a client asks for while it believes a lock to be free."""
 
@@ -42,9 +43,9 @@ class OldWaiter:
         return request.after == released_at and 0 < request.wait_ms <= SPREAD_MS
 
     def answer(self, request: WatchRequest, asked_us: int, page: WatchPage) -> WatchAnswer:
-        """The answer to this client's watch. If a prompt is due, the answer ends with its last
-        release.
-        """
+        """Build the answer to this client's watch. Once `PROMPT_INTERVAL_US` has passed, the
+        answer is cut off after the lock's last release, so that the client tries to take the
+        lock."""
         answer = watch_answer(page)
         if asked_us < self._due_us or not answer.changes:
             return answer
@@ -79,7 +80,8 @@ class OldLocks:
         return tried_us is None or tried_us + OLD_CLIENT_US <= now_us
 
     def waiter(self, process: bytes, key: bytes, now_us: int) -> OldWaiter:
-        """The client that watches this key."""
+        """Return the `OldWaiter` for this client process and lock key, and create it if
+        necessary."""
         waiter = self._waiters.pop((process, key), None) or OldWaiter(now_us)
         self._waiters[process, key] = waiter
         if len(self._waiters) > WATCHES_MAXIMUM:

@@ -74,7 +74,8 @@ class SwitchLookahead:
         self.inherited_index: Index = self.switch
         """The end of the log when this replica became the leader. The caller keeps it current."""
         self._unknown_at: Index = 0
-        """The first entry that may have a later revision than `copies`; 0 if there is none."""
+        """The index of the first entry that may have raised the store's revision above that of
+        `copies`; 0 if there is none."""
         self._changed_keys: set[bytes] = set()
         self._ended_leases: set[int] = set()
         """The leases that commands after the switch may have ended. Requests for them, and for
@@ -97,7 +98,9 @@ class SwitchLookahead:
         return not 0 < self._unknown_at <= self.inherited_index
 
     def follow(self, entries: Sequence[Entry], allowance: int) -> dict[CommandKey, EarlyResult]:
-        """Take committed entries after `index`, until `work` reaches `allowance`."""
+        """Execute the committed entries after `index` on `copies`, until `work` reaches
+        `allowance` or `is_stopped` is set. Returns the results that can be sent early, by
+        command."""
         results = {}
         for _, kind, data in entries:
             self.work += 1
@@ -118,7 +121,8 @@ class SwitchLookahead:
         return results
 
     def has_lock(self, key: bytes) -> bool:
-        """Whether this lock has the same holder as before the switch. `copies` has it then."""
+        """Whether this lock has the same holder as before the switch. If so, its record is added
+        to `copies`, unless it is there already."""
         if not key.startswith(LOCK_PREFIX) or key in self._changed_keys:
             return False
         if self.copies.records.get(key) is None:
@@ -134,9 +138,12 @@ class SwitchLookahead:
         return self._keeps_leases and self._present.leases.times.get(name) is not None
 
     def may_read_rights(self, key: bytes) -> bool:
-        """Whether this record of rights may be read as it was before the switch. Gateways need it
-        for each renewal. Nobody has been told yet that the switch is done, unless by an earlier
-        leader.
+        """Whether this key holds access rights and may be read from the store as it was before the
+        switch.
+
+        Gateways need such a read for each renewal. It is safe while no client knows that the switch
+        is done. So the result is False if an earlier leader proposed the switch, or if a later
+        command may have changed the key.
         """
         is_unchanged = key.startswith(RIGHTS_PREFIXES) and key not in self._changed_keys
         return is_unchanged and self.inherited_index < self.switch
@@ -209,7 +216,8 @@ class SwitchLookahead:
         return EarlyResult(copies.revision) if outcome is Outcome.DONE else None
 
     def _note_revision(self, operation: Operation, index: Index) -> None:
-        """Follow the revision for a command whose keys are not in `copies`."""
+        """Record how a command on keys outside `copies` affects the revision: it leaves the
+        revision unchanged, advances it, or makes it unknown."""
         match operation:
             case commands.RenewTtl() | keyspace.KeepLease() | keyspace.LogRenewal():
                 pass

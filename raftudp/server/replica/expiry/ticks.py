@@ -1,4 +1,5 @@
-"""Advances the log's clock while a user's key or lease has a long time to live. See README.md."""
+"""Advances the log's clock while a user's key or lease has a long time to live. See
+raftudp/server/replica/expiry/README.md."""
 
 from __future__ import annotations
 
@@ -35,9 +36,10 @@ class Ticks:
         """
         self._due_us = NOW
         self._proposed = Tick(0)
-        """The latest tick of this term."""
+        """The latest `Tick` command that this replica has proposed in its term as leader."""
         self.alarm: Final = Alarm(self._deadline_us)
-        """Says when `step` must be called. Reset it after the store or an expiry has changed."""
+        """The alarm that says when `step` must be called. Reset it after the store or an expiry
+        has changed."""
 
     def _deadline_us(self) -> int:
         return self._due_us if self._since_us is not None or self._is_needed() else NEVER
@@ -53,8 +55,7 @@ class Ticks:
 
     def step(self, now_us: int) -> tuple[list[Input], int]:
         """Advance the log's clock if that is needed. Returns the proposal of a tick, if any, and
-        the work.
-        """
+        the units of work used."""
         if work := sum(expiry.forget_ended_long() for expiry in self._expiries):
             return [], work
         if not self._is_needed():

@@ -1,6 +1,6 @@
 """Lets keys and leases expire whose time to live is over. Only the leader does this.
 
-README.md says why nothing ends early.
+raftudp/server/replica/expiry/README.md says why nothing ends early.
 
 A renewal waits only for the round of its read index, and not for a long command below that index.
 So the leader says nothing about a lease that such a command may grant or end (`unapplied`).
@@ -88,7 +88,8 @@ class TtlExpiry:
         """
         self._queued: dict[bytes, int] = {}
         self._proposed: dict[bytes, int] = {}
-        """The log index of the renewal that each expiry proposed by this leader names, by key."""
+        """The keys whose expiry this leader has proposed, each with the log index of its latest
+        renewal at that time."""
         self._long: dict[bytes, int] = {}
         """Users' keys with a long time to live, and some that had one. The values mean nothing."""
         self.inherited_index: Index = 0
@@ -103,7 +104,7 @@ class TtlExpiry:
         self._unused: list[dict[bytes, int] | list[tuple[int, bytes]]] = []
         """The tables and heaps that an earlier leadership has left. They are freed in steps."""
         self.alarm: Final = Alarm(self._deadline_us)
-        """Says when `step` must be called."""
+        """The alarm that says when `step` must be called."""
 
     def _deadline_us(self) -> int:
         if self._unused:
@@ -135,7 +136,8 @@ class TtlExpiry:
         )
 
     def lead(self, inherited_index: Index = 0, epoch: int = FIRST_EPOCH) -> None:
-        """This replica has become the leader. The times begin when it has applied its log."""
+        """Called when this replica has become the leader. It starts to count times to live once
+        it has applied its log."""
         self.stop()
         self.inherited_index, self._epoch = inherited_index, epoch
         self._ttls.take_renewed()
@@ -174,13 +176,13 @@ class TtlExpiry:
 
     @property
     def may_have_long(self) -> bool:
-        """Whether a time to live needs ticks. It is exact after `forget_ended_long`."""
+        """Whether any key may have a long time to live, for which the log's clock must advance.
+        The result is exact after `forget_ended_long`."""
         return bool(self._long)
 
     def forget_ended_long(self) -> int:
-        """Drop keys from `_long` until one is found that still has a long time to live. Returns the
-        work; 0 if nothing was to do.
-        """
+        """Drop keys from `_long` until one is found that still has a long time to live. Returns
+        the units of work used; 0 if nothing was to do."""
         work = 0
         while self._long and work < SMALL_WORK:
             ttl = self._ttls.get(next(reversed(self._long)))
@@ -191,9 +193,8 @@ class TtlExpiry:
         return work
 
     def step(self, now_us: int) -> tuple[list[Input], int]:
-        """Do a part of the next job. Returns a proposal for the core, if any; and the work, with
-        that of applying the commands.
-        """
+        """Do a part of the next job. Returns a proposal for the core, if any; and the units of
+        work used, including those of applying the commands."""
         if self._unused:
             return [], self._free_some()
         if not self.is_loading:
@@ -230,9 +231,8 @@ class TtlExpiry:
         return [CommandsProposed(PROPOSAL, expired)] if expired else [], work
 
     def _sweep(self) -> int:
-        """Move some entries to the new heaps, or drop them if their time has ended early. Returns
-        the work.
-        """
+        """Move some entries to the new heaps, or drop them if their time has ended early.
+        Returns the units of work used."""
         heap = self._unswept[-1]
         count = min(len(heap), SMALL_WORK // 2)
         for _ in range(count):
@@ -254,7 +254,7 @@ class TtlExpiry:
         self._long.pop(key, None)
 
     def _free_some(self) -> int:
-        """Free a part of what an earlier leadership has left. Returns the work."""
+        """Free a part of what an earlier leadership has left. Returns the units of work used."""
         unused = self._unused[-1]
         count = min(len(unused), STEP_WORK)
         remove = unused.popitem if isinstance(unused, dict) else unused.pop
@@ -292,7 +292,7 @@ class TtlExpiry:
         return min(self._state_machine.store.clock.passed_us(ttl.began_us), self._wait_us(ttl))
 
     def _load(self, now_us: int) -> int:
-        """Read some of the keys that have a time to live. Returns the work."""
+        """Read some of the keys that have a time to live. Returns the units of work used."""
         keys, self.is_loading = self._ttls.page(self._loaded)
         for key in keys:
             self._begin(key, now_us + self._takeover_us)
@@ -322,7 +322,8 @@ class TtlExpiry:
         return self._state_machine.ttls
 
     def _wait_us(self, ttl: TimeToLive) -> int:
-        """How long a leader waits after a renewal."""
+        """How long the leader waits after a renewal before it proposes the expiry, in
+        microseconds."""
         return with_margin_us(ttl)
 
     def _expiry_of(self, key: bytes, ttl: TimeToLive) -> Operation:
@@ -351,7 +352,8 @@ class LeaseExpiry(TtlExpiry):
         self._unlogged: dict[bytes, None] = {}
         """The long leases for which `step` must propose a renewal."""
         self._logging: set[tuple[bytes, int]] = set()
-        """The leases that were in `_unlogged` lately, each with the clock's reading."""
+        """The renewals that were recently queued for the log, as pairs of lease name and reading
+        of the log's clock. The set prevents duplicate proposals."""
         self._logging_until_us = 0
 
     def _deadline_us(self) -> int:
@@ -421,7 +423,8 @@ class LeaseExpiry(TtlExpiry):
         return ttl.ttl_ms if not ttl.is_long or self._is_logged(ttl) else None
 
     def _is_logged(self, ttl: TimeToLive) -> bool:
-        """Whether a long lease has the start that a renewal in the log would give it now."""
+        """Whether the log already records this lease as renewed at the current reading of the
+        log's clock, so that another entry would change nothing."""
         return self._is_current() and ttl.began_us == self._state_machine.store.clock.reading_us
 
     def _must_log(self, name: bytes) -> bool:

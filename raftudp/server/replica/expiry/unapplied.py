@@ -68,18 +68,19 @@ class UnappliedCommands:
 
     @property
     def revision(self) -> int:
-        """The latest revision that this replica may have told."""
+        """The highest revision that this replica may have reported to a client."""
         return max(self.early_revision, self._state_machine.store.revision)
 
     def knows_revision(self, index: Index) -> bool:
-        """Whether `revision` is at least that of the log up to an index of earlier leaders."""
+        """Whether `revision` is known to cover all writes up to `index`, the index of an entry
+        from an earlier leader."""
         lookahead = self.lookahead
         if lookahead is not None and lookahead.index >= index:
             return lookahead.knows_revision
         return self._state_machine.last_applied >= index
 
     def search(self, committed: Index, allowance: int) -> int:
-        """Search further entries, up to a committed index. Returns the work."""
+        """Search further entries, up to a committed index. Returns the units of work used."""
         start, work = self.searched, 0
         count = min(committed - start, allowance)
         first, entries = self._latest_entries(start + count, count)

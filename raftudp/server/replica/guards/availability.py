@@ -62,7 +62,8 @@ class Availability:
         self.leads = status.role is Role.LEADER
 
     def note_changes(self) -> None:
-        """Remember if the store has become readable. It stays so when its keys are deleted."""
+        """Record whether the store may now serve stale reads and watches. Once it may, that
+        holds even if all its keys are deleted."""
         self._was_readable = self._was_readable or self._is_readable()
 
     def serves(self, cluster: Cluster | None) -> bool:

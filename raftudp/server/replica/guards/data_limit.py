@@ -118,7 +118,8 @@ class DataLimit:
         return True
 
     def _fits_alone(self, operation: BeginRestore | RestoreBlock) -> bool:
-        """Whether restored data is within the limit."""
+        """Whether the data of a restore fits into the data limit plus the system's reserve. The
+        present data does not count, because the restore replaces it."""
         # Restored data replaces the present data. A backup may have used the reserve too.
         if isinstance(operation, BeginRestore):
             size_bytes = operation.memory_bytes
@@ -147,7 +148,7 @@ def _is_claim(txn: Txn) -> bool:
 
 
 def _reserve_for(operation: Operation, bytes_maximum: int) -> int:
-    """How far a write may exceed the limit."""
+    """The number of bytes by which this operation may take the data above the data limit."""
     # If a queue has filled the store, only its workers make room. Each needs a lease and a claim.
     for_workers = min(SYSTEM_RESERVE_BYTES // 4, bytes_maximum // 20)
     if isinstance(operation, GrantLease):

@@ -44,7 +44,8 @@ makes room for a new one.
 """
 
 _Name: TypeAlias = tuple[bytes, bytes]
-"""The client's process, and the first key that it waits for."""
+"""The identifier of a waiting request: the client's process ID, and the lock's key or the first
+key of the watched range."""
 
 
 @dataclass(slots=True, eq=False)
@@ -62,9 +63,8 @@ class _Sent:
 
 
 class EarlyAnswers:
-    """The answers after which no request has come. While any is `parked`, set `alarm` when the
-    store changes.
-    """
+    """Keeps the answers to watches and lock waits, and resends one if its client's next request
+    is late. While `parked` is not empty, the caller must set `alarm` when the store changes."""
 
     def __init__(self, state_machine: ReplicatedState, responses: ResponseBatcher) -> None:
         self._state_machine = state_machine
@@ -76,13 +76,14 @@ class EarlyAnswers:
         """
         self._order = count()
         self.parked: OrderedDict[_Sent, None] = OrderedDict()
-        """Late answers without news, until the store changes. So idle watches cost nothing."""
+        """The answers that reported no change and whose client's next request is late. They are
+        resent only after the store changes, so idle watches cost nothing."""
         self._budgets: OrderedDict[bytes, tuple[RepetitionBudget, int]] = OrderedDict()
         """Each client's budget for repetitions and the time of its latest answer, by process, the
         oldest first.
         """
         self.alarm: Final = Alarm(self._deadline_us)
-        """Says when `repeat_late` must be called."""
+        """The alarm that says when `repeat_late` must be called."""
 
     def _deadline_us(self) -> int:
         if self.parked and self._matters(next(iter(self.parked))):
@@ -158,7 +159,8 @@ class EarlyAnswers:
         return sent
 
     def repeat_late(self, allowance: int, now_us: int) -> int:
-        """Resend the answers whose clients have not asked again in time. Returns the work."""
+        """Resend the answers whose clients have not asked again in time. Returns the units of
+        work used."""
         work, times = 0, self._times
         while work < allowance and self.parked and self._matters(next(iter(self.parked))):
             work += self._repeat(self.parked.popitem(last=False)[0], now_us)

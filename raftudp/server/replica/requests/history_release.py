@@ -28,13 +28,14 @@ INTERVAL_US: Final = 250_000
 
 
 class _Hold(NamedTuple):
-    """A reader needs the changes after a revision, until a time."""
+    """A reader's claim on the history: the changes after revision `after` are kept until
+    `until_us`."""
 
     after: int
     until_us: int
     is_shared: bool = False
-    """Whether the hold stands for several lists. Then a last page does not say that all have ended.
-    """
+    """Whether several paginated lists share this hold. If so, the last page of one list does not
+    release it."""
 
 
 class HistoryRelease:
@@ -48,11 +49,12 @@ class HistoryRelease:
         self.given_up = 0
         """The revision of the latest `Compact` that `note_compact` has seen."""
         self._recent = (0, 0)
-        """A revision that was given up, and the time at which it becomes `_settled`."""
+        """A recent value of `given_up`, and the time at which `LATEST_KEPT_US` has passed for
+        it. The value then moves to `_settled`."""
         self._settled = 0
         self._next_step_us = NEVER
         self.alarm: Final = Alarm(lambda: self._next_step_us)
-        """Says when `step` must be called."""
+        """The alarm that says when `step` must be called."""
 
     def note_compact(self) -> None:
         """Begin to free history. Call this when the history's `given_up` differs from this
@@ -62,9 +64,9 @@ class HistoryRelease:
         self.alarm.set()
 
     def note_page(self, reader: Hashable, revision: int, *, is_first: bool, has_more: bool) -> None:
-        """Called when a page of a list was read. The last one may be lost, and be asked for
-        again.
-        """
+        """Keep the history at `revision` for a paginated list of which a page was just read.
+        After the last page the history is kept briefly, because the client may have to ask for
+        that page again."""
         hold, soon_us = self._readers.get((reader, revision)), self.now_us + REPEATED_WITHIN_US
         if hold is None and not has_more:
             return
@@ -87,7 +89,7 @@ class HistoryRelease:
             readers.popitem(last=False)
 
     def step(self, now_us: int) -> int:
-        """Free one block or deleted range, if there is one. Returns the work."""
+        """Free one block or deleted range, if there is one. Returns the units of work used."""
         store = self._state_machine.store
         if now_us >= self._recent[1]:
             self._settled = min(self._recent[0], self.given_up)

@@ -1,4 +1,4 @@
-"""Decides which requests are handled in this iteration, and which ones wait for their turn."""
+"""Decides which requests are handled in this iteration, and which are queued for a later one."""
 
 from __future__ import annotations
 
@@ -32,15 +32,15 @@ from raftudp.server.replica.scheduling.log_work import LogWork
 from raftudp.server.replica.scheduling.turns import WorkQueues
 
 SMALL_COMMAND_BYTES: Final = 1_536
-"""The size up to which a command is small, as the renewal of a lock is. A Write with one small
-command does not wait for its turn, unless a second share of the budget is used up too.
-"""
+"""The maximum size of a command that counts as small, such as the renewal of a lock. A Write
+with one small command is handled at once, unless the iteration has exceeded its allowance for
+requests by a whole share of the budget."""
 SMALL_GETS: Final = 8
-"""The most keys of a Read that never waits for its turn."""
+"""The maximum number of keys in a Read that is admitted at once even when the replica is busy."""
 
 
 class Handler(Protocol):
-    """Handles a request now, and returns the work: `Dispatcher._handle`."""
+    """Handles a request now, and returns the units of work used: `Dispatcher._handle`."""
 
     def __call__(
         self,
@@ -60,7 +60,7 @@ class Acceptor(Protocol):
     def __call__(
         self, requests: Sequence[ReceivedRequest], allowance: int, now_us: int, /
     ) -> tuple[Sequence[ReceivedRequest], int]:
-        """Accept the small writes. Returns the other requests, and the work."""
+        """Accept the small writes. Returns the other requests, and the units of work used."""
 
 
 class Intake:
@@ -85,9 +85,10 @@ class Intake:
         self._has_backlog = False
         """Whether requests wait that could be handled now."""
         self._left = 0
-        """What is left of the allowance, during `take_in`."""
+        """The units of work that remain of the allowance during `take_in`. The number can be
+        negative."""
         self.alarm: Final = Alarm(self._deadline_us)
-        """Says when `take_in` must be called."""
+        """The alarm that says when `take_in` must be called."""
 
     def __len__(self) -> int:
         return len(self._arrived) + len(self._long_commands)
@@ -109,7 +110,7 @@ class Intake:
         self.alarm.set()
 
     def take_in(self, allowance: int, now_us: int) -> int:
-        """Handle new requests and those that wait. Returns the work."""
+        """Handle new requests and those that wait. Returns the units of work used."""
         requests, self._new = self._new, ()
         self._left, have_waited = allowance, self._has_backlog
         self._admit(requests, now_us)
@@ -146,7 +147,8 @@ class Intake:
                 self._left -= work
 
     def _take_turns(self, now_us: int) -> None:
-        """Handle requests that wait. New small ones have come first, but they can't take all."""
+        """Handle queued requests. They get at least half a share of the budget, even if new
+        small requests have used up the allowance."""
         end = min(0, self._left - max(self._budget.share // 2, 1))
         # A turn may call `admit_joined`, so what is left is checked after each one.
         while self._has_backlog and self._left > end:
@@ -188,9 +190,10 @@ class Intake:
 
 
 def _is_large(request: Request | Run, *, is_overdrawn: bool) -> bool:
-    """Whether a request may have to wait. The number of datagrams limits the work of all others.
+    """Whether a request is costly enough to be queued while the replica is busy. The work of all
+    other requests is limited by the number of datagrams.
 
-    `is_overdrawn`: whether a second share is used up too.
+    `is_overdrawn`: whether the iteration has exceeded its allowance by a whole share of the budget.
     """
     if type(request) is Write:
         commands = request.commands
@@ -207,7 +210,7 @@ def _is_large(request: Request | Run, *, is_overdrawn: bool) -> bool:
 
 
 def intake_work(request: Request | Run) -> int:
-    """The work to take in a request other than a Write."""
+    """The units of work to take in a request other than a Write."""
     if type(request) is Read:
         return CHANGE_WORK + len(request.gets)
     if type(request) is Part or type(request) is Run:

@@ -62,11 +62,13 @@ SHORT_LEASE_PAGE_KEYS: Final = 16
 CHECK_WORK: Final = 2 * (SEEK_WORK + 2 * SHORT_LEASE_PAGE_KEYS)
 _PAGE_OVERHEAD_BYTES: Final = 16
 _Fetches: TypeAlias = list[tuple[GetRange, int]]
-"""The reads of a transaction that were executed, each with the number of its changes before."""
+"""The range reads that a transaction executed, each with the number of changes that the
+transaction made before that read."""
 
 
 class KeyspaceRequests:
-    """Makes the answers, in steps of which the first is an estimate (`WorkQueues`)."""
+    """Builds the answers to requests of etcd's API, in steps. The first step yields only an
+    estimate of the work, as `WorkQueues` requires."""
 
     def __init__(
         self, state_machine: ReplicatedState, log_work: LogWork, time_of_day_us: Callable[[], int]
@@ -80,9 +82,10 @@ class KeyspaceRequests:
         self._is_leader = self._is_open = False
         self.is_advance_wanted = False
         self._advance_us = 0
-        """When an advance may be proposed again."""
+        """The earliest time at which `AdvanceEpoch` may be proposed again."""
         self._confirmed: dict[int, int] = {}
-        """`AdvanceEpoch.confirmed` for each recovery epoch that began with this replica's data."""
+        """The index that this replica had applied when a recovery from its data began, by
+        recovery epoch. It is sent as `AdvanceEpoch.confirmed`."""
 
     def note_status(self, status: ServerStatus) -> None:
         """Called when the server's status has changed."""
@@ -153,7 +156,8 @@ class KeyspaceRequests:
         return (yield from self._with_pages(fetches, receipt))
 
     def _with_pages(self, fetches: _Fetches, receipt: Receipt) -> Stepwise[bytes]:
-        """The receipt with the first page of each Range, as long as there is room."""
+        """Encode the result of a transaction: its receipt, and the first page of each range read
+        for which the result has room."""
         store = self._state_machine.store
         room = CALL_RESULT_BYTES_MAXIMUM - len(encode_result(receipt, ())) - len(receipt.changes)
         room -= _PAGE_OVERHEAD_BYTES

@@ -36,9 +36,10 @@ ANSWERED_US: Final = 1_000_000
 client has probably repeated the request while the answer was on its way.
 """
 RUN_WORK: Final = 12
-"""The fixed work to send or receive a run of parts or a single part, without its datagrams."""
+"""The fixed units of work to send or receive a run of parts or a single part, without its
+datagrams."""
 DATAGRAM_WORK: Final = 1
-"""The work for each datagram of a run, without its bytes."""
+"""The units of work for each datagram of a run, without its bytes."""
 LISTS_PER_CLIENT_MAXIMUM: Final = 64
 """The most lists whose pages are sent to one client at a time. Further ones wait until the client
 asks again.
@@ -46,7 +47,7 @@ asks again.
 
 
 def parts_work(parts: Part | Run) -> int:
-    """The work to send or receive a part or a run."""
+    """The units of work to send or receive a part or a run."""
     part, _, numbers = piece_of(parts)
     return work_of(RUN_WORK + DATAGRAM_WORK * len(numbers), len(part.data))
 
@@ -76,7 +77,8 @@ class _Client:
         """The latest transfer of each request that must not be answered again, by request number.
         """
         self.answered: deque[tuple[int, Sequence[int], int]] = deque()
-        """The time, the requests and the transfer of answers that have ended."""
+        """The large answers that the client has recently acknowledged in full, oldest first.
+        Each item has the time of completion, the request numbers and the transfer number."""
         self.due_us = NEVER
 
     def is_answered(self, request: int, now_us: int) -> bool:
@@ -124,7 +126,7 @@ class LargeMessages:
         self._timers: list[tuple[int, bytes]] = []
         """A heap of `due_us` and process. Entries with another time than the client's are stale."""
         self.alarm: Final = Alarm(self._deadline_us)
-        """Says when `acknowledge` and `take_parts` must be called."""
+        """The alarm that says when `acknowledge` and `take_parts` must be called."""
         self._uplink = SharedUplink()
         self._transfer = 0
         self._outgoing_count = 0
@@ -217,9 +219,8 @@ class LargeMessages:
     def take_parts(
         self, allowance: int, now_us: int, *, may_read: bool
     ) -> tuple[list[AnswerTo], int]:
-        """Returns the parts to send now, and the work. Pages of lists are read from
-        the store only if `may_read`.
-        """
+        """Returns the parts to send now, and the units of work used. Pages of lists are read
+        from the store only if `may_read`."""
         taken: list[AnswerTo] = []
         served: list[_Client] = []
         timers, room = self._timers, allowance
@@ -299,8 +300,7 @@ class LargeMessages:
 
     def _add_page(self, client: _Client, allowance: int, now_us: int) -> int:
         """Send the next page of a list. The lists of a client take turns. Without memory, a list
-        ends early. Returns the work.
-        """
+        ends early. Returns the units of work used."""
         request, pages = client.lists.popitem(last=False)
         if not self._has_room(client, MESSAGE_BYTES_MAXIMUM):
             return 0

@@ -31,13 +31,15 @@ from raftudp.server.replica.scheduling.alarms import NOW, Alarm
 from raftudp.server.replica.scheduling.budget import WorkBudget
 
 ATTEMPT_US: Final = 50_000
-"""How long a client has for its attempt before the next one is told."""
+"""How long a notified client has to take a free lock before the next client is notified."""
 KEPT_US: Final = 1_000_000
-"""How long a turn is remembered, and an empty queue is kept, after a client was told."""
+"""How long the leader remembers that it sent a client a `LockTurn`. An empty queue is kept
+equally long."""
 CONTENDED_US: Final = 1_000_000
 """How long a client whose attempt has failed may need to join the queue."""
 REJOIN_US: Final = 300_000
-"""How long a new leader tells nobody, because the first client may still be searching for it."""
+"""How long a new leader waits before it offers a lock to any client. The client that was first
+in the queue may still be searching for the leader."""
 
 
 @dataclass(slots=True)
@@ -54,7 +56,8 @@ class _Turn:
     """A request that was answered with a `LockTurn`."""
 
     wait_ms: int
-    """The wait of the request. Each early repetition has a different one."""
+    """The `wait_ms` of the answered request. An early retransmission is recognised by its
+    different value."""
     told_us: int
 
 
@@ -65,9 +68,10 @@ class _Queue:
     waiting: dict[tuple[bytes, int], _Waiting] = field(default_factory=dict)
     """The requests that wait, by the client's process and the number of the request."""
     turns: OrderedDict[tuple[bytes, int], _Turn] = field(default_factory=OrderedDict)
-    """The requests that have recently had their turn, the oldest first."""
+    """The requests that were recently answered with a `LockTurn`, by client process and request
+    number, oldest first."""
     next_us: int = 0
-    """When the next client is told, if the lock is free then."""
+    """The time at which the lock is offered to the next client, if it is free then."""
 
 
 class LockQueues:
@@ -90,18 +94,21 @@ class LockQueues:
         self._count = 0
         """How many requests wait."""
         self._due: OrderedDict[bytes, bool] = OrderedDict()
-        """Keys of queues to look at, and whether the time of a client may be up."""
+        """The keys of the locks whose queues must be checked now. The value says whether a
+        request in the queue may have timed out."""
         self._searched = 0
-        """The log index up to which changes were compared with the keys."""
+        """The log index up to which the store's changes were checked for locks that have a
+        queue."""
         self._ticks: dict[int, dict[bytes, None]] = {}
         """The keys of the queues that must be looked at later, by the time at which they are due.
         """
         self._rejoined_us = 0
-        """When the clients of the previous leader have had their time to ask again."""
+        """The time before which this leader offers no lock, so that the clients of the previous
+        leader can rejoin the queues."""
         self._work = 0
         """The work that was done and that `answer` has not reported yet."""
         self.alarm: Final = Alarm(self._deadline_us)
-        """Says when `answer` must be called."""
+        """The alarm that says when `answer` must be called."""
 
     def _deadline_us(self) -> int:
         if self._due or (self.by_key and self._searched != self._state_machine.last_applied):
@@ -113,9 +120,8 @@ class LockQueues:
         self._rejoined_us = now_us + REJOIN_US
 
     def receive(self, origin: Origin, request: LockWait, now_us: int) -> None:
-        """Called when a client waits for its turn. It is told in this iteration if the lock is
-        free.
-        """
+        """Queue a client's request for a lock. If the lock is free, it can be offered in this
+        same iteration."""
         queue, place = self.by_key.get(request.key), (origin.process, request.request)
         turn = None if queue is None else queue.turns.get(place)
         if turn is not None and request.wait_ms not in (0, turn.wait_ms):
@@ -141,10 +147,9 @@ class LockQueues:
         self.alarm.set()
 
     def expect_releases(self, keys: Sequence[bytes], now_us: int) -> None:
-        """Called when these keys are about to be deleted. If one is a lock, tell the next client
-        already: its attempt comes after the release in the log. Without budget, it is told after
-        the release.
-        """
+        """Offer each lock among `keys` to its next client, because these keys are about to be
+        deleted. The client's attempt follows the release in the log. If the budget is used up,
+        the lock is offered only after the release."""
         for key in keys:
             queue = self.by_key.get(key)
             if queue is None:
@@ -163,14 +168,16 @@ class LockQueues:
             failed_us.popitem(last=False)
 
     def is_wanted(self, key: bytes, now_us: int) -> bool:
-        """Whether a client waits for this lock, has its turn, or is about to join the queue."""
+        """Whether a client waits for this lock, was just offered it, or is about to join the
+        queue."""
         queue = self.by_key.get(key)
         if queue is not None and (queue.waiting or now_us < queue.next_us):
             return True
         return key in self._failed_us and now_us < self._failed_us[key] + CONTENDED_US
 
     def is_reserved(self, key: bytes, now_us: int) -> bool:
-        """Whether clients wait for this lock, and this leader is too new to have told one."""
+        """Whether clients wait for this lock, and this newly elected leader has not offered it
+        to any of them yet."""
         if now_us >= self._rejoined_us + TICK_US or (queue := self.by_key.get(key)) is None:
             return False
         return bool(queue.waiting) and queue.next_us < self._rejoined_us
@@ -190,9 +197,9 @@ class LockQueues:
                 yield REFUSAL_WORK
 
     def answer(self, allowance: int, now_us: int) -> int:
-        """Tell clients whose turn it is, and those whose time is up. Returns the work, with that of
-        `expect_releases`. The search for changes may take twice the allowance.
-        """
+        """Offer free locks to their next clients, and answer the requests that have timed out.
+        Returns the units of work used, including those of `expect_releases`. The search for
+        changes may take twice the allowance."""
         if not self._state_machine.is_half_applied:
             self._visit_due(allowance, now_us)
         work, self._work = self._work, 0
@@ -228,18 +235,20 @@ class LockQueues:
         return [key for key in keys if key in self.by_key]
 
     def _look_at(self, key: bytes, when_us: int) -> None:
-        """Look at a queue at this time, or a moment later."""
+        """Schedule a check of this lock's queue for `when_us`, rounded up to a multiple of
+        `TICK_US`."""
         self._ticks.setdefault(-(-when_us // TICK_US) * TICK_US, {})[key] = None
 
     def _tell_next(self, key: bytes, now_us: int) -> None:
-        """If the lock is free, and nobody was told a moment ago, tell the next client."""
+        """Offer a lock to the next client, if it is free and was not just offered to another
+        client."""
         queue = self.by_key[key]
         is_free = self._state_machine.store.records.get(key) is None
         if queue.waiting and now_us >= queue.next_us and is_free:
             self._tell_first(key, queue, now_us)
 
     def _tell_first(self, key: bytes, queue: _Queue, now_us: int) -> None:
-        """Tell the client that has waited for longest."""
+        """Offer a lock to the client that has waited longest, by sending it a `LockTurn`."""
         if now_us < self._rejoined_us:
             self._look_at(key, self._rejoined_us)
             return
@@ -256,7 +265,8 @@ class LockQueues:
         self._look_at(key, queue.next_us)
 
     def _end_waiting(self, key: bytes, now_us: int) -> None:
-        """Answer the clients whose time is up, and tell another one if the lock is free."""
+        """Answer the requests for this lock that have timed out. If the lock is free, offer it
+        to the next client."""
         queue = self.by_key.get(key)
         if queue is None:
             return

@@ -32,7 +32,8 @@ def one_page(
     wanted: RangePages,
     release: HistoryRelease | None = None,
 ) -> Stepwise[RangePage]:
-    """Read one page of a range, in steps of which the first is an estimate (`WorkQueues`)."""
+    """Read one page of a range in steps. The first step yields only an estimate of the work, as
+    `WorkQueues` requires."""
     view = _view(origin, wanted)
     _, revision, offset = _numbers(state, wanted)
     yield estimate_page(state.store, wanted.fetch, Place(revision - offset), view)
@@ -96,7 +97,8 @@ def _view(origin: Origin, wanted: RangePages) -> View:
 
 
 def _numbers(state: ReplicatedState, wanted: RangePages) -> tuple[int, int, int]:
-    """The current revision, the wanted one, and by how much that is above its log index.
+    """Return the current revision, the revision to read at, and the offset to subtract from the
+    latter to get its log index.
 
     A list that another replica began below the serving level names a log index. It continues so
     until the next advance: after a recovery, its index may be that of a lost entry.

@@ -97,9 +97,9 @@ _BOUND_BYTES: Final = 256
 lower bound too, and it fits into one datagram.
 """
 GET_WORK: Final = 2
-"""The work to answer a read of one key, without its bytes."""
+"""The units of work to answer a read of one key, without its bytes."""
 SMALL_VALUE_BYTES: Final = 32 * KIB
-"""The size of the largest record that is read at once. A read of a larger one takes turns."""
+"""The size of the largest record that is read at once. The read of a larger one is queued."""
 _KINDS: Final[dict[type, str]] = {
     GetRequest: "read",
     RangePages: "list",
@@ -172,9 +172,9 @@ class Reads:
         self.durations = Durations()
         """The times from the arrival of a linearizable read to its answer."""
         self.round_alarm: Final = Alarm(self._round_deadline_us)
-        """Says when `start_round` must be called. This alarm is never early."""
+        """The alarm that says when `start_round` must be called. This alarm is never early."""
         self.alarm: Final = Alarm(self._deadline_us)
-        """Says when `answer_due` must be called."""
+        """The alarm that says when `answer_due` must be called."""
 
     def __len__(self) -> int:
         return self._pending + len(self._due)
@@ -217,8 +217,7 @@ class Reads:
 
     def receive_backup(self, origin: Origin, request: Backup | MemberBackup, now_us: int) -> int:
         """Called when a client asks for a block of the current backup, or for a new one. Returns
-        the work.
-        """
+        the units of work used."""
         if not self._backups.is_known(request):
             if request.token == self._backups.failed_token:
                 self._refuse(origin, request, RefusalReason.NOT_ENCODED, 0)
@@ -285,7 +284,8 @@ class Reads:
         return NEVER if self._gathering is None else self._next_round_us
 
     def start_round(self, now_us: int) -> ReadRequested:
-        """The input for the core: a read index for the reads that have arrived."""
+        """Close the batch of reads that have arrived. Returns the input that asks the core for
+        their read index."""
         assert self._gathering is not None
         self._next_round_us = now_us + ROUND_WAIT_US
         self._next_token += 1
@@ -356,9 +356,9 @@ class Reads:
         return NOW if self._due or self._with_urgent else NEVER
 
     def answer_due(self, allowance: int, now_us: int) -> int:
-        """Answer reads, or let them take turns. Returns the work. Urgent reads and the others each
-        get `allowance`. In the middle of a command, only urgent reads are answered.
-        """
+        """Answer reads, or let them take turns. Returns the units of work used. Urgent reads and
+        the others each get `allowance`. In the middle of a command, only urgent reads are
+        answered."""
         due, records, work = self._due, self._state_machine.store.records, 0
         revision = self._state_machine.revision
         is_restoring = self._state_machine.restore is not None
@@ -378,7 +378,7 @@ class Reads:
         return work
 
     def answer_in_switch(self, lookahead: SwitchLookahead, allowance: int, now_us: int) -> int:
-        """Answer the reads that gateways make for a renewal. Returns the work."""
+        """Answer the reads that gateways make for a renewal. Returns the units of work used."""
         work = 1 + len(self.batches) // PASSED_PER_KEY
         for batch in self.batches.values():
             if batch.read_index is None or batch.read_index > lookahead.index:
@@ -396,7 +396,8 @@ class Reads:
     def _answer_early(
         self, lookahead: SwitchLookahead, origin: Origin, one: ReadItem, now_us: int
     ) -> int | None:
-        """Answer a read during a switch. Returns the work, or None if the read must wait."""
+        """Answer a read during a switch. Returns the units of work used, or None if the read
+        must wait."""
         machine, copies = self._state_machine, lookahead.copies
         if refuses_read(machine, one):
             return None
@@ -426,7 +427,7 @@ class Reads:
         return is_refused
 
     def _take_urgent(self, allowance: int, now_us: int) -> int:
-        """Handle the next urgent read, or search the log for it. Returns the work."""
+        """Handle the next urgent read, or search the log for it. Returns the units of work used."""
         batch = self._with_urgent[0]
         assert batch.read_index is not None
         is_early = batch.read_index > self._state_machine.last_applied
@@ -450,9 +451,8 @@ class Reads:
     def _answer_urgent(
         self, origin: Origin, one: ReadItem, is_early: bool, now_us: int
     ) -> int | None:
-        """Answer an urgent read. Returns the work, or None if it must wait like an ordinary read.
-        `is_early`: its read index is not applied yet.
-        """
+        """Answer an urgent read. Returns the units of work used, or None if it must wait like an
+        ordinary read. `is_early`: its read index is not applied yet."""
         machine, keyspace, unapplied = self._state_machine, self._keyspace, self._unapplied
         if is_early and machine.level < SERVING_LEVEL:
             self._responses.add_refused(origin, RefusalReason.NOT_READY, one.request)
@@ -494,7 +494,8 @@ class Reads:
         return CHECK_WORK + encoding_work(answer)
 
     def _answer_get(self, origin: Origin, request: int, record: bytes | None, revision: int) -> int:
-        """Answer the read of one key. `revision` is the current one. Returns the work."""
+        """Answer the read of one key. `revision` is the current one. Returns the units of work
+        used."""
         self.served += 1
         if record is None:
             self._responses.add_value(origin, revision, GetResult(request, value=None, revision=0))
@@ -510,7 +511,8 @@ class Reads:
         return GET_WORK + len(record) // BYTES_PER_KEY
 
     def _begin(self, origin: Origin, one: ReadItem, now_us: int) -> int:
-        """Answer a read that is always short, or give it a turn. Returns the work."""
+        """Start a read that is due: answer it at once if it is always short, and otherwise
+        schedule its steps. Returns the units of work used."""
         assert not isinstance(one, GetRequest | Renewal)
         if isinstance(one, Backup):
             self._begin_backup(origin, one, now_us)
@@ -529,7 +531,7 @@ class Reads:
         return COMMAND_WORK
 
     def _tell_lifetime(self, origin: Origin, one: LifetimeRequest, now_us: int) -> int:
-        """Answer how long a key lives, and return the work."""
+        """Answer how long a key lives, and return the units of work used."""
         self.served += 1
         if (left_us := self._ttl_expiry.left_us(one.key, now_us)) is not None:
             ttl = self._state_machine.ttls.get(one.key)
@@ -544,8 +546,10 @@ class Reads:
         return COMMAND_WORK + FIND_WORK
 
     def _add_turn(self, origin: Origin, one: ReadItem, steps: Stepwise[int], now_us: int) -> int:
-        """Give a read a turn. A repeated read joins its earlier copy. That one has had a read index
-        too.
+        """Queue the steps of a read in `WorkQueues`, or refuse the read if there is no room.
+        Returns the units of work used.
+
+        A retransmitted read shares the job of its earlier copy, which has had a read index too.
         """
         size = work_of(1, len(one[-1])) if isinstance(one, TxnRequest | Ask) else 1
         caller = (origin.process, type(one))

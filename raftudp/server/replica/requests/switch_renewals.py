@@ -33,12 +33,12 @@ class SwitchRenewals:
         self._reads = reads
         self._writes = writes
         self.followed: Index = 0
-        """The index of the last entry that was looked at in advance. 0 once it is applied."""
+        """The index of the last entry that `SwitchLookahead` has processed ahead of the store.
+        It is reset to 0 once the store has applied that entry."""
 
     def advance(self, committed: Index, allowance: int, now_us: int, *, leads: bool) -> int:
         """Follow the log. Call this after commands were applied, while a restore is pending or
-        `followed` is set. Returns the work.
-        """
+        `followed` is set. Returns the units of work used."""
         machine, lookahead = self._state_machine, self._unapplied.lookahead
         if machine.last_applied >= self.followed:
             self.followed, self._writes.early_results = 0, {}

@@ -32,7 +32,8 @@ class Search(NamedTuple):
 
     intervals: tuple[Interval, ...]
     place: Place
-    """The place after which changes are wanted, with a log index instead of a revision."""
+    """The position in the history after which changes are wanted, with a log index instead of a
+    revision."""
     with_previous: bool
     form: type[ChangesAnswer]
     revisions: Revisions
@@ -53,7 +54,8 @@ class WatchResult(NamedTuple):
 
 
 def index_after(request: Watch, revisions: Revisions) -> int:
-    """The log index of the request's place. If this replica is behind, it may still change."""
+    """Convert the revision after which a watch wants changes to a log index. If this replica is
+    behind, a later call may give another result."""
     after = request.place.after
     if request.for_etcd:
         return revisions.continued(after) - revisions.offset
@@ -61,7 +63,8 @@ def index_after(request: Watch, revisions: Revisions) -> int:
 
 
 def search_of(request: Watch, origin: Origin, revisions: Revisions, searched: int) -> Search:
-    """The search for a request that has no changes up to the log index `searched`."""
+    """Build the history search for a watch. The search skips the log up to index `searched`,
+    where the watch is known to have no changes."""
     after, (_, entries, key) = index_after(request, revisions), request.place
     place = Place(searched) if searched > after else Place(after, entries, key)
     if request.for_etcd:
@@ -77,9 +80,8 @@ def search_of(request: Watch, origin: Origin, revisions: Revisions, searched: in
 def search_before_switch(
     machine: ReplicatedState, request: Watch, origin: Origin, searched: int
 ) -> Search | None:
-    """The search that leads a watch across the latest restore. None if the watch is past it, or
-    can't continue.
-    """
+    """Build a search in the changes that were kept from before the latest restore. Returns None
+    if the watch is already past the restore, or can't continue across it."""
     kept, now, after = machine.kept_changes, machine.store.revisions, request.place.after
     if kept is None or now.continued(after) > now.before_advance:
         return None
@@ -95,7 +97,8 @@ def search_before_switch(
 
 
 def failure_of(machine: ReplicatedState, request: Watch, search: Search) -> WatchResult | None:
-    """The answer to a watch of etcd's API that can't start at its place."""
+    """Return the failure for a watch of etcd's API that can't start at the requested revision,
+    or None if there is no failure."""
     if not request.for_etcd or search.kept:
         return None
     place, revisions = request.place, machine.store.revisions
@@ -169,7 +172,8 @@ def _loss_of(machine: ReplicatedState, place: Place, missing: ChangesMissing) ->
 
 
 def _lacking(form: type[ChangesAnswer], loss: Loss, begins_after: int) -> ChangesAnswer:
-    """The answer of a replica that has only the changes after a revision."""
+    """Build the answer that tells a watch that the history has only the changes after revision
+    `begins_after`."""
     if form is EventsAnswer:
         return EventsAnswer(0, Failure.FORGOTTEN, begins_after + 1, Place(0), ())
     return WatchPage(0, loss, begins_after, Place(0), b"")

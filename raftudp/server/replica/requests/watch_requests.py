@@ -55,7 +55,7 @@ class _Watch:
     prefix: bytes
     """A prefix that all keys in the watched range share."""
     after: int = 0
-    """The client lacks no changes up to this log index, as far as was searched."""
+    """The log index up to which the history is known to have no new changes for this watch."""
     until_us: int = 0
     is_answered: bool = False
 
@@ -104,7 +104,7 @@ class Watches:
         """The latest results with changes. They are dropped when the store changes."""
         self._refusal = refusal
         self.alarm: Final = Alarm(self._deadline_us)
-        """Says when `find_due` must be called."""
+        """The alarm that says when `find_due` must be called."""
 
     def __len__(self) -> int:
         return len(self.pending)
@@ -115,7 +115,7 @@ class Watches:
         return min(self._ends, default=NEVER)
 
     def receive(self, origin: Origin, request: Watch, now_us: int) -> None:
-        """Handle a request. If there are changes, it is answered when it has its turn."""
+        """Register a watch request. If its keys have changed, a job in `WorkQueues` answers it."""
         if not self.early.admit(origin, request, now_us):
             return
         watch = self.pending.get((origin.process, request.request))
@@ -144,7 +144,8 @@ class Watches:
             self.alarm.set()
 
     def refuse_all(self, reason: RefusalReason) -> int:
-        """Refuse all watches, because their changes will not come here. Returns the work."""
+        """Refuse all watches, because their changes will not come here. Returns the units of
+        work used."""
         watches = list(self.pending.values())
         for watch in watches:
             self._refuse(watch, reason)
@@ -158,9 +159,10 @@ class Watches:
         return [watch.origin for watch in watches]
 
     def find_due(self, allowance: int, now_us: int) -> int:
-        """Give a turn to watches that may have changes, or whose time is up. Returns the work.
+        """Queue a job for each watch that may have changes or has timed out. Returns the units of
+        work used.
 
-        `allowance` is for the turns. The search for changes may take twice as much.
+        `allowance` limits the work of queuing. The search for changes may take twice as much.
         """
         if self._state_machine.is_half_applied:
             return 0
@@ -186,7 +188,8 @@ class Watches:
     # ---- waiting
 
     def _find_changed(self, allowance: int) -> int:
-        """Find the watches whose prefixes have changed since the last call. Returns the work."""
+        """Find the watches whose prefixes have changed since the last call. Returns the units of
+        work used."""
         since, self._searched = self._searched, self._state_machine.last_applied
         if since == self._searched:
             return 0
@@ -208,9 +211,8 @@ class Watches:
         return work + len(woken) // 2
 
     def _end_waiting(self, tick_us: int, now_us: int) -> int:
-        """Give a turn to the watches whose wait ends at `tick_us`, like those with changes. Returns
-        the work.
-        """
+        """Give a turn to the watches whose wait ends at `tick_us`, like those with changes.
+        Returns the units of work used."""
         watches = self._ends.pop(tick_us)
         ended: dict[bytes, dict[_Watch, None]] = {}
         for watch in watches:
@@ -253,7 +255,9 @@ class Watches:
             self._refuse(watch, RefusalReason.OVERLOADED)
 
     def _settle(self, watch: _Watch) -> Stepwise[int]:
-        """Answer a watch, or let it wait."""
+        """Search the history for a watch, in steps. Answer or refuse the watch if it has changes
+        or has timed out, and otherwise let it wait. Returns the units of work to encode the
+        answer."""
         machine, request = self._state_machine, watch.request
         after = max(watch.after, index_after(request, machine.store.revisions))
         yield min(machine.store.changed_at - after, LIST_ITEMS_MAXIMUM)
@@ -297,7 +301,8 @@ class Watches:
         return found
 
     def _refusal_of_quiet(self, request: Watch) -> RefusalReason | None:
-        """Why this replica must not say that there are no changes."""
+        """Return the reason to refuse a watch instead of reporting that nothing has changed.
+        Returns None if this replica may report that."""
         machine = self._state_machine
         if (refusal := self._refusal()) is not None:
             return refusal

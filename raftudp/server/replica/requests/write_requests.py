@@ -212,9 +212,8 @@ class WriteRequests:
     def accept_small_writes(
         self, requests: Sequence[ReceivedRequest], cluster: Cluster, allowance: int, now_us: int
     ) -> tuple[Sequence[ReceivedRequest], int]:
-        """Accept the Writes that have only new small writes, while no limit is near. These need no
-        decision for each command. Returns all other requests, and the work.
-        """
+        """Accept the Writes that have only new small writes, while no limit is near. These need
+        no decision for each command. Returns all other requests, and the units of work used."""
         is_restoring = self._state_machine.restore is not None
         if is_restoring or self.data_limit.is_near or self._keyspace.refusal_of_all():
             return requests, 0
@@ -238,7 +237,8 @@ class WriteRequests:
         return others, work
 
     def _accept_if_small(self, origin: Origin, write: Write, allowance: int, now_us: int) -> int:
-        """Add all commands to the proposal and return the work, or add none and return 0."""
+        """Add all commands to the proposal and return the units of work used, or add none and
+        return 0."""
         commands, pending = write.commands, self.pending
         work = CHANGE_WORK * (1 + len(commands)) + sum(map(len, commands)) // _BYTES_PER_WORK
         if work > allowance or not (small := self._state_machine.new_small_writes(commands)):
@@ -273,7 +273,7 @@ class WriteRequests:
         may_be_long: bool = True,
     ) -> tuple[list[Postponed], int]:
         """Handle a Write: answer commands whose result is known, and collect the others for a
-        proposal. With `refusal`, refuse all. Returns what must wait, and the work.
+        proposal. With `refusal`, refuse all. Returns what must wait, and the units of work used.
 
         The commands beyond one step of work must wait. So must long ones, if the log has no room or
         not `may_be_long`.
@@ -343,7 +343,7 @@ class WriteRequests:
                 return True
 
     def _read_commands(self, write: Write) -> tuple[list[tuple[CommandKey, Operation | None]], int]:
-        """The first commands of a Write, and the work to take them in."""
+        """The first commands of a Write, and the units of work used to take them in."""
         read_command, commands, work = self._state_machine.read_command, [], 0
         for data in write.commands:
             if work >= STEP_WORK:
@@ -385,7 +385,7 @@ class WriteRequests:
     def _refusal_of(
         self, key: CommandKey, operation: Operation | None, data: bytes
     ) -> RefusalReason | None:
-        """Why a new command is refused."""
+        """Return the reason to refuse a new command, or None if it may be proposed."""
         reserve = RENEWALS_RESERVE if type(operation) in _RENEWALS else 0
         if len(self.pending) >= PENDING_WRITES_MAXIMUM + reserve:
             self._budget.dropped += 1
@@ -406,7 +406,12 @@ class WriteRequests:
         return None
 
     def _prepare(self, data: bytes, operation: Operation, now_us: int) -> bytes:
-        """The command as it is proposed."""
+        """Return the encoded command to propose, with the leader's adjustments.
+
+        Fencing tokens and revision advances get a minimum from the time of day. An attempt to take
+        a lock that is reserved for queued clients is changed so that it fails. The lock queues
+        learn which keys a transaction deletes.
+        """
         if type(operation) is Transaction:
             self._lock_queues.expect_releases(operation.deletes, now_us)
         elif type(operation) is PutWithTtl:
@@ -472,7 +477,8 @@ class WriteRequests:
                 self._refuse(write.origin, key, write.attempt, RefusalReason(refusal), 0)
 
     def applied(self, command: Command, result: Result, now_us: int) -> int:
-        """A command was applied: answer it if this process has its request. Returns the work."""
+        """A command was applied: answer it if this process has its request. Returns the units of
+        work used."""
         key = command[:3]
         pending = self.pending.pop(key, None)
         if pending is None:
@@ -569,7 +575,7 @@ class WriteRequests:
         now_us: int,
         operation: Operation | None = None,
     ) -> int:
-        """Answer a command. Returns the work for the bytes of the answer."""
+        """Answer a command. Returns the units of work used for the bytes of the answer."""
         self.served += 1
         client_id, _, sequence = key
         outcome, index = result
@@ -611,8 +617,10 @@ class WriteRequests:
         return 0
 
     def _lock_receipt(self, done: Operation | None, revision: int, now_us: int) -> bytes | None:
-        """The value of a lock that was taken, or b"" for the release of one that nobody wants. Each
-        saves the client a request. None for any other write.
+        """Return the extra data for the answer to a lock's write, which saves the client a request.
+
+        The data is the lock's value if the write took the lock and still holds it, and b"" if the
+        write released a lock that no client wants. In all other cases the result is None.
         """
         match done:
             case PutWithTtl(key, expected=0, token_minimum=int()):
@@ -637,7 +645,7 @@ class WriteRequests:
         return encoding_work(called)
 
     def _answer_call(self, origin: Origin, key: CommandKey, revision: int) -> int:
-        """Send what a user's own state machine answered. Returns the work."""
+        """Send what a user's own state machine answered. Returns the units of work used."""
         client_id, _, sequence = key
         answer = self._state_machine.call_answer(revision)
         assert answer is not None, "it is kept as long as the result"
@@ -660,8 +668,11 @@ class WriteRequests:
         operation: Operation | None,
         data: bytes,
     ) -> None:
-        """Ask for another copy of a missing command, unless it would fail. The first copy or its
-        refusal may only be late, and with two copies a failure leaves the outcome unknown.
+        """Answer a client that asks about a command which this replica does not have.
+
+        The refusal PENDING_LOST makes the client send the command again. No answer is sent if that
+        copy would fail: the first copy or its refusal may only be delayed, and with two copies a
+        failure leaves the outcome unknown.
         """
         client_id, opened_at, sequence = key
         if sequence and (

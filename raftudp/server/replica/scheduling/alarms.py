@@ -23,7 +23,7 @@ class Alarm:
 
     def __init__(self, deadline_us: Callable[[], int]) -> None:
         self.deadline_us: Final = deadline_us
-        """Computes the exact time from the state of the component."""
+        """A function that computes from the component's state when it must next be called."""
         self.due_us = NEVER
         self.armed: set[Alarm] = set()
         """The alarms of the same schedule that are set. Usually there are few."""
@@ -60,7 +60,7 @@ class WorkStage:
         return any(now_us >= alarm.due_us for alarm, _ in self.tasks)
 
     def run(self, allowance: int, now_us: int) -> int:
-        """Call each component that is due with this allowance. Returns their work."""
+        """Call each component that is due with this allowance. Returns the units of work used."""
         done = 0
         for alarm, work in self.tasks:
             if now_us >= alarm.due_us:

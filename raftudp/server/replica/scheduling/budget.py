@@ -21,13 +21,13 @@ class Load(NamedTuple):
     """How busy a replica is. Maxima are those of the last 10 to 20 seconds."""
 
     waiting: int
-    """The number of requests that wait for their turn."""
+    """The number of requests in the work queues."""
     wait_us: int
-    """The longest time that a request has waited for its turn."""
+    """The longest time that a request has waited in a work queue."""
     dropped: int
     """The number of requests dropped or refused because of overload, since the start."""
     work: int
-    """The most work of one iteration, in keys."""
+    """The most units of work that one iteration has used."""
 
 
 class WorkBudget:
@@ -54,23 +54,25 @@ class WorkBudget:
     def __init__(self, now_us: int, share: int = ITERATION_SHARE_WORK) -> None:
         self.share = share
         self.requests = share
-        """The work that is left to take requests in, and to propose their commands."""
+        """The units of work that this iteration has left to take requests in, and to propose
+        their commands."""
         self.expiry = 0
-        """The work of expiry in this iteration. The next one has that much less for requests, so
-        that the log does not grow faster than it is applied.
-        """
+        """The units of work that expiry has used in this iteration. They are subtracted from the
+        next iteration's share for requests, up to half of it, so that the log does not grow
+        faster than it is applied."""
         self.commands = share
-        """The work that is left to apply committed commands, or to load a snapshot."""
+        """The units of work that this iteration has left to apply committed commands, or to load
+        a snapshot."""
         self.loading = 0
         """The work that a snapshot has taken from `commands` in this iteration."""
         self.answers = share
-        """The work that is left to answer reads of single keys, and to send large answers."""
+        """The units of work that this iteration has left to answer reads of single keys, and to
+        send large answers."""
         self.reads = 0
-        """The work that is left for watches, and for reads that `answers` does not cover. See
-        `grant_background`.
-        """
+        """The units of work that this iteration has left for watches, and for reads that
+        `answers` does not cover. See `grant_background`."""
         self.housekeeping = 0
-        """The work that is left for snapshots, and for freeing memory."""
+        """The units of work that this iteration has left for snapshots, and for freeing memory."""
         self._granted = 3 * share
         self.dropped = 0
         self.longest_wait = RecentMaximum(now_us)
@@ -79,7 +81,8 @@ class WorkBudget:
         """The most work of an iteration since the latest call of `load`."""
 
     def begin_iteration(self) -> None:
-        """Refill `requests`, `commands` and `answers`. The other shares keep only their debts."""
+        """Refill `requests`, `commands` and `answers`. `reads` and `housekeeping` lose what they
+        did not use, but keep a negative balance of up to one share."""
         share, self._peak = self.share, max(self._peak, self.work)
         self.requests = self.commands = self.answers = share
         if self.expiry:

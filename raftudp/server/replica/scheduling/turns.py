@@ -69,13 +69,13 @@ class WorkQueues:
         self._order: list[tuple[int, int, tuple[Hashable, bool]]] = []
         """A heap of the queues, by the work that was done for them."""
         self._done = 0
-        """The work count in `_order` of the queue that had the latest turn. New queues begin there.
-        """
+        """The virtual time of fair queuing: the work count in `_order` of the queue that ran
+        last. The counts of new queues are based on it."""
         self._numbers = count()
         self.now_us = 0
         """The time of the current step."""
         self.alarm: Final = Alarm(self._deadline_us)
-        """Says when `run` must be called."""
+        """The alarm that says when `run` must be called."""
 
     def _deadline_us(self) -> int:
         return NOW if self.jobs else NEVER
@@ -102,7 +102,8 @@ class WorkQueues:
     ) -> bool:
         """Add a job, unless there is one with this name. Returns False if there is no room.
 
-        No caller can take all room, and half as much again is kept for those who have no job yet.
+        Each caller may use only a fraction of `size_maximum`. A caller without a job is admitted
+        until the total size is 1.5 times `size_maximum`.
         """
         if self.repeat(name, now_us):
             return True
@@ -124,7 +125,7 @@ class WorkQueues:
         return True
 
     def run(self, allowance: int, now_us: int) -> int:
-        """Do steps until their work reaches `allowance`. Returns the work."""
+        """Do steps until their work reaches `allowance`. Returns the units of work used."""
         done, order, self.now_us = 0, self._order, now_us
         while order and done < allowance:
             self._done, _, key = heappop(order)
@@ -153,7 +154,7 @@ class WorkQueues:
     def _take_turn(
         self, key: tuple[Hashable, bool], queue: _Queue, allowance: int, now_us: int
     ) -> int:
-        """Continue the first job of a queue. Returns the work."""
+        """Continue the first job of a queue. Returns the units of work used."""
         job, work = queue.jobs[0], 0
         if now_us - job.asked_us > REPEATED_WITHIN_US:
             self._budget.dropped += 1

@@ -158,7 +158,7 @@ class Backups:
             self._source = backup_source(self._state_machine, head)
 
     def produce(self) -> int:
-        """Produce the next bytes. Returns the work."""
+        """Produce the next bytes. Returns the units of work used."""
         data, work = self._read()
         self._rest += data
         self._size_bytes += len(data)

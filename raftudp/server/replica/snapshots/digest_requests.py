@@ -55,7 +55,9 @@ class Digests:
         """
 
     def answer(self, request: DigestRequest, now_us: int) -> DigestAnswer:
-        """The digest, or whether the client can wait for it."""
+        """Answer a request for the digest at a log index, and schedule its computation if
+        possible. The answer has the digest if it is ready, and otherwise says whether it will be
+        computed."""
         index, applied = request.index, self._state_machine.last_applied
         digest = self._digests.get(index)
         # Once the next command has begun, the store is never at `applied` again.
@@ -88,7 +90,7 @@ class Digests:
         self._find_next()
 
     def compute(self) -> int:
-        """Read the next slice. Returns the work."""
+        """Read the next slice. Returns the units of work used."""
         assert self._current is not None
         index, frozen, content = self._current
         taken = frozen.read()

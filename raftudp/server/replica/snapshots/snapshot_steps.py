@@ -60,9 +60,10 @@ class SnapshotSource:
         self.is_read = False
         """Whether all bytes were read."""
         self.work = 0
-        """The work of the latest `read`."""
+        """The units of work that the latest call of `read` used."""
         self.content: Slice | None = None
-        """The slice of the latest `read`, if its bytes have nothing else."""
+        """The slice of the store that the latest `read` encoded. None if that call also returned
+        other bytes, such as the snapshot's head."""
         self._frozen: FrozenState = state_machine.freeze(only_data=only_data)
         self._encoder = SnapshotEncoder()
         self._begun = False
@@ -113,13 +114,14 @@ class OutgoingSnapshots:
         self._source: SnapshotSource | None = None
         """The reader of the frozen store. None without a snapshot, and when everything is read."""
         self._blocks: list[bytes | Slice] = []
-        """The bytes of each `produce`, or their slice."""
+        """The snapshot so far, with one item for each call of `produce`. An item is encoded
+        bytes or, during a restore, a slice of the store that is encoded again when it is sent."""
         self._encoded: dict[int, bytes] = {}
         """The bytes of the slices that were sent last, by their position in `_blocks`."""
         self._offsets = [0]
         """Where each block begins in the snapshot, and where the last one ends."""
         self.work = 0
-        """The work of the latest `produce`."""
+        """The units of work that the latest call of `produce` used."""
 
     @property
     def index(self) -> Index | None:
@@ -144,9 +146,8 @@ class OutgoingSnapshots:
         self._source = SnapshotSource(self._state_machine, head)
 
     def produce(self) -> SnapshotProduced | None:
-        """Produce more bytes, if some are missing. Returns how many there are; None if there is no
-        snapshot.
-        """
+        """Encode the next part of the snapshot, unless it is complete. Returns the progress
+        report for the core, or None if there is no snapshot."""
         source, self.work = self._source, 1
         if source is None:
             return None if self._head is None else self._produced()
@@ -164,7 +165,8 @@ class OutgoingSnapshots:
         return self._produced()
 
     def fill(self, wanted: PieceToSend) -> Any:
-        """Returns the piece or the run with its data. None if its snapshot was released."""
+        """Return the message for the wanted snapshot pieces, with their bytes filled in. Returns
+        None if that snapshot was released or has no such bytes."""
         begin = wanted.message.number * wanted.piece_bytes
         end = min(begin + wanted.pieces * wanted.piece_bytes, self.size_bytes)
         if wanted.source != self._snapshot or begin >= end:
@@ -227,12 +229,15 @@ class _Transfer:
         self._decoder = SnapshotDecoder()
         self._kept = Ranges()
         self._waiting: dict[int, tuple[int, memoryview]] = {}
-        """Runs that are not loaded yet, by their first number: the end, and the remaining bytes."""
+        """The runs of consecutive pieces that are not loaded yet, by the number of their first
+        piece. Each value has the number after the last piece, and the bytes that remain to be
+        loaded."""
         self._waiting_bytes = 0
         self._next = 0
-        """The first number of the next run to load. All pieces before it are loaded."""
+        """The number of the first piece of the next run to load. All pieces before it are
+        loaded."""
         self.work = 0
-        """The work of the latest `load`."""
+        """The units of work that the latest call of `load` used."""
 
     @property
     def arrived(self) -> SnapshotHead | None:
@@ -346,7 +351,8 @@ class IncomingSnapshots:
         return bool(self._retired)
 
     def is_overtaken(self, last_applied: Index) -> bool:
-        """Whether a snapshot is held that has nothing after this index."""
+        """Whether the incoming snapshot is obsolete, because it ends at or before
+        `last_applied`."""
         return self._transfer is not None and self._transfer.index <= last_applied
 
     @property
@@ -382,9 +388,8 @@ class IncomingSnapshots:
         return None
 
     def load(self, allowance: int) -> tuple[list[Input], int]:
-        """Load pieces that wait. After a gap was closed, there may be megabytes. Returns what the
-        core must know, and the work.
-        """
+        """Load pieces that wait. After a gap was closed, there may be megabytes. Returns what
+        the core must know, and the units of work used."""
         transfer = self._transfer
         if transfer is None or not transfer.has_work:
             return [], 0
@@ -397,7 +402,7 @@ class IncomingSnapshots:
         return [SnapshotArrived(transfer.leader, transfer.snapshot, head)], transfer.work
 
     def free_some(self) -> int:
-        """Free a part of a state machine that is no longer used. Returns the work."""
+        """Free a part of a state machine that is no longer used. Returns the units of work used."""
         work = self._retired[-1].free_some()
         if not work:
             self._retired.pop()

@@ -74,7 +74,8 @@ class SnapshotWork:
         self._compaction = compaction
         self._files = files
         self._restore = state_machine.restore
-        """The restore whose blocks a snapshot may have."""
+        """The restore that was pending at the latest check, if any. When it ends, this replica's
+        own snapshots are dropped, because they may keep its data in memory."""
         self._source: SnapshotSource | None = None
         """The snapshot that is being saved."""
         self._stream: SnapshotStream | None = None
@@ -90,9 +91,9 @@ class SnapshotWork:
         self.is_transferring = False
         """Whether a snapshot is being sent or received."""
         self.alarm: Final = Alarm(self._deadline_us)
-        """Says when `step` must be called."""
+        """The alarm that says when `step` must be called."""
         self.load_alarm: Final = Alarm(lambda: NOW if self._incoming.has_work else NEVER)
-        """Says when `load` must be called."""
+        """The alarm that says when `load` must be called."""
 
     def _wake(self) -> None:
         self.alarm.set()
@@ -121,7 +122,7 @@ class SnapshotWork:
         ]
 
     def step(self, now_us: int) -> int:
-        """Produce or free a part of a snapshot. Returns the work."""
+        """Produce or free a part of a snapshot. Returns the units of work used."""
         if self.backups.with_log and self.backups.is_wanted:
             self._back_up(now_us)  # without a quorum, the core may take no step for long
         if self._may_save:
@@ -142,7 +143,8 @@ class SnapshotWork:
         return self._outgoing.work
 
     def _encode(self, produce: Callable[[], int], now_us: int) -> int:
-        """Produce a part of a snapshot, or drop one that can't be encoded. Returns the work.
+        """Produce a part of a snapshot, or drop one that can't be encoded. Returns the units of
+        work used.
 
         All replicas have the same state. So an exception would end them all, after each restart.
         """
@@ -159,7 +161,7 @@ class SnapshotWork:
         return STEP_WORK
 
     def load(self, allowance: int) -> int:
-        """Load pieces of a leader's snapshot. Returns the work."""
+        """Load pieces of a leader's snapshot. Returns the units of work used."""
         news, work = self._incoming.load(allowance)
         self._core_inputs += news
         self._announce()
@@ -167,8 +169,7 @@ class SnapshotWork:
 
     def handle_outputs(self, outputs: Outputs, allowance: int, now_us: int) -> int:
         """Process the snapshot outputs of a step, before its commands are applied. Returns the
-        work. While `is_transferring`, call it after each step.
-        """
+        units of work used. While `is_transferring`, call it after each step."""
         if outputs.installed is not None:
             self._install(outputs.installed)
         self._core_inputs += filter(None, map(self._incoming.receive, outputs.pieces_received))
@@ -202,7 +203,8 @@ class SnapshotWork:
         ]
 
     def note_work(self, work: int) -> None:
-        """Called for steps of a command that runs in Python. They make a snapshot due sooner."""
+        """Count the work of a command that runs in Python towards the next snapshot on disk,
+        because a restart would repeat that work. Nothing is counted during a restore."""
         # The blocks of a restore count by their size. More snapshots would only slow it down.
         if self._files is not None and self._state_machine.restore is None:
             self._files.note_work(work)
@@ -247,7 +249,7 @@ class SnapshotWork:
         self._announce()
 
     def compact(self, allowance: int, now_us: int) -> int:
-        """Tell the core which part of a long log to drop. Returns the work."""
+        """Tell the core which part of a long log to drop. Returns the units of work used."""
         server = self._server
         entries, size_bytes = server.log_entries, server.log_bytes
         self.is_log_long = self._compaction.is_due(entries, size_bytes)

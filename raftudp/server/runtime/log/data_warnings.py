@@ -11,7 +11,8 @@ NO_LONGER_PERCENT: Final = 75
 `NEARLY_FULL_PERCENT`, so that the state does not change with every write.
 """
 ROOM_AGAIN_PERCENT: Final = 95
-"""The percentage of its size when full to which the data must shrink to count as full no more."""
+"""A full store counts as having room again when its data has shrunk to this percentage of the
+size that it had when full."""
 
 
 class Fullness(IntEnum):

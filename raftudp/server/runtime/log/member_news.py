@@ -38,7 +38,8 @@ class MemberNews:
         self._silent: set[ServerId] = set()
         """The members that were reported as silent."""
         self._planned: dict[ServerId, int] = {}
-        """The members that have announced a stop and are not back, with their latest silence."""
+        """The members that have announced a stop and are not back, each with the microseconds
+        since its last answer, as of the latest update."""
         self._membership = NO_MEMBERSHIP
         self._commit_index = 0
         self._whole_updates = 0

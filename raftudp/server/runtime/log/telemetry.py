@@ -301,7 +301,7 @@ class Telemetry:
         self.lossy_paths = LossyPaths(silent_us)
         self._data_warnings = DataWarnings()
         self._logged_commit = (0, 0)
-        """The commit index that was logged last, and when."""
+        """The commit index that was logged last, and the time of that line in microseconds."""
         self._latest_action: Action | None = None
         self._followed = (0, "")
         """The term and the name of the leader that this instance followed last."""

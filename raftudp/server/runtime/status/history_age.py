@@ -6,7 +6,8 @@ from collections import deque
 from typing import Final
 
 SAMPLES: Final = 100
-"""The history's age divided by this number is the time between two samples, so they stay few."""
+"""The divisor that spaces the samples: a new one is taken after the age of the oldest sample
+divided by this number. So the samples stay few."""
 
 
 class HistoryAge:

@@ -25,7 +25,8 @@ class LeaderWaits:
         self._lags: dict[str, Lag] = {}
 
     def update(self, status: ServerStatus, now_us: int) -> dict[str, int]:
-        """Record the status, and return the figures of the long waits."""
+        """Record the status. Returns the diagnosis figures, by name, for a long wait for a
+        commit or for a lagging follower."""
         return self._commit_figure(status, now_us) | self._lag_figure(status, now_us)
 
     def _commit_figure(self, status: ServerStatus, now_us: int) -> dict[str, int]:

@@ -106,7 +106,8 @@ class StatusPublisher:
         self.delay_us = 0
         """The longest delay with which the loop woke up, since the last `publish`."""
         self.iteration_us = self.cpu_us = 0
-        """The longest iteration since the last `publish`, and the most CPU time of one."""
+        """The longest duration (`iteration_us`) and the most CPU time (`cpu_us`) of one
+        iteration since the last `publish`."""
         self.state = ""
         """The replica's state at the latest check."""
         self._leader_lost_us = now_us

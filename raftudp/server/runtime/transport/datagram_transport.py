@@ -67,8 +67,8 @@ from raftudp.system.network.udp import Datagram, Datagrams, SocketAddress, UdpSo
 HEARD_WITHIN_US: Final = 5_000_000
 """A diagnosis tells the size of datagrams only for peers that were heard within this time."""
 NOTE_INTERVAL_US: Final = 10_000
-"""The interval in which a peer is noted as heard only once, unless its process or address changes.
-"""
+"""The length of the periods in which only the first message of a peer is recorded as a contact.
+Discovery messages, and messages from a new process or address, are always recorded."""
 _RECEIVER_NAME: Final = attrgetter("receiver.name")
 _ABOUT_TRANSPORT: Final = frozenset({AddressRequest, DiagnosisRequest, Part, PartsArrived})
 
@@ -101,7 +101,8 @@ class DatagramTransport:
         )
         self.versions: Final = PeerVersions(self._send_request)
         self._noted: dict[str, object] = {}
-        """The source and the time of each peer's latest `_note_heard`, by the peer's name."""
+        """The latest recorded contact with each peer, by name: its identity, process ID, address
+        and cluster, and the time in units of `NOTE_INTERVAL_US`."""
         self.paths_deadline_us = NEVER
         """When `measure_paths` must be called."""
         self._logged_bytes: dict[str, int] = {}
@@ -265,7 +266,8 @@ class DatagramTransport:
         address: SocketAddress,
         now_us: int,
     ) -> bool:
-        """Ask for the sender's version. Returns False if the message is refused in any case.
+        """Hold a message back until its sender's version is known, and ask for that version.
+        Returns False if the message is refused whatever the version.
 
         A sender in a later epoch is asked too: the core must see its later messages.
         """
@@ -387,9 +389,9 @@ class DatagramTransport:
         self.paths_deadline_us = min(self.paths_deadline_us, when_us)
 
     def measure_paths(self, now_us: int) -> list[PathChange]:
-        """Send the probes that are due. Returns the new results for other replicas, except a first
-        one that is the upper limit.
-        """
+        """Send the due probes that measure the datagram size of each network path. Returns the
+        sizes that have changed on paths to other replicas. A first result that equals the
+        configured maximum is not a change."""
         self._peer_paths.send_probes(now_us)
         self._client_paths.send_probes(now_us)
         self.paths_deadline_us = min(

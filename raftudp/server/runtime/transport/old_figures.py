@@ -1,4 +1,5 @@
-"""The figures of a diagnosis up to 0.6.0. Clients accept only 16, so two have several values."""
+"""Converts the figures of a diagnosis for clients up to 0.6.0. These clients accept only 16
+figures, so the feature levels are packed into one, and the loss rates into another."""
 
 from __future__ import annotations
 
@@ -17,7 +18,8 @@ _BITS: Final = 10
 
 
 def packed_figures(answer: DiagnosisAnswer) -> DiagnosisAnswer:
-    """The answer for an old client."""
+    """Return a diagnosis with its figures packed, and cut to the number that an old client
+    accepts."""
     figures: dict[str, int] = {}
     for name, value in answer.figures:
         if name in (LOG_LEVEL, SUPPORTED_LEVEL):
