@@ -42,7 +42,9 @@ def in_causal_order(events: Sequence[Event], servers: int, tolerance_us: int) ->
 
 
 def _cause_of(event: Event, servers: int) -> tuple[str, str, int]:
-    """The name of the events that cause this one, their candidate, and how many are needed."""
+    """Return what must precede an election event: the name of the causing events, the candidate
+    that they concern, and how many are needed. The count is 0 for an event without such a cause.
+    """
     match event.name:
         case "grant_vote":
             return "timeout", event.other, 1

@@ -63,7 +63,7 @@ def _ends(own: Sequence[Event]) -> Iterator[_End]:
     """The term in which the server next followed a leader, from each event on."""
 
     def end(begin: int) -> _End:
-        """The end of the process before the event with this number."""
+        """Describe the end of the process whose last event is `own[begin - 1]`."""
         last, term = own[begin - 1], max(terms[begin - 1], 0)
         if begin == len(own):
             return _End(last, term, _NEVER, NOTHING)
@@ -113,9 +113,8 @@ class _Leaders:
 
 
 def _crash_us(end: _End, between: Sequence[Event], leaders: _Leaders) -> int | None:
-    """When the process ended, as exactly as the others tell. None if it may still run.
-
-    `between`: the events of the others from its last line to its next start.
+    """Estimate when a process crashed, from the logs of the other servers. Returns None if it may
+    still run. `between` has their events from its last line to the server's next start.
     """
     server, alive_us = end.last.server, end.last.at_us
     silent_us: list[int] = []

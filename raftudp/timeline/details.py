@@ -32,7 +32,7 @@ class Ramp(NamedTuple):
     from_us: int
     to_us: int
     from_percent: int
-    """How much of the election timeout has passed."""
+    """The percentage of the election timeout that had passed at the start of this period."""
     to_percent: int
 
 

@@ -57,7 +57,7 @@ KINDS: Final[Mapping[str, str]] = {
     "snapshot_installed": "data",
     "commit": "commit",
 }
-"""How the page shows an event. Others are warnings, or of the kind `other`."""
+"""The display category of an event, by event name. Unlisted events are `warning` or `other`."""
 
 
 def kind_of(event: Event) -> str:

@@ -67,7 +67,9 @@ def spans(events: Iterable[Event], end_us: int) -> list[Span]:
 
 
 def cuts(events: Iterable[Event], end_us: int) -> list[tuple[str, int, int, str]]:
-    """When servers lacked links: the server, the time, and a label."""
+    """Return the periods in which a server had network links cut, as (server, start, end, label). A
+    cut that was not healed ends at `end_us`.
+    """
     found = []
     began: dict[str, tuple[int, str]] = {}
     for event in events:

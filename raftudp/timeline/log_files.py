@@ -142,7 +142,9 @@ def fields_of(text: str, depth: int = 0, *, needs_server: bool = True) -> Mappin
 def _log_fields(
     found: Mapping[str, Any], depth: int, needs_server: bool
 ) -> Mapping[str, Any] | None:
-    """An object if it is a log line, or the log line in one of its fields."""
+    """Return the JSON object `found` if it is a log line, or else the log line that is wrapped in
+    one of its fields. Returns None if there is neither.
+    """
     names = ("event", "timestamp", "server") if needs_server else ("event", "timestamp")
     if all(isinstance(found.get(name), str) for name in names):
         return found

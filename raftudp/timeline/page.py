@@ -73,7 +73,9 @@ def page(timeline: Timeline) -> str:
 
 
 def _most_important(events: Sequence[Event]) -> tuple[Sequence[Event], str]:
-    """At most `EVENTS_MAXIMUM` events, and a sentence about the others."""
+    """Reduce the events to at most `EVENTS_MAXIMUM`, by dropping commits and then the oldest
+    events. Returns the rest, and a sentence that says what was dropped, if anything.
+    """
     if len(events) <= EVENTS_MAXIMUM:
         return events, ""
     rare = [event for event in events if event.name != "commit"]
@@ -83,7 +85,9 @@ def _most_important(events: Sequence[Event]) -> tuple[Sequence[Event], str]:
 
 
 def _latest(details: Details) -> tuple[Details, str]:
-    """The details of the time of the last `EVENTS_MAXIMUM` messages, and a sentence about it."""
+    """Limit the details to the period of the last `EVENTS_MAXIMUM` messages. Returns them, and a
+    sentence that says so, which is empty if nothing was dropped.
+    """
     if len(details.arrows) <= EVENTS_MAXIMUM:
         return details, ""
     arrows = details.arrows[-EVENTS_MAXIMUM:]

@@ -24,7 +24,7 @@ FAILURES: Final[Mapping[str, str]] = {
     "cut_off": "{was} cut off",
     "member_silent": "stopped answering the leader",
 }
-"""Events that begin an outage of a server."""
+"""The phrase that describes each event that begins a server's outage, by event name."""
 ENDS_PROCESS: Final = ("stopped", "crashed", "killed", "wiped")
 _RETURNS: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
     "started": ("started again", (*ENDS_PROCESS, "paused", "unreachable", "member_silent")),
@@ -34,7 +34,9 @@ _RETURNS: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
     "member_answers": ("answers the leader again", ("member_silent",)),
     "follow": ("hears a leader again", ("member_silent",)),
 }
-"""Events that end an outage: their text, and the failures that they end."""
+"""The events that end an outage, by name. Each has its phrase in the summary, and the names of the
+failure events that it ends.
+"""
 _FACTS: Final[Mapping[str, tuple[Severity, str]]] = {
     "vacate": ("warning", "{other} lost its data, and can't vote until it has caught up"),
     "fill": ("good", "{other} has the data again, and can vote"),
@@ -56,7 +58,9 @@ FIRST_ELECTION_US: Final = 2_000_000
 
 
 class Sentence(NamedTuple):
-    """Something that happened to the cluster, and the time that shows it."""
+    """One sentence of the summary, with its severity and the period of the chart that it
+    describes.
+    """
 
     from_us: int
     to_us: int
@@ -151,7 +155,9 @@ class _Servers:
                 self._found.outages.append(Outage(event.other, self.failed.pop(key), event.at_us))
 
     def _is_explained(self, server: str, at_us: int) -> bool:
-        """Whether the story has the reason already why a leader finds this server silent."""
+        """Whether a leader's report that `server` is silent needs no sentence, because the server
+        is known to have failed or has only just returned.
+        """
         has_just_returned = at_us - self._returned_us.get(server, -SILENT_US) < SILENT_US
         return has_just_returned or any(server == name for name, _ in self.failed)
 
@@ -172,7 +178,9 @@ class _Gap:
     is_certain: bool
     """Whether the leader is certainly gone. False if it is silent, but others may still hear it."""
     failures: dict[str, str] = field(default_factory=dict)
-    """The first failure of each server in this time."""
+    """The name of each server's first failure event during this time without a leader, by
+    server.
+    """
 
 
 class _Leadership:

@@ -86,7 +86,7 @@ class EtcdApi(Application):
         self._batches.add(unary)
 
     def end_grpc(self, call: GrpcCall, error: Exception | None) -> EtcdError | None:
-        """Count a call. Returns its error as the caller gets it."""
+        """Count a finished call in the metrics. Returns the error to send, or None on success."""
         if isinstance(error, ClientDisconnect):
             return EtcdError(*failures.TIMED_OUT)
         state = {"route": call.route, "token_name": call.token_name or None}
@@ -168,7 +168,9 @@ class EtcdApi(Application):
     def _failure(
         self, error: Exception, state: MutableMapping[str, Any], address: str
     ) -> EtcdError:
-        """Translate an error. The log has raftudp's own words, which say more than etcd's."""
+        """Translate an exception to the error that etcd would send. If the error is worth logging,
+        log raftudp's original message, which is more specific.
+        """
         if isinstance(error, ClientError | HttpError):
             failure = etcd_error(error)
         elif isinstance(error, EtcdError):

@@ -21,8 +21,10 @@ _URL: Final = re.compile(r"https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1
 
 
 def default_answer_bytes(memory_bytes: int | None = None) -> int:
-    """The default memory for large answers: half of what the program and large requests leave. The
-    other half is for watches, small answers, unread events, and freed memory that can't be used
+    """Return the default memory limit for large answers. It is half of the memory that remains
+    after `RESERVED_BYTES` for the program and large requests, within fixed bounds.
+
+    The other half is for watches, small answers, unread events, and freed memory that can't be used
     again.
     """
     half = ((memory_bytes or memory_maximum()) - RESERVED_BYTES) // 2

@@ -24,8 +24,8 @@ _UNRESTRICTED: Final = ("", "none", "false", "f", "0", "tls1.2")
 
 
 def dropped_restrictions(of_etcd: Mapping[str, str], own: Mapping[str, object]) -> list[str]:
-    """A warning for each restriction in etcd's variables that the gateway lacks. Both arguments
-    have values by the names of variables.
+    """Return a warning for each client restriction that is set for etcd but not for the gateway.
+    `of_etcd` and `own` map the names of etcd's and raftudp's environment variables to their values.
     """
     return [
         f"{theirs} restricts the clients of etcd, but raftudp does not read it. Set RAFTUDP_{ours}"

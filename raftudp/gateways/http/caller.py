@@ -82,12 +82,14 @@ class Caller(KnownCaller):
             raise self._refusal(right, None)
 
     def client_for(self, right: Literal[Right.STATUS, Right.WHY, Right.ADMINISTER]) -> AsyncClient:
-        """The client, for questions about servers."""
+        """Return the cluster's client, for requests about servers. Raises HttpError if the token
+        lacks `right`.
+        """
         self.require(right)
         return self._gateway.client
 
     def translate(self, error: ClientError) -> HttpError:
-        """What this token may learn of an error."""
+        """Convert a client error to an HTTP error, without details that the token may not see."""
         if isinstance(error, LeaseForbidden):
             return self._lease_refusal("write")
         return http_error(error, with_reason=Right.WHY in self._rights.others)
@@ -112,8 +114,8 @@ class Caller(KnownCaller):
         await self._permit(write=[name])
 
     def _visible(self, allowed: KeySet, prefix: bytes) -> KeySet:
-        """The keys below a prefix that the token may see. A list above a permitted prefix shows
-        that prefix. A list beside it is refused.
+        """Return the keys of `allowed` that begin with `prefix`. Raises HttpError if the two don't
+        overlap. For example, a token for `a/b/` may list `a/`, and sees only the keys of `a/b/`.
         """
         _check_length(prefix)
         keys = allowed.below(prefix)
@@ -202,7 +204,9 @@ class Caller(KnownCaller):
             return _met(await self._keys.put_if(key, expected, value, lifetime, within))
 
     async def delete(self, key: bytes) -> tuple[int, bool | None]:
-        """Delete a key. Returns the revision, and if the token may read it, whether it existed."""
+        """Delete a key. Returns the revision and whether the key existed. The latter is None if the
+        token may not read the key.
+        """
         await self._permit(write=[key])
         async with self.audited("delete", key):
             deleted = await self._gateway.client.delete(key)
@@ -289,7 +293,9 @@ class Caller(KnownCaller):
         return self._rights.write.prefixes
 
     async def lease(self, lease: int, keys_after: bytes | None) -> tuple[LeaseInfo, bool]:
-        """A lease, and whether more of its keys follow. Without `keys_after`, it has no keys."""
+        """Return a lease with one page of its keys after `keys_after`, and whether more keys
+        follow. If `keys_after` is None, no keys are listed.
+        """
         keys, readable = self._gateway.keyspace, self._rights.read
         if keys_after is None:
             return await keys.lease_page(lease, None)
@@ -413,7 +419,9 @@ class Caller(KnownCaller):
                 raise _not_held(lock)
 
     async def _held(self, lock: LockClaim) -> Versioned:
-        """The key of a lock, if it has this fencing token."""
+        """Read the key of a lock. Raises HttpError unless it is held with the claimed fencing
+        token.
+        """
         found = await self._keys.get(key_of(_text(lock.name)))
         if found and (holder := holder_of(found.item)) and holder.token == lock.token:
             return found

@@ -24,9 +24,13 @@ from raftudp.gateways.shared.responses import MAY_STILL_CHANGE, TEMPORARY, UNKNO
 from raftudp.limits import HTTP_REQUEST_RECORD_S, REQUEST_RECORD_PREFIX
 
 POLL_S: Final = 0.1
-"""How often an attempt looks for the answer of another one."""
+"""How often a repeated request checks whether the attempt that executes it has stored a
+response.
+"""
 SETTLE_S: Final = 2.0
-"""How long an answer waits for the change of its record. That then goes on in the background."""
+"""The longest time that a response waits for its idempotency record to be updated or deleted. After
+that, the update continues in the background.
+"""
 BACKGROUND_S: Final = 60.0
 REPLAYED: Final = ((b"idempotent-replayed", b"true"),)
 _KEPT_HEADERS: Final = ("content-type", "etag")
@@ -36,7 +40,7 @@ class RequestArrival(NamedTuple):
     """One arrival of a request at a gateway."""
 
     key: bytes
-    """The key of the record."""
+    """The key of the request's idempotency record in the store."""
     request: str
     """A hash of all that the request asks for."""
     claim: bytes
@@ -54,8 +58,11 @@ def new_attempt(token_name: str, idempotency_key: bytes, *request: bytes) -> Req
 
 
 def raise_for_all_attempts(error: HttpError) -> NoReturn:
-    """Raise an error of an attempt that has not created the record. After 429 or 503, a caller
-    assumes that nothing was changed. But a proxy may have made an earlier attempt for it.
+    """Raise the error of an attempt that has not created the idempotency record. The statuses 429
+    and 503 become 504, which means an unknown outcome.
+
+    After 429 or 503, a caller assumes that nothing was changed. But a proxy may have made an
+    earlier attempt for it.
     """
     if error.status not in TEMPORARY:
         raise error
@@ -83,8 +90,10 @@ class RequestRecords:
         self._start_task = start_task
 
     async def begin(self, attempt: RequestArrival) -> Response | None:
-        """The answer of an earlier attempt. None: execute the request, and then call `finish` or
-        `withdraw`. Raises HttpError or StoreFull.
+        """Create the request's idempotency record, or return the response of an earlier attempt.
+
+        Returns None if this attempt has created the record. The caller must then execute the
+        request, and call `finish` or `withdraw`. Raises HttpError or StoreFull.
         """
         try:
             async with asyncio.timeout(self._timeout_s * 2):

@@ -22,7 +22,9 @@ from raftudp.limits import CODE_PREFIX, HTTP_CODES_MAXIMUM
 CODE_S: Final = 300
 SESSION_S: Final = 12 * 3_600
 SESSION_LEAD_S: Final = 300
-"""Longest extension of a session that gives it a unique end time, which serves as its ID."""
+"""The most by which a new session is extended to give it an unused expiry time. That time must be
+unique, because it is also the session's ID.
+"""
 SIGN_OUT_AGE_S: Final = 1.0
 """Maximum age of this gateway's copy of the sign-outs. Beyond it, a request waits for a new copy.
 """
@@ -123,7 +125,9 @@ class SignIn:
 
     @property
     def cookie_suffix(self) -> str:
-        """Ends the name of the cookie. It is the same for all gateways with the same token file."""
+        """The suffix of the cookie's name. It is the same for all gateways with the same token
+        file.
+        """
         key = self._authenticator.administrator.sha256
         return hmac.digest(key, b"name of the cookie", "sha256").hex()[:8]
 
@@ -165,7 +169,9 @@ class SignIn:
     def _claim(
         self, signed: str, purpose: str, refusal: str
     ) -> tuple[str, Callable[[bytes], bool]]:
-        """The name in a signed text, and a test for the hash of its token."""
+        """Parse a signed code or cookie. Returns the name in it, and a function that verifies the
+        signature with a given token hash. Raises HttpError if the text is malformed or has expired.
+        """
         match = _SIGNED.fullmatch(signed)
         if match is None or int(match[2]) <= time.time():
             raise HttpError(401, refusal)

@@ -29,7 +29,9 @@ from raftudp.server.replica.expiry.ttl_expiry import MARGIN_DIVISOR
 Expectation: TypeAlias = bytes | int | Position | None
 """What a condition expects of a key: a value, a revision, a version, or None for its absence."""
 _Read: TypeAlias = tuple[bytes, int | None, bool]
-"""A key, a revision, and whether the value may be stale."""
+"""The arguments of a read: the key, the revision (None for the current one), and whether the value
+may be stale.
+"""
 _LAST_KEY: Final = b"\xff" * KEY_BYTES_MAXIMUM
 """The highest possible key."""
 
@@ -94,7 +96,9 @@ class VersionedKeys:
     async def page(
         self, keys: KeySet, after: bytes | None, limit: int, revision: int | None
     ) -> VersionedPage:
-        """The next keys of a set from `KeySet.below`, at this revision or the current one."""
+        """Read up to `limit` keys after the key `after`, at `revision` or the current revision.
+        `keys` must be a result of `KeySet.below`.
+        """
         read = partial(self._page, keys, after, limit, revision)
         return await (read_with_restarts(read) if revision is None else read())
 

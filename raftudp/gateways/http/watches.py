@@ -51,9 +51,11 @@ the time.
 HEARTBEAT_S: Final = 10.0
 """Interval at which a quiet stream gets its position. That also keeps proxies from closing it."""
 STARTS_MAXIMUM: Final = 4
-"""How many watchers read their contents at the same time."""
+"""Maximum number of new watchers that read their initial keys and values at the same time."""
 INCOMPLETE: Final = "incomplete"
-"""The id of a stream during its contents. A watcher that comes back with it gets `lost`."""
+"""The event ID of a stream while its initial keys and values are being sent. A watcher that
+reconnects with this ID gets the event `lost`.
+"""
 LOST: Final = encode_event(
     "lost",
     {"error": "changes were lost: discard your copy. The current contents follow"},
@@ -81,7 +83,9 @@ class _Source:
 
 
 class _Watcher(FeedReader):
-    """One stream, from a position until changes are lost."""
+    """One caller's event stream. It sends the changes after a position, and ends if changes are
+    lost.
+    """
 
     def __init__(
         self, feed: ChangeFeed, open_source: Callable[[int], _Source], start: Position, share: Share
@@ -105,7 +109,9 @@ class _Watcher(FeedReader):
         self._woken.set()
 
     def catch_up(self) -> None:
-        """Read again what was not sent. Otherwise each slow watcher could keep other batches."""
+        """Drop the unsent batches, and rewind so that their changes are read again. Otherwise each
+        slow watcher could hold different batches in memory.
+        """
         if self._unsent:
             batch, after = self._unsent[0]
             self.revision = max(after, batch.changes[0].revision - 1)
@@ -136,7 +142,9 @@ class _Watcher(FeedReader):
             self._own = None
 
     async def _wait(self) -> bool:
-        """Wait for a batch, or to leave the feed. False after a quiet time."""
+        """Wait until a batch arrives or the watcher leaves the feed. Returns False if neither
+        happens within `HEARTBEAT_S`.
+        """
         self._woken.clear()
         with suppress(TimeoutError):
             async with asyncio.timeout(HEARTBEAT_S):

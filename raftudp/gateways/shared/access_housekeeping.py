@@ -17,8 +17,10 @@ FULL_PAUSE_S: Final = 30.0
 
 
 def start_housekeeping(gateway: Gateway, *, is_etcd: bool) -> None:
-    """Start the background work on tokens and logins. Call this before the first request. Only
-    etcd's API has default rights, and needs marks.
+    """Start the background task for tokens and logins. Call this before the first request.
+
+    Only etcd's API has default rights, so only it needs to record which names had rights of their
+    own (see `LimitedNames`).
     """
     gateway.authenticator.users.name_file("etcd" if is_etcd else "http")
     gateway.keep_running(partial(_keep_logins, gateway))
@@ -65,9 +67,10 @@ async def _keep_marks(gateway: Gateway, *, is_etcd: bool) -> None:
 
 
 async def _follow_restores(gateway: Gateway, since: int) -> int:
-    """Read marks and logins again after a restore. A backup brings marks and logins, which a
-    gateway otherwise reads only at its start. Takes and returns a revision after the latest known
-    restore, which is 0 at first.
+    """If a backup was restored after revision `since`, have the names of former users and the login
+    records read again. A gateway otherwise reads them only at its start.
+
+    Returns the value of `since` for the next call. The first call passes 0.
     """
     if since:
         if not await gateway.keyspace.was_replaced(since):
@@ -78,8 +81,11 @@ async def _follow_restores(gateway: Gateway, since: int) -> int:
 
 
 async def _check_tokens(gateway: Gateway) -> None:
-    """Mark the tokens, and warn of those that a user hides. The users file can't be refused for
-    this: it must hold without a cluster, and after a restore has brought back old tokens.
+    """Record and warn of each token that is disabled because a user has the same name. If the
+    gateway accepts client certificates, also record all token names in `LimitedNames`.
+
+    The users file can't be refused for such a conflict: it must hold without a cluster, and after a
+    restore has brought back old tokens.
     """
     authenticator = gateway.authenticator
     for item in await gateway.client.list(TOKEN_RECORD_PREFIX):

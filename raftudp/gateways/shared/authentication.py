@@ -34,13 +34,17 @@ from raftudp.gateways.shared.settings import GatewaySettings
 from raftudp.gateways.shared.users import LoginKeys, Users, name_in_login
 
 RECORD_AGE_US_MAXIMUM: Final = 500_000
-"""Maximum age of the token record that a check uses, from its request to the start of the check."""
+"""Maximum age of a cached token record that a token check may use. The age runs from when the
+record was requested from the cluster to the start of the check.
+"""
 CHECK_AGE_US_MAXIMUM: Final = 50_000
 """Time after a token check in which a request does not repeat it. In a slow cluster, each
 repetition would need a read.
 """
 CHECK_INTERVAL_S: Final = 0.4
-"""How often a waiting request checks its token. The sum with the two ages above is under 1 s."""
+"""How often a waiting request checks its token. Together with `RECORD_AGE_US_MAXIMUM` and
+`CHECK_AGE_US_MAXIMUM`, this is less than 1 s.
+"""
 READS_MAXIMUM: Final = 65_536
 """Maximum number of cached reads of token records, and of cached accepted tokens."""
 SESSION_ENDED: Final = "the session has ended. To sign in again, run: raftudp access sign-in"
@@ -90,7 +94,9 @@ class _Read(NamedTuple):
 
 
 class _Accepted(NamedTuple):
-    """A token that matches a record. That holds as long as this read is the latest one."""
+    """A cached successful token check. It is valid only while `read` is the latest read of the
+    token's record.
+    """
 
     identity: ValidToken
     token: TokenHash
@@ -201,8 +207,8 @@ class Authenticator:
         raise refusal
 
     async def for_login(self, identity: ValidToken) -> ValidToken:
-        """The caller for a new login or cookie, with the endings that other gateways have recorded.
-        Raises HttpError.
+        """Return the identity for which to sign a new login or cookie. The login record is
+        refreshed first, to learn which logins other gateways have ended. Raises HttpError.
         """
         name, before = identity.name, self.users.by_name.get(identity.name)
         await self.login_records.refresh(name)
@@ -256,7 +262,9 @@ class Authenticator:
         return ValidToken(names.common_name or name, found.rights, b"", names)
 
     async def has_lost_password(self, name: str) -> bool:
-        """Whether a name without a password has lost it, or is a removed user. Raises HttpError."""
+        """Whether `name`, which has no password now, is a user that once had one, or a user that
+        was removed. Raises HttpError.
+        """
         if name in self.users.by_name:
             return await self.users.had_password(name)
         await self._load_marks(name)
@@ -328,7 +336,9 @@ class Authenticator:
         return identity
 
     async def find_to_end(self, name: str, matches: Callable[[bytes], bool]) -> ValidToken:
-        """Like `find`, but a record of any age is enough. So a sign-out needs no quorum."""
+        """Like `find`, but accept a cached token record of any age. So a sign-out needs
+        no quorum.
+        """
         read = self._latest.get(name)
         return (read and _matching(read.record, matches)) or await self.find(name, matches)
 
@@ -396,7 +406,7 @@ class Authenticator:
 
 
 def name_conflict(name: str) -> str:
-    """Why a token does not work."""
+    """Return the error message for a token that is refused because a user has the same name."""
     return (
         f"the token {name!r} is refused, because the users file has a user with this name. Rename"
         f" the user, or remove the token:\nraftudp access remove {shlex.quote(name)}"

@@ -98,9 +98,11 @@ class Certificate:
         self.loads += 1
 
     def check_new(self, connection: ssl.SSLObject, now_s: float) -> TlsRefusal | None:
-        """Checks what the handshake that has just ended may not have checked.
+        """Check the client's certificate after a handshake. Returns the reason to refuse it, or
+        None.
 
-        It can have begun before the files changed. If it resumed a session, it checked nothing.
+        The handshake may have begun before the TLS files changed. If it resumed a session, it
+        checked nothing.
         """
         peer: dict[str, Any] | None = connection.getpeercert()
         if not peer:

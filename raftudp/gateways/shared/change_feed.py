@@ -23,9 +23,11 @@ from raftudp.gateways.shared.turns import PIECE_WORK, Share, pieces
 
 LATE_BATCHES_MAXIMUM: Final = 64
 READERS_PER_LATE_BATCH: Final = 4
-"""Number of readers for which a feed may be late for one batch more than `LATE_BATCHES_MAXIMUM`. A
-feed that has not caught up by then sends its readers away. Each then needs one request to skip the
-changes of other keys, so a feed with many readers goes on for longer.
+"""Number of readers that extend by one the limit `LATE_BATCHES_MAXIMUM` on consecutive batches that
+a feed may read without catching up.
+
+Beyond the limit, the feed removes its readers. Each then needs one request to skip the changes of
+other keys, so a feed with many readers goes on for longer.
 """
 FAR_REVISIONS: Final = STEP // 2
 """Distance in revisions at which a reader is too far ahead to be in its feed. When the feature
@@ -35,7 +37,7 @@ OVERHEAD_BYTES: Final = 128
 """The memory that is counted for a change or a message besides its key and values."""
 
 Encodings: TypeAlias = dict[Hashable, bytes]
-"""One change as it is sent, by its form."""
+"""The encoded bytes of one change, by the output format in which watches want it."""
 T = TypeVar("T")
 
 
@@ -192,10 +194,11 @@ class ChangeFeed:
         share: Share,
         pause_s: Callable[[Changes], float] | None = None,
     ) -> None:
-        """`open_source` gets a revision, and returns a watch of the keys of all readers after it.
+        """Create a feed. `open_source` takes a revision, and returns a watch for the later changes
+        of all readers' keys.
 
-        A feed with `pause_s` saves work: it pauses whenever it has caught up, and it keeps its
-        readers however late it is.
+        `pause_s` returns how long to pause whenever the feed has caught up, which saves processor
+        time. With `pause_s`, the feed keeps its readers however far it lags behind the cluster.
         """
         self._open_source = open_source
         self._share = share

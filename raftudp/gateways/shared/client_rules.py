@@ -19,7 +19,7 @@ from raftudp.common import pem
 from raftudp.gateways.shared.tls_files import ALL_LABELS, read_file, refusal
 
 Revoked: TypeAlias = dict[x509.Name, set[int]]
-"""Serial numbers, by the issuer of their list."""
+"""The serial numbers of revoked certificates, by the issuer of the revocation list."""
 
 
 def read_revoked(path: Path, *, is_shared: bool = False) -> Revoked:

@@ -355,13 +355,17 @@ class Connection(asyncio.Protocol):
 
     @property
     def unread_bytes(self) -> int:
-        """The size of a large answer that waits here. Streams are sent in small parts."""
+        """The bytes in the transport's write buffer while writing is paused. Up to twice
+        `HTTP_SMALL_BYTES` count as 0, which exempts streams, because they are sent in small parts.
+        """
         is_waiting = not (self.writable.is_set() or self.transport.is_closing())
         size = self.transport.get_write_buffer_size() if is_waiting else 0
         return size if size > 2 * HTTP_SMALL_BYTES else 0
 
     def control_reading(self) -> None:
-        """Stop reading while much waits: further requests, or a part of a body."""
+        """Pause reading from the socket while more than `HTTP_SMALL_BYTES` of pipelined requests or
+        of a body are buffered. Otherwise resume it.
+        """
         waiting = self._arrived if self._receiving is None else self._receiving.body
         is_wanted = self._parser is None or len(waiting) <= HTTP_SMALL_BYTES
         if is_wanted != self._is_reading and not self.transport.is_closing():
@@ -606,7 +610,9 @@ def _date(time_s: int) -> bytes:
 
 
 def _progress_of(tcp: socket.socket) -> tuple[int, int]:
-    """The bytes that the caller's system has acknowledged, and those that wait to be sent."""
+    """Return how many bytes the peer has acknowledged, and how many the kernel has not sent yet.
+    Both are 0 on a closed socket and on systems other than Linux.
+    """
     info = b""
     if IS_LINUX:
         with suppress(OSError, ValueError):  # the socket was just closed; uvloop raises ValueError

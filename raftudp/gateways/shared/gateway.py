@@ -32,7 +32,9 @@ from raftudp.version import __version__
 MONITOR_INTERVAL_S: Final = 1.0
 RESTART_PAUSE_S: Final = 5.0
 STOP_LOG_WAIT_S: Final = 1.0
-"""How long changes may still wait for the log's reader after a stop has begun."""
+"""How long write requests may still wait for a blocked log output after the gateway
+begins to stop.
+"""
 
 
 class Gateway:
@@ -61,9 +63,11 @@ class Gateway:
                 self.watch_files("revocation_list", [path], load)
         self.closed_connections = ClosedConnections(log)
         self.turns = Turns()
-        """The queue in which new work waits for its turn."""
+        """The scheduler that shares the event loop fairly among ordinary requests."""
         self.urgent_turns = Turns()
-        """The queue for renewals of locks, probes, and what running requests depend on."""
+        """A separate scheduler for lock renewals, health probes, and work that running requests
+        depend on.
+        """
         self.body_memory = Memory(HTTP_BUFFER_BYTES_MAXIMUM)
         """The memory for the bodies of large requests."""
         self.written_bytes: Counter[str] = Counter()
@@ -95,7 +99,9 @@ class Gateway:
 
     @property
     def is_log_stalled(self) -> bool:
-        """Whether a line has waited for the log's reader longer than a change would."""
+        """Whether the log's backlog blocks write requests, and its oldest line has waited longer
+        than the request timeout.
+        """
         return self.log.is_stalled(self.settings.timeout_s)
 
     async def drain_log(self, timeout_s: float) -> None:

@@ -60,7 +60,9 @@ class GatewayLog:
         return self._has_info and self._backlog.size_bytes > is_urgent * URGENT_BYTES_MAXIMUM
 
     def is_stalled(self, timeout_s: float) -> bool:
-        """Whether changes must wait, and the reader is more than `timeout_s` behind."""
+        """Whether the backlog blocks write requests, and its oldest line is older than
+        `timeout_s`.
+        """
         return self.is_behind() and self._backlog.delay_s() > timeout_s
 
     def hold_changes(self) -> None:

@@ -97,8 +97,8 @@ class KnownCaller:
         return _Change(self, operation, keys, size_bytes, has_waited=has_waited)
 
     def note_executed(self, keys: tuple[bytes, ...], size_bytes: int) -> None:
-        """Record which part of the running change its conditions have selected, for its audit line.
-        Without keys, the change is not done.
+        """Record the keys and bytes that the executed branches of a transaction wrote, for its
+        audit line. With no keys, the change is logged as not done.
         """
         self._executed = keys, size_bytes
 

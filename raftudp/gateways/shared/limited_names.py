@@ -13,7 +13,9 @@ from raftudp.limits import TOKEN_MARK_PREFIX, USER_MARK_PREFIX
 
 
 class LimitedNames:
-    """The marks that one gateway knows. Its coroutines raise ClientError."""
+    """One gateway's copy of the marks: empty keys that record which names had rights of their own.
+    Its coroutines raise ClientError.
+    """
 
     def __init__(self, client: AsyncClient) -> None:
         self._client = client
@@ -22,8 +24,11 @@ class LimitedNames:
         self.is_loaded = False
 
     async def load(self) -> None:
-        """Read the marks of users, but only at the start and after a restore. While gateways get a
-        users file one after the other, those without it must not take its users for removed ones.
+        """Read from the cluster which names have been users, but only at the start and after a
+        restore.
+
+        A new users file reaches the gateways one after the other. Those that still lack it must not
+        mistake its new users for removed ones.
         """
         if not self.is_loaded:
             self._marks.update(item.key for item in await self._client.list(USER_MARK_PREFIX))

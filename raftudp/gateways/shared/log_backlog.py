@@ -40,7 +40,9 @@ class LogBacklog:
         self._position = 0
         """How many bytes have left the backlog since the start."""
         self._events: dict[int, tuple[asyncio.AbstractEventLoop, asyncio.Event]] = {}
-        """The events that `drain` waits for, by the position at which they are set."""
+        """The events that `drain` waits for, each with its event loop, by the value of `_position`
+        at which the event is set.
+        """
         self._is_finishing = False
         self._writer: threading.Thread | None = None
         self.size_bytes = 0

@@ -21,11 +21,11 @@ from raftudp.limits import LOGIN_RECORD_PREFIX
 
 StartTask: TypeAlias = Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]]
 PATIENCE_S: Final = 1.0
-"""How long a request waits for one exchange of a login record with the cluster."""
+"""How long a request waits for a login record to be synchronised with the cluster."""
 OUTAGE_S: Final = 5.0
-"""Time after a failed exchange in which requests don't wait for further exchanges."""
+"""How long requests stop waiting for the cluster after a login record failed to synchronise."""
 IDLE_S: Final = 60.0
-"""Time without an exchange after which an empty copy of a record is dropped."""
+"""How long an empty local copy of a login record is kept without being synchronised."""
 
 
 @dataclass(slots=True)
@@ -33,9 +33,9 @@ class _Copy:
     record: LoginRecord = field(default_factory=LoginRecord)
     exchange: asyncio.Task[None] | None = None
     began_s: float = -inf
-    """When the latest exchange began."""
+    """When the latest synchronisation of this record with the cluster began."""
     read_s: float = -inf
-    """When the latest successful exchange began."""
+    """When the latest successful synchronisation of this record with the cluster began."""
     failed_s: float = -inf
 
 
@@ -55,20 +55,26 @@ class LoginRecords:
         return self._copies[name].record
 
     def add(self, name: str, news: LoginRecord) -> None:
-        """Change the copy now. The next exchange saves it."""
+        """Merge `news` into the local copy of a login record. The next `exchange` stores the result
+        in the cluster.
+        """
         copy = self._copies[name]
         if (merged := copy.record.merged(news)) != copy.record:
             copy.record = merged
             self._unsaved.add(name)
 
     def refresh_later(self, name: str, age_s: float) -> None:
-        """Begin an exchange, unless one runs or began less than `age_s` ago."""
+        """Synchronise a login record with the cluster in the background, unless a synchronisation
+        is running or began less than `age_s` ago.
+        """
         copy, now_s = self._copies[name], self._clock()
         if copy.exchange is None and now_s - copy.began_s >= age_s:
             copy.began_s, copy.exchange = now_s, self._start_task(self._run(name, copy))
 
     async def refresh(self, name: str, age_s: float = 0.0) -> None:
-        """Wait for an exchange, unless a successful one began less than `age_s` ago."""
+        """Wait for a login record to be synchronised with the cluster, unless a successful
+        synchronisation began less than `age_s` ago.
+        """
         copy, since_s = self._copies[name], self._clock() - age_s
         for _ in range(1 if copy.exchange is None else 2):  # a running one may be too old
             if copy.read_s > since_s:
@@ -99,7 +105,9 @@ class LoginRecords:
         return stored
 
     async def exchange(self, name: str) -> None:
-        """Read the record, and write what it lacks. Raises ClientError."""
+        """Synchronise a login record: merge the cluster's record into the local copy, and write
+        back what the cluster lacks. Raises ClientError.
+        """
 
         def merge(value: bytes | None) -> bytes | None:
             return value if self._learn(name, value) == self[name] else encode_logins(self[name])

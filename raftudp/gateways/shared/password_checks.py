@@ -30,7 +30,9 @@ FREE_FAILURES: Final = 5
 PAUSE_S: Final = 0.5
 """Time between the attempts of one address for one user, once its free failures are used up."""
 REMEMBERED_S: Final = 60.0
-"""How long a right password needs no new hash, and a connection counts as having failed."""
+"""How long a correct password is accepted without hashing it again. This is also how long a
+connection stays marked after a failed attempt.
+"""
 WAITING_MAXIMUM: Final = 4
 """Maximum number of queued attempts of a connection that has failed. Further ones are refused."""
 WAIT_S_MAXIMUM: Final = 10.0
@@ -63,7 +65,9 @@ class _Queue:
         self.length = 0
         """Number of attempts in the queue, including the one that has its turn."""
         self.wrong: deque[bytes] = deque(maxlen=8)
-        """The latest wrong passwords. Many programs with one outdated password are one guess."""
+        """The latest wrong passwords. Repeating one does not count as a new guess, because many
+        programs may share one outdated password.
+        """
         self._is_taken = False
         self._waiters: deque[_Waiter] = deque()
         self._numbers = count()
@@ -93,7 +97,7 @@ class _Queue:
         self._is_taken = False
 
     def prefer_newest(self) -> None:
-        """Turn the order round, and refuse those that have waited for too long."""
+        """Put the newest attempts first, and refuse those that have waited for `WAIT_S_MAXIMUM`."""
         oldest_s = asyncio.get_running_loop().time() - WAIT_S_MAXIMUM
         for waiter in self._waiters:
             if waiter.since_s <= oldest_s and not waiter.turn.done():
@@ -109,7 +113,9 @@ class PasswordChecks:
         self._queues: dict[Hashable, _Queue] = {}
         self._threads = asyncio.Semaphore(THREADS_MAXIMUM)
         self._due_s: OrderedDict[tuple[str, Password], float] = OrderedDict()
-        """When an address has all its free failures for a user again. The oldest change first."""
+        """The event-loop time at which earlier failures stop counting against the rate limit, by
+        caller address and the user's declared password. The least recently updated entry is first.
+        """
         self._failed: dict[Hashable, asyncio.TimerHandle] = {}
         self._recent: dict[Password, bytes] = {}
         """The text that has recently matched each password."""

@@ -33,7 +33,7 @@ from raftudp.gateways.shared.quota import Memory
 from raftudp.gateways.shared.routes import open_route
 
 BOUNDS_S: Final = Histogram.DEFAULT_BUCKETS
-"""The longest duration of each bucket. The last one is infinite."""
+"""The upper bounds of the buckets in the histogram of request durations. The last is infinite."""
 
 
 class Gauges(NamedTuple):

@@ -1,4 +1,6 @@
-"""Tells `why` about refused files, and `why` and the log about certificates that expire."""
+"""Stores reports of refused files and expiring certificates in the cluster, for the command `why`.
+Expiring certificates are also logged.
+"""
 
 from __future__ import annotations
 
@@ -32,8 +34,8 @@ class ProblemReports:
         self._prefix = CERTIFICATE_REPORT_PREFIX + f"{name}/".encode()
         self._expiring: dict[str, CertificateReport] = {}
         self._written: dict[bytes, bytes | None] | None = None
-        """This gateway's reports in the store, once they were listed. A key with None is written
-        again.
+        """The encoded reports that this gateway has in the store, by key, or None before they were
+        listed. A value of None makes the next update rewrite or delete that key.
         """
         self._logged_s = self._renewed_s = 0.0
 
@@ -50,7 +52,9 @@ class ProblemReports:
                     await self._write({})
 
     async def update(self, expiries: Mapping[str, Expiry], now_s: float) -> None:
-        """Tell what has changed, and repeat the rest from time to time."""
+        """Log expiring certificates, and store reports of them and of refused files in the cluster.
+        Unchanged warnings and reports are repeated only at intervals.
+        """
         before = self._expiring
         self._expiring = {
             file: self._report(file, expiry, now_s)

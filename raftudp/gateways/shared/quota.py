@@ -24,8 +24,9 @@ class Quota:
         token_maximum: int | None = None,
         holder: str = "token",
     ) -> None:
-        """`token_maximum` is for the tokens for which `per_token` has no limit. `holder` says what
-        the names stand for.
+        """Create a quota of `maximum` units in total. `token_maximum` limits each token that has no
+        limit in `per_token`. In error messages, `what` names the resource and `holder` the kind of
+        its users.
         """
         self._holder = holder
         self._token_maximum = token_maximum
@@ -37,7 +38,9 @@ class Quota:
 
     @contextmanager
     def use(self, amount: int = 1, token_name: str = "") -> Iterator[None]:
-        """Use a part during a block. Raises HttpError as `take` does."""
+        """Count `amount` as used by a token during a `with` block. Raises HttpError as
+        `take` does.
+        """
         self.take(amount, token_name)
         try:
             yield
@@ -90,9 +93,11 @@ class Memory:
         self.maximum = maximum
         self._connection_bytes = connection_bytes
         self._parts_bytes = 0
-        """Total bytes that the parts of all connections have given to their calls."""
+        """Total bytes that calls have reserved in the per-connection pools (`_Part`)."""
         self._blocked: OrderedDict[_Part, None] = OrderedDict()
-        """The parts in which calls wait."""
+        """The per-connection pools in which calls wait for memory, in the order in which they are
+        served.
+        """
         self._parts: WeakValueDictionary[Hashable, Memory] = WeakValueDictionary()
         self.used = 0
         self._waiting: OrderedDict[_Claim, tuple[int, asyncio.Future[None]]] = OrderedDict()
@@ -147,11 +152,11 @@ class Memory:
 
 
 class _Part(Memory):
-    """The memory of one connection. The calls of one connection get half of the memory, or more if
-    it is only one call.
+    """One connection's share of a `Memory`.
 
-    The last quarter is for connections that have nothing. So callers that stall, however many calls
-    they have, leave the others room for one call at a time.
+    The calls of a connection may reserve half of the memory together; a single call may take more.
+    The last quarter is kept for connections that have reserved nothing. So stalled callers, however
+    many calls they have, leave the others room for one call at a time.
     """
 
     def __init__(self, whole: Memory) -> None:
@@ -171,8 +176,8 @@ class _Part(Memory):
         super()._set(claim, size)
 
     def _admit(self) -> None:
-        """Give free memory to the calls that wait. What it does not need itself goes to the other
-        parts in turn.
+        """Give free memory to this connection's waiting calls, and then to those of other
+        connections.
         """
         blocked = self.whole._blocked
         if self._waiting or blocked:
@@ -196,8 +201,8 @@ class Reservation:
         self.whole = memory.whole if isinstance(memory, _Part) else memory
         self._claim = _Claim(self.whole, token_name)
         self._of_part = None if memory is self.whole else _Claim(memory, token_name)
-        """The claim in the connection's part of the memory. It is taken first, so the calls of one
-        connection can't fill the queue of all.
+        """The claim on the connection's share of the memory, or None if there is no such share. It
+        is taken first, so the calls of one connection can't fill the gateway-wide queue.
         """
         self._part_bytes = memory.maximum
 

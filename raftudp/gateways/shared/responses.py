@@ -40,7 +40,9 @@ class HttpError(RaftudpError):
         return self.fields["outcome"] == UNKNOWN
 
     def naming_top_token(self, use: Counter[str]) -> HttpError:
-        """Let the log name the token that uses most of what has run out."""
+        """Add the token that uses most of an exhausted resource to the log fields, and return this
+        error. `use` has the amounts by token name.
+        """
         for name, amount in use.most_common(1):
             self.log_fields = {"top_token_name": name, "top_token_use": amount} if name else {}
         return self

@@ -49,8 +49,10 @@ class SharedReads(Generic[RequestT, ResultT]):
             raise
 
     async def read_short(self, request: RequestT) -> ResultT:
-        """Like `read`, for one key. There, a request with one caller is cheaper without sharing. So
-        a read shares only while an equal one runs, or if the last shared one was equal.
+        """Like `read`, but for a single key, where sharing costs more than it saves for one caller.
+
+        The read is shared only if an equal unshared one is running, or if the last shared request
+        was equal and had several callers.
         """
         if request in self._alone or request == self._popular:
             return await self.read(request)

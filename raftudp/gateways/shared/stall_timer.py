@@ -9,8 +9,8 @@ from typing import Any, Final
 
 CHECKS_PER_TIMEOUT: Final = 6
 PAUSE_S: Final = 2.0
-"""Lateness of a check from which the gateway counts as having been paused. What the caller has sent
-meanwhile is not read yet.
+"""How late a timer check must be for the gateway to assume that its own process was paused. What
+the caller has sent meanwhile is not read yet.
 """
 
 

@@ -41,7 +41,9 @@ class AlertWriter:
 
     @contextmanager
     def noting_secret(self) -> Iterator[None]:
-        """Learn the handshake's secret in this block."""
+        """Capture the TLS secret that OpenSSL logs during this block. TLS 1.3 needs it to encrypt
+        the alert.
+        """
         # TLS 1.3 encrypts alerts, and OpenSSL tells the key only to a file. That is a pipe, which
         # exists only during this step of the handshake.
         with ExitStack() as stack:

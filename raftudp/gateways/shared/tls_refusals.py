@@ -16,7 +16,7 @@ port can cause these lines.
 """
 _TIME_ERRORS: Final = (9, 10)
 _ISSUER_ERRORS: Final = (2, 7, 18, 19, 20, 21)
-"""OpenSSL's `X509_V_ERR_` numbers."""
+"""OpenSSL's `X509_V_ERR_` codes which mean that no trusted authority has issued a certificate."""
 
 
 class TlsReason(StrEnum):

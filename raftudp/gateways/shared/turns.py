@@ -1,9 +1,10 @@
 """Shares a gateway's event loop between its callers, so that none waits behind another's long work.
 
-Work is counted in keys, not by a clock. Who is about to do some asks for it first, and divides long
-work into pieces. An event-loop iteration has one budget for new work, and others for urgent work.
-When a budget is used up, the piece goes next whose caller would then have had the least (self-
-clocked fair queueing). So a caller that asks for little waits for an iteration or two.
+Work is estimated, not timed: one unit is the cost of handling one key. A task divides long work
+into pieces, and asks for permission (a turn) before each piece. An event-loop iteration has one
+budget for new work, and others for urgent work. When a budget is used up, pieces queue. The next
+piece is that of the caller with the least total work, including that piece (self-clocked fair
+queueing). So a caller that asks for little waits for an iteration or two.
 """
 
 from __future__ import annotations
@@ -17,20 +18,22 @@ from typing import Final, TypeVar
 from raftudp.limits import KIB
 
 ITERATION_WORK: Final = 3_072
-"""The work that each budget allows per event-loop iteration. The unit is a key, about 2 µs."""
+"""The units of work that each budget allows per event-loop iteration. One unit is the cost of
+handling one key, about 2 µs.
+"""
 _RENEWED_BELOW: Final = ITERATION_WORK * 3 // 4
 """Remaining work below which a budget is renewed. A budget with more left is carried into the next
 iteration, which saves a callback.
 """
 PIECE_WORK: Final = 1_024
 CALL_WORK: Final = 96
-"""The work that is counted for the start of a request, and again for its answer."""
+"""The units of work that are charged for the start of a request, and again for its answer."""
 SMALL_CALL_WORK: Final = 16
 """Like `CALL_WORK`, for a call in gRPC that needs no task."""
 CREDIT_WORK: Final = 4 * CALL_WORK
 """The head start, in units of work, with which a quiet caller goes before all busy ones."""
 MESSAGE_WORK: Final = 8
-"""The work that is counted for a message of a stream, or for a key in JSON."""
+"""The units of work that are charged for a message of a stream, or for a key in JSON."""
 BYTES_PER_WORK: Final = KIB
 JSON_BYTES_PER_WORK: Final = 16
 """Bytes of an unparsed JSON request that count as one unit of work."""
@@ -44,17 +47,23 @@ class Turns:
     def __init__(self) -> None:
         self._left = ITERATION_WORK
         self._waiting: list[tuple[int, int, int, asyncio.Future[None]]] = []
-        """A heap: the place, the order of arrival, the work, and who waits."""
+        """A heap of the waiting pieces of work. Each has its virtual finish time (see `place`), its
+        arrival number, its units of work, and the future that its caller awaits.
+        """
         self._arrivals = count()
         self._is_renewing = False
         self.place = 0
-        """The highest place in the queue among the pieces that waited and got their turn."""
+        """The virtual time of fair queueing, in units of work: the highest virtual finish time of
+        any piece of work that has left the queue.
+        """
 
     def __len__(self) -> int:
         return len(self._waiting)
 
     def take_now(self, work: int) -> bool:
-        """Use the budget, if some is left and nobody waits."""
+        """Charge `work` units to this iteration's budget. Returns False, and charges nothing, if
+        the budget is used up or other work is queued.
+        """
         if self._left <= 0 or self._waiting:
             return False
         self._left -= work
@@ -63,7 +72,9 @@ class Turns:
         return True
 
     def wait(self, place: int, work: int) -> asyncio.Future[None]:
-        """Queue for a turn. The future ends when the work may begin. Lower places go first."""
+        """Queue `work` units, and return a future that completes when they may begin. `place` is
+        their virtual finish time, and the lowest goes first.
+        """
         if not self._is_renewing:
             self._renew_soon()
         turn = asyncio.get_running_loop().create_future()
@@ -87,7 +98,9 @@ class Turns:
 
 
 class Share:
-    """One caller's part of a budget. Its pieces keep their order."""
+    """One caller's share of the event loop under a `Turns` scheduler. The caller's pieces of work
+    run in the order in which they were queued.
+    """
 
     __slots__ = ("_place", "turns")
 
@@ -96,23 +109,27 @@ class Share:
         self._place = 0
 
     async def take(self, work: int) -> None:
-        """Wait until this much work may be done."""
+        """Wait until the scheduler lets this caller do `work` units of work."""
         if not self.turns.take_now(work):
             await self.queue(work)
 
     def queue(self, work: int) -> asyncio.Future[None]:
-        """Take a place after `take_now` has failed. The future ends when the work may begin."""
+        """Queue `work` units after `Turns.take_now` has returned False. Returns a future that
+        completes when the work may begin.
+        """
         self._place = max(self._place, self.turns.place - CREDIT_WORK) + work
         return self.turns.wait(self._place, work)
 
 
 def work_of(size_bytes: int, keys: int = 1) -> int:
-    """The work for `keys` keys with a total size of `size_bytes`."""
+    """Estimate the units of work for handling `keys` keys with a total size of `size_bytes`."""
     return keys + size_bytes // BYTES_PER_WORK
 
 
 def pieces(items: Iterable[T], work_of_item: Callable[[T], int]) -> Iterator[tuple[list[T], int]]:
-    """Divide items into pieces for one turn each. Gives each piece with its work."""
+    """Divide items into groups that are small enough to handle without yielding to other callers.
+    Each group comes with its units of work.
+    """
     piece: list[T] = []
     work = 0
     for item in items:

@@ -49,7 +49,9 @@ class LoginKeys:
         return [start + _mac(key, start.encode() + fingerprint) for key in self.present()]
 
     def password_ids(self, digest: bytes) -> list[str]:
-        """What stands for a password in a login record, under each key."""
+        """Return the IDs that represent a password's hash in a login record, one per
+        signing key.
+        """
         return [_id_of(key) + _mac(key, b"password " + digest)[:16] for key in self.present()]
 
     def ids(self) -> tuple[str, ...]:
@@ -92,9 +94,13 @@ class Users:
         self._file_id = ""
         self._fingerprints: dict[str, _Fingerprint] = {}
         self._retired: dict[str, set[Password]] = {}
-        """Passwords that have left the file, until their user's record says so."""
+        """The passwords that were removed from the users file, by user name. Each is kept until the
+        user's login record notes its removal.
+        """
         self._is_compared = path is None
-        """Whether the records were searched for passwords that left before the start."""
+        """Whether the login records were checked for passwords that the users file no longer has.
+        This is done after the start and after a restore.
+        """
 
     def name_file(self, api: str) -> None:
         """Set the name under which the file's users are recorded."""
@@ -128,7 +134,9 @@ class Users:
         return name in self._retired or self._file_id in files
 
     async def fingerprint(self, name: str) -> tuple[User, bytes] | None:
-        """The user as it is now, with a secret that changes when its logins end."""
+        """Return the user with this name, and a secret that changes when the user's logins are
+        invalidated. Returns None if there is no such user with a password.
+        """
         while (user := self.by_name.get(name)) is not None and user.password is not None:
             known = self._fingerprints.get(name)
             if known and known.record is self._records[name] and known.keys == self.keys.present():

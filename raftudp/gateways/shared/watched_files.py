@@ -51,7 +51,8 @@ class WatchedFiles:
         load()
 
     def check(self) -> None:
-        """Load changed files if they are as at the last check. Until then, they may be incomplete.
+        """Load changed files once two consecutive checks have seen the same contents. Until then,
+        the files may be incomplete.
 
         Files that failed for another reason than their contents are tried again each time.
         """

@@ -46,7 +46,7 @@ class _FollowedFile(io.RawIOBase):
         self._name = name
         self._file = file
         self._last = b""
-        """The bytes before the position. If they change, the file was truncated."""
+        """The last bytes that were read. If the file no longer has them there, it was truncated."""
 
     def readable(self) -> bool:
         return True

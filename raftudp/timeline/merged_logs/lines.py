@@ -42,7 +42,9 @@ class MergedLine(NamedTuple):
     ready_server: str = ""
     """The server that has become ready, also if the line is not shown."""
     without_advice: list[str] | None = None
-    """Replaces `texts` if the server is ready later."""
+    """The lines of `texts` without the advice on what to do, or None if there is no advice. They
+    are printed instead if the server became ready later.
+    """
 
 
 class Selection(NamedTuple):
@@ -71,7 +73,9 @@ class _Record(NamedTuple):
 def parsed(lines: Iterable[str], selection: Selection) -> Iterator[MergedLine]:
     """The lines of one file or pipe, which may come from several pods."""
     latest: dict[str, tuple[datetime, str]] = {}
-    """The time of each pod's last line, and its level if indented lines can continue it."""
+    """The time and the level of the last timestamped line, by pod. Indented continuation lines
+    inherit the level, which is empty unless the log is in text format.
+    """
     for pod, stamp, text in map(PrefixRemover().remove, lines):
         before, text_level = latest.get(pod, (NO_TIME, ""))
         continued_level = text_level if text.startswith(INDENT) else ""

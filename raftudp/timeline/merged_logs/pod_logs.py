@@ -34,7 +34,9 @@ _NORMAL_WAITS: Final = ("", "ContainerCreating", "PodInitializing")
 
 @dataclass(slots=True)
 class _Span:
-    """The times of the lines that one request has delivered, with their nanoseconds."""
+    """The timestamps, with nanoseconds, of the first and last line from one run of
+    `kubectl logs`.
+    """
 
     first: tuple[datetime, str]
     last: tuple[datetime, str]

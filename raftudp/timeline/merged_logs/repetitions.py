@@ -40,7 +40,9 @@ class Repetitions:
         """The last line and its indented lines, if it was only counted."""
 
     def fold(self, line: MergedLine) -> Iterator[MergedLine]:
-        """The counts that are complete, and then the line unless it is only counted."""
+        """Yield a count for each series of repetitions that has ended. Then yield `line`, unless it
+        is a repetition that is only counted.
+        """
         if not line.has_own_time:
             yield from self._fold_other(line)
             return
@@ -86,7 +88,7 @@ class Repetitions:
         yield line
 
     def counts(self) -> Iterator[MergedLine]:
-        """End all runs."""
+        """End all series of repeated lines, and yield the lines that give their counts."""
         runs, self._runs = self._runs, {}
         for run in runs.values():
             yield from self._count(run)

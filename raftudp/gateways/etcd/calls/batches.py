@@ -71,7 +71,7 @@ class _Batch:
         self.is_checking = False
 
     def take(self) -> list[UnaryCall]:
-        """The calls that are left after the check."""
+        """Mark the token check as finished, and return the calls that have not ended meanwhile."""
         self.is_checking = False
         return [*self.calls]
 

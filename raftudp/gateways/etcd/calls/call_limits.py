@@ -1,4 +1,6 @@
-"""Limits the calls of a gateway that are not lasting: how many are open, and how many run."""
+"""Limits how many short calls a gateway has open, and how many of them run at a time. Streams and
+waits for locks have limits of their own.
+"""
 
 from __future__ import annotations
 
@@ -17,11 +19,13 @@ from raftudp.limits import (
 )
 
 WORK_WITHOUT_TURNS: Final = 96 * CALL_WORK
-"""Total work of the running calls up to which no call waits for a turn. Under such a light load,
-turns would only divide the batches.
+"""The total units of work of the running calls up to which calls bypass the fair scheduler
+(`Turns`). Under such a light load, scheduling would only split the batches.
 """
 FEW_CALLS: Final = 4
-"""Number of calls that a connection can run without a slot, so that others can't lock it out."""
+"""Number of calls that a connection may run regardless of the gateway's limit on running calls, so
+that other connections can't lock it out.
+"""
 SOME_CALLS: Final = 32
 """Number of calls that a connection may open even if the gateway is at its limit of open calls."""
 CALL_BYTES: Final = 5 * KIB
@@ -35,7 +39,7 @@ class CallLimits:
 
     def __init__(self) -> None:
         self.work = 0
-        """The work of the running calls."""
+        """The estimated processor cost of all running calls, in the units of work of `Turns`."""
         self.open_calls = 0
         """Number of open calls, including those that wait for their callers, but no streams."""
         self.answers = Share(Turns())
@@ -55,7 +59,10 @@ class CallLimits:
         self.open_calls += 1
 
     def take_slot_now(self, caller: EtcdCaller, earlier_calls: int) -> bool:
-        """Whether a call may run. It gets a slot, if it needs one."""
+        """Try to admit a call without waiting, and return whether it may run. If its connection was
+        running at least `FEW_CALLS` calls, it must get one of the gateway's slots for running
+        calls.
+        """
         if earlier_calls >= FEW_CALLS:
             if not self._slots.acquire_now():
                 return False

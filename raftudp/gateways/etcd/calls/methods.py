@@ -41,10 +41,13 @@ class Method:
     plan: Callable[[EtcdCaller, Proto], Plan | Later] | None = None
     needs_token: bool = True
     work_of: Callable[[Proto], int] | None = None
-    """The work of a plan, if that depends on the request."""
+    """A function that estimates the units of work for a request, if the cost of `plan` depends on
+    the request.
+    """
     waits: bool = False
-    """Whether the method's single answer may take for ever. Then it counts as a stream, and
-    `answer` returns a `Later` that waits without the request.
+    """Whether the method may wait indefinitely for its single response, as for a lock. Such a call
+    counts against the limits on streams, and `answer` returns a `Later` that waits without keeping
+    the request in memory.
     """
 
     @cached_property

@@ -34,7 +34,9 @@ class StreamLimits:
 
     @contextmanager
     def use(self, method: Method, caller_name: str, *, takes_connection: bool) -> Iterator[None]:
-        """Count a call for its token, or else its address, during a block. Raises HttpError."""
+        """Count a call against the limits on open streams during a `with` block. `caller_name` is
+        the name of the caller's token, or else its address. Raises HttpError at a limit.
+        """
         if not method.needs_token:
             quota = self._open
         elif method.request is pb.LeaseKeepAliveRequest:

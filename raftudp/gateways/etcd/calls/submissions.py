@@ -1,4 +1,4 @@
-"""Gives the plans of many calls to the client together, and their results back to the calls."""
+"""Submits the cluster requests of many calls together, and passes each result to its call."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class Waiter(Protocol):
     """A call that waits for the cluster."""
 
     def complete(self, outcome: Value | Exception) -> None:
-        """Take the result of the call's plan. This method raises nothing."""
+        """Receive the result of the call's request to the cluster. This method raises nothing."""
 
 
 class SharedRequest:
@@ -83,10 +83,10 @@ class Submissions:
         self._will_submit = True
 
     def submit(self) -> None:
-        """Give all new plans to the client.
+        """Submit all collected reads and writes to the cluster's client.
 
-        A caller that has gone may have repeated its change elsewhere, and made later ones. So its
-        change does not begin.
+        A write is dropped if its caller has disconnected. That caller may have repeated the write
+        elsewhere, and made later ones.
         """
         reads, writes = self._reads, self._writes
         self._reads, self._writes, self._will_submit = {}, [], False

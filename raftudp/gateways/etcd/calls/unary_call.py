@@ -97,7 +97,8 @@ class UnaryCall:
         return SMALL_CALL_WORK if method.work_of is None else method.work_of(request)
 
     def _take_turn(self, more_work: int) -> asyncio.Future[None] | None:
-        """Count more work as running. Returns a future if the call must wait for a turn.
+        """Add `more_work` units to the work of the running calls. Returns a future to await if the
+        scheduler delays the call, and otherwise None.
 
         The call is queued at once. Otherwise the calls of a busy connection would use up one more
         budget before its task starts.
@@ -136,7 +137,7 @@ class UnaryCall:
         self._submitted, self._change = (submission, plan.respond), plan.change
 
     async def _run_long(self, later: Later) -> None:
-        """Run a call that has no plan."""
+        """Answer a call with the result of the coroutine function `later`, instead of a `Plan`."""
         # A call without a plan is more work.
         if (more_work := CALL_WORK - self._work) and (turn := self._take_turn(more_work)):
             await turn
@@ -147,7 +148,7 @@ class UnaryCall:
     # -- the response -----------------------------------------------------------------------------
 
     def complete(self, outcome: Value | Exception) -> None:
-        """Answer the call with the result of its plan."""
+        """Answer the call with the result of its request to the cluster."""
         assert self._submitted is not None, "a cancelled call leaves its submission"
         (_, respond), self._submitted = self._submitted, None
         if isinstance(outcome, Exception):
@@ -203,7 +204,7 @@ class UnaryCall:
             self._task.cancel()
 
     def end(self, error: Exception | asyncio.CancelledError | None) -> None:
-        """Give back all that the call has, and tell its caller."""
+        """End the call: write any pending audit line, release its resources, and end its stream."""
         if self._has_ended:
             return
         self._has_ended, self._next_wait, self._task = True, None, None

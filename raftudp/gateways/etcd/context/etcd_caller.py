@@ -71,7 +71,9 @@ class EtcdCaller:
 
     @property
     def known(self) -> KnownCaller:
-        """The caller after `accept`, for the audit log and for waiting."""
+        """The authenticated caller, which writes audit lines and rechecks the token. It is
+        available only after `accept`.
+        """
         assert self._known is not None, "only calls that need a token ask for it"
         return self._known
 
@@ -135,7 +137,9 @@ class EtcdCaller:
             self.slots = None
 
     def large_call(self) -> AbstractAsyncContextManager[object]:
-        """Read or write many keys in this block."""
+        """Return a context manager that limits how many calls of this connection read or write many
+        keys at a time. If this call will have to wait, its slot for running calls is released.
+        """
         large_calls = self.origin.large_calls
         if large_calls is not None and large_calls.locked():
             self.release_slot()
@@ -163,7 +167,9 @@ class EtcdCaller:
             raise EtcdError(*failures.NO_CERTIFICATE)
 
     async def identify(self) -> ValidToken:
-        """Find the token: the one that was sent, the certificate's, or the one for all others."""
+        """Authenticate the caller by the token that it sent, or else by the name in its
+        certificate, or else as the default user or token.
+        """
         authenticator, token = self.gateway.authenticator, self.origin.token
         common_name = self.origin.certificate_name or ""
         default = self.shared.settings.default_name(has_users_file=authenticator.has_users_file)
@@ -191,7 +197,7 @@ class EtcdCaller:
         self._known.finishes_changes = origin.is_grpc  # such a connection cancels its calls itself
 
     def accept_like(self, other: EtcdCaller) -> None:
-        """Like `accept`, if another call of the same origin was accepted just now."""
+        """Reuse the authentication of `other`, a call of the same origin that was just accepted."""
         self._known = other._known
 
     async def confirm(self) -> None:
@@ -231,8 +237,10 @@ class EtcdCaller:
             raise EtcdError(*failures.DENIED)
 
     def lease_prefixes(self) -> Prefixes | None:
-        """The prefixes that all keys of a lease must have, if this token is to use it. None if it
-        may write all keys. Refuses the call if it may write none.
+        """Return the key prefixes that the token may write, or None if it may write all keys.
+
+        The token may use a lease only if each key of the lease has one of these prefixes. Raises
+        EtcdError if the token may write no keys.
         """
         prefixes = self.token.rights.write.prefixes
         if not prefixes:
@@ -252,7 +260,9 @@ class EtcdCaller:
 
 @lru_cache(maxsize=4)
 def _with_header(cluster_id: bytes, term: int) -> bytes:
-    """Any response that has only its header, without the revision."""
+    """Encode a response that contains only a header without a revision. The bytes are valid for any
+    type of response.
+    """
     response = pb.PutResponse()
     response.header.cluster_id = int.from_bytes(cluster_id[:8])
     response.header.member_id = MEMBER_ID

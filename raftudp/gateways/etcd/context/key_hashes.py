@@ -25,7 +25,7 @@ class KeyHash(NamedTuple):
 
 
 class _Checksum:
-    """A sink for pages. The result does not depend on where they end."""
+    """Computes a CRC-32 of keys and records, page by page. Page boundaries don't affect it."""
 
     def __init__(self) -> None:
         self.begin()

@@ -25,7 +25,9 @@ class LeaseRights:
     def __init__(self, space: Keyspace) -> None:
         self._space = space
         self._permitted: OrderedDict[tuple[int, tuple[bytes, ...]], float] = OrderedDict()
-        """Until when a lease may be renewed with these prefixes, the oldest check first."""
+        """The monotonic time until which renewals need no new check, by lease ID and the token's
+        writable prefixes. The oldest check comes first.
+        """
 
     async def check(self, leases: Iterable[int], prefixes: tuple[bytes, ...]) -> None:
         """Raise LeaseForbidden if a lease has a key outside of `prefixes`. A recent check of a

@@ -27,14 +27,16 @@ UNSENT_MAXIMUM: Final = 128
 
 
 class QueuePlace(NamedTuple):
-    """A key in a queue. The lowest place is the first."""
+    """A key in the queue of a lock or an election. The earliest created key holds the lock."""
 
     create_revision: int
     key: bytes
 
 
 class QueuePlaces:
-    """The keys below one name, without their values. It is also the sink for reading them."""
+    """The keys in the queue of one lock or election, without their values. This object also
+    receives the pages when the keys are read.
+    """
 
     def __init__(self) -> None:
         self._created: dict[bytes, int] = {}
@@ -114,7 +116,7 @@ class LockQueue(FeedReader):
         self._reader = queues.gateway.start_task(self._read(has_keys=False))
 
     async def wait_for_turn(self, place: QueuePlace) -> None:
-        """Wait until this place is the first one, or its key was deleted."""
+        """Wait until the key of `place` is the first in the queue, or was deleted."""
         changed = asyncio.Event()
         waiters = self._waiters.setdefault(place.key, set())
         waiters.add(changed)
@@ -131,7 +133,7 @@ class LockQueue(FeedReader):
 
     @contextmanager
     def observe(self) -> Iterator[FirstKeyObserver]:
-        """Collect the first key, and its changes during a block."""
+        """Yield an observer that receives the queue's current first key and each change of it."""
         observer = FirstKeyObserver()
         if (first := self._places.first) is not None:
             observer.post(first, self.revision)
@@ -146,7 +148,9 @@ class LockQueue(FeedReader):
         return True
 
     def post(self, batch: Batch, after: int) -> None:
-        """Wake only the callers whose keys have changed, and those of the first key."""
+        """Apply the changes after revision `after` to the queue. Wake only the callers whose keys
+        have changed, and those that wait for or observe the first key.
+        """
         places = self._places
         changes = [change for change in batch.changes if change.revision > after]
         first, is_written = places.first, False
@@ -220,12 +224,14 @@ class KeyQueues:
         self.feed: Final = feed
         self.catch_ups: Final = catch_ups
         self.waiting_count = 0
-        """The number of calls that wait for their turn."""
+        """The number of calls that wait for a lock or for the leadership of an election."""
         self._queues: dict[tuple[bytes | None, bytes], LockQueue] = {}
 
     @contextmanager
     def use(self, prefix: bytes) -> Iterator[LockQueue]:
-        """The queue of the keys with this prefix, during a block."""
+        """Yield the shared queue of the keys with this prefix. It stops when its last
+        user leaves.
+        """
         name = self.gateway.client.cluster_id, prefix
         if (queue := self._queues.get(name)) is None:
             queue = self._queues[name] = LockQueue(self, prefix)

@@ -68,7 +68,7 @@ class MemberUrls:
         self._look_ups_end_s = 0.0
 
     async def for_caller(self, used_url: str) -> list[str]:
-        """The list for a caller that has reached this gateway under a URL."""
+        """Return the gateway URLs for the member list of a caller that connected to `used_url`."""
         if self._settings.advertise_urls:
             return [*self._settings.advertise_urls]
         if not self._has_begun.is_set():
@@ -187,7 +187,8 @@ def own_ip(listen_host: str, replicas: Iterable[str]) -> str | None:
 
 
 def certified_host(certificate_file: Path, ip: str) -> str | None:
-    """An IP address or a name of it, for which the certificate is valid. This blocks.
+    """Return a host for which the certificate is valid: `ip` itself, or a DNS name for that
+    address. Returns None if there is neither. This function blocks.
 
     It takes the name with the fewest addresses, because one with more may stand for all gateways.
     """

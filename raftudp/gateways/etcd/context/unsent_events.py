@@ -19,8 +19,8 @@ READS_MAXIMUM: Final = 64
 
 
 class _Tally:
-    """Counts the memory of unsent events. Streams share the events of a reading, so it counts with
-    its own size at most.
+    """Counts the memory of unsent events. Streams share the events of one answer from a replica (a
+    `Reading`), so the bytes counted for an answer never exceed its size.
     """
 
     def __init__(self) -> None:
@@ -50,7 +50,9 @@ class UnsentEvents:
         return part
 
     def remove(self, reading: Reading, size_bytes: int) -> None:
-        """Wake the connections that wait, if this makes room."""
+        """Stop counting `size_bytes` of a replica's answer as unsent. Wake the waiting connections
+        if the total falls below the limit.
+        """
         before = self.tally.size_bytes
         self.tally.add(reading, -size_bytes)
         if self.tally.size_bytes < self.maximum <= before:
@@ -97,8 +99,11 @@ class ConnectionEvents:
 
     @asynccontextmanager
     async def turn_to_read(self) -> AsyncIterator[bool]:
-        """Read events in this block. If memory is short, one read runs at a time.
-        The block then gets True, and may keep its events. Otherwise it must ask `has_room`.
+        """Wait until the connection may read events, and hold that permission during the block.
+
+        If memory is short, reads run one at a time and wait for free memory. This then yields True,
+        and the events may be kept. After False, the caller must check `has_room` before it keeps
+        them.
         """
         async with self._reads:
             if not self._is_short:

@@ -1,4 +1,4 @@
-"""How watches get their changes from the replicas: by the feed, or while they are behind it."""
+"""Reads changes from the replicas, for the shared change feed and for watches that lag it."""
 
 from __future__ import annotations
 
@@ -19,7 +19,9 @@ from raftudp.gateways.shared.key_ranges import KeyRange
 
 RETRY_S: Final = 0.2
 JOIN_RETRY_S: Final = 0.005
-"""The pause of a watch that has all events of its replica, if the feed is further already."""
+"""How long a watch pauses before its next read, if it has all events of its replica but is still
+too far behind to join the shared change feed.
+"""
 CATCH_UPS_MAXIMUM: Final = 128
 """Maximum number of reads that run at a time for watches that are behind the feed."""
 
@@ -73,7 +75,9 @@ class CatchUps:
         self._slots = asyncio.Semaphore(CATCH_UPS_MAXIMUM)
         self._running: WeakValueDictionary[object, _Read] = WeakValueDictionary()
         self._unsent: WeakValueDictionary[object, Batch] = WeakValueDictionary()
-        """Batches that some stream still has."""
+        """The batches that a stream still holds, by cluster ID and `Missing`. Equal reads reuse
+        them.
+        """
 
     async def read(self, missing: Missing) -> Batch:
         """The next changes, without waiting for new ones. Raises ClientError."""

@@ -47,19 +47,21 @@ class Format(Protocol):
     """Encodes answers in parts. The functions that take parts may change that list."""
 
     def items(self, field: Field, keys: tuple[bytes, ...], records: tuple[bytes, ...], /) -> bytes:
-        """Keys as elements of a field of KeyValue messages."""
+        """Encode keys and their records as the KeyValue elements of the repeated field `field`."""
 
     def elements(self, field: Field, message: Proto, /) -> bytes:
-        """The elements of a message that has only this repeated field."""
+        """Encode the elements of the repeated field `field`, the only field set in `message`."""
 
     def nested(self, field: Field, message: Parts, /) -> Parts:
-        """A whole message as an element of a field."""
+        """Wrap an encoded message so that it becomes an element of `field`."""
 
     def whole(self, message: Proto, field: Field, elements: Parts, /) -> Parts:
-        """A message, with these elements in a field that it has not set."""
+        """Encode `message`, and add the encoded `elements` as `field`, which must be
+        unset in it.
+        """
 
     def response(self, kind: Proto, message: Parts, /) -> Response:
-        """What a call sends for a whole message."""
+        """Wrap an encoded message of the class `kind` as a response that a call can send."""
 
 
 def encode_key_values(number: int, keys: tuple[bytes, ...], records: tuple[bytes, ...]) -> bytes:
@@ -74,7 +76,9 @@ def encode_key_values(number: int, keys: tuple[bytes, ...], records: tuple[bytes
 
 
 def _head(number: int, size_bytes: int) -> bytes:
-    """What comes before a message in a field with a number up to 15."""
+    """Encode the protobuf tag and length that precede a nested message. The field's `number` must
+    be at most 15.
+    """
     head = [number << 3 | _LENGTH_DELIMITED]
     while size_bytes > 0x7F:
         head.append(size_bytes & 0x7F | 0x80)

@@ -54,7 +54,9 @@ class _Field(NamedTuple):
     is_repeated: bool
     is_choice: bool
     kind: Any
-    """The descriptor of a message; otherwise a function that converts a value."""
+    """The descriptor of the field's message type, or for a scalar field, the function that converts
+    its JSON value.
+    """
 
 
 def _arguments(pairs: object, kind: Descriptor, depth: int) -> dict[str, Any]:

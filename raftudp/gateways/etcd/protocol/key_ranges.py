@@ -17,7 +17,9 @@ def prefix_end(prefix: bytes) -> bytes:
 
 
 def covers(keys: KeySet, start: bytes, end: bytes) -> bool:
-    """Whether each key of a range has one of the prefixes. The store hides the reserved keys."""
+    """Whether every key in the range begins with one of the prefixes of `keys`. Reserved keys need
+    no check here, because the store hides them.
+    """
     if not end or (end != NO_END and end <= start):
         return start.startswith(keys.prefixes)
     for prefix in sorted(keys.prefixes):  # neighbours such as `a` and `b` cover `a` to `c`

@@ -59,10 +59,12 @@ from raftudp.limits import (
 )
 
 _Earlier: TypeAlias = dict[Range, Failure | None]
-"""The reads of a transaction at earlier revisions, and how each fails. None until that is known."""
+"""The result of a trial read of each range that a transaction reads at an earlier revision. The
+value is None before the trial, and `Failure.NONE` if the revision can be read.
+"""
 _NO_KEYS: Final = commands.GetRange(b"", b"", 0)
 _OPERANDS: Final = ("version", "create_revision", "mod_revision", "value", "lease")
-"""The field of a comparison for each of etcd's targets."""
+"""The name of the field that holds a comparison's operand, indexed by etcd's target number."""
 _RELATIONS: Final = tuple(Relation)
 
 
@@ -94,7 +96,9 @@ async def _read_key(caller: EtcdCaller, wanted: Range, stale: bool, needed_bytes
 
 
 def _key_response(caller: EtcdCaller, result: RangeResult) -> Proto | int:
-    """The response with one key at most, or else the bytes of memory to wait for."""
+    """Build the response to a read of one key. If the memory for a large value can't be reserved
+    now, return the number of bytes to wait for instead.
+    """
     if result.items and len(result.items[0].value) > ETCD_UNCOUNTED_BYTES:
         return one_large_key(caller, result)
     response = caller.response(pb.RangeResponse, result.revision)
@@ -130,7 +134,7 @@ def delete_range(caller: EtcdCaller, request: Proto) -> Plan:
 
 
 def work_of(request: Proto) -> int:
-    """The work of `transact` and its plan."""
+    """Estimate the units of work for a TxnRequest from its number of comparisons and operations."""
     parts = len(request.compare) + len(request.success) + len(request.failure)
     return min(SMALL_CALL_WORK + PART_WORK * parts, CALL_WORK)
 
@@ -185,7 +189,7 @@ async def _transact_large(caller: EtcdCaller, request: Proto, step_work: int) ->
 
 
 async def _transact_in_steps(caller: EtcdCaller, request: Proto, step_work: int) -> Proto:
-    """Execute a large transaction, and wait for a turn before each step."""
+    """Execute a large transaction in steps, between which other callers can use the event loop."""
     if step_work:
         await caller.share.take(step_work)
     earlier: _Earlier = {}
@@ -205,7 +209,9 @@ async def _transact_in_steps(caller: EtcdCaller, request: Proto, step_work: int)
 
 
 async def _failure_of(caller: EtcdCaller, wanted: Range) -> Failure:
-    """Try a read at an earlier revision. Its keys are read after the command, if it needs them."""
+    """Test whether a range can be read at its earlier revision, and return the failure or
+    `Failure.NONE`. The keys are read after the transaction has run, if its response needs them.
+    """
     try:
         await caller.space.first_page(ReadRange(ranges.fetch_of(wanted), wanted.revision))
     except Compacted:
@@ -263,8 +269,11 @@ def _comparison(request: Proto) -> Compare:
 
 
 def _count_parts(request: Proto, room: int) -> int:
-    """Refuse a transaction with too many parts, before it is translated. As in etcd, a nested one
-    has the room that its parent's longest list leaves.
+    """Count the comparisons and operations of a transaction, including nested ones. Raises
+    EtcdError if there are too many.
+
+    `room` is the maximum length of each list. As in etcd, the limit of a nested transaction is that
+    of its parent minus the length of the parent's longest list.
     """
     success, failure = request.success, request.failure
     lengths = len(request.compare), len(success), len(failure)
@@ -343,8 +352,8 @@ def _deletes_any(deletes: Sequence[DeleteRange], sorted_keys: Sequence[bytes]) -
 
 
 def _permit(caller: EtcdCaller, parts: Iterable[Compare | Step]) -> Prefixes | None:
-    """Refuse what the token may not do. Returns the prefixes for the keys of the leases, if there
-    are any leases.
+    """Raise EtcdError unless the token may execute all `parts` of a transaction. Returns
+    `caller.lease_prefixes()` if a put names a lease, and otherwise None.
     """
     has_lease = False
     for part in parts:

@@ -78,7 +78,9 @@ class LargeAnswer:
         return parts if size_bytes > HTTP_SMALL_BYTES else [b"".join(parts)]
 
     def add(self, more_bytes: int, expected_bytes: int = 0) -> bool:
-        """Count what was built, and estimate what will follow. Returns whether to go on."""
+        """Add `more_bytes` to the answer's size, and try to reserve memory for it and for
+        `expected_bytes` still to come. Returns False if this attempt must end for lack of memory.
+        """
         self.size_bytes += more_bytes
         wanted = self.size_bytes + expected_bytes
         if self.size_bytes > self._maximum:
@@ -94,13 +96,15 @@ class LargeAnswer:
         return not self._needed_bytes
 
     def append(self, elements: Parts, part: bytes) -> None:
-        """Add a part to a field of unknown size. This may end the attempt."""
+        """Append `part` to `elements`, and count its size. Ends the attempt if memory is
+        lacking.
+        """
         self.add(len(part))
         self.check()
         elements.append(part)
 
     def check(self) -> None:
-        """End the attempt if `add` has said so."""
+        """End this attempt to build the answer if `add` has found that memory is lacking."""
         if self._needed_bytes:
             raise _NoRoom
 
@@ -138,7 +142,7 @@ class AnswerKeys:
         return goes_on
 
     async def finish(self, total: int) -> tuple[Parts, bool]:
-        """The elements of the field, and whether the limit has cut keys off."""
+        """Return the encoded keys, and whether the range has more keys than its limit allowed."""
         self._answer.check()
         if (work := work_of(self._size_bytes, self._count)) > CALL_WORK:
             await self._answer.caller.share.take(min(work, PIECE_WORK))
@@ -178,7 +182,7 @@ class SortedKeys(AnswerKeys):
         return goes_on
 
     async def finish(self, _total: int) -> tuple[Parts, bool]:
-        """The elements of the field, and whether the limit has cut keys off."""
+        """Return the encoded keys, and whether the range has more keys than its limit allowed."""
         self._answer.check()
         wanted, items = self._wanted, self._items
         ranges.sort(wanted, items)
@@ -204,5 +208,5 @@ def _memory_of(items: list[KeyValue]) -> int:
 
 
 def keys_for(answer: LargeAnswer, field: Field, wanted: Range) -> AnswerKeys:
-    """The sink for a range."""
+    """Create the object that collects and encodes the pages of a range, sorting them if needed."""
     return (SortedKeys if ranges.needs_all(wanted) else AnswerKeys)(answer, field, wanted)

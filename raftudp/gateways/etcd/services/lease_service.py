@@ -22,12 +22,12 @@ TTL_S_MINIMUM: Final = 2
 """Shortest time to live of a lease. Shorter ones are raised to it, as etcd does by default."""
 TTL_S_MAXIMUM: Final = 9_000_000_000
 ORDER_WAIT_S: Final = 0.25
-"""How long after a renewal was read the answers to later renewals still wait for its answer. Go's
-client counts a lease's time from the answer, so this must not exceed the leader's
-`LEASE_MARGIN_US`.
+"""The longest time, from the reading of a renewal, for which its missing answer holds back the
+answers to later renewals. Go's client counts a lease's time from the answer, so this must not
+exceed the leader's `LEASE_MARGIN_US`.
 """
 UNDECIDED_PAUSE_S: Final = 0.05
-"""The longest pause before the leader is asked again."""
+"""The longest pause before a renewal is repeated that the leader could not decide yet."""
 UNANSWERED_MAXIMUM: Final = 16_384
 """Number of unanswered renewals above which a stream reads no further requests."""
 _KEYS: Final = field_of(pb.LeaseTimeToLiveResponse, "keys")
@@ -71,7 +71,9 @@ class _KeepAlive:
         self._running = OpenStream(caller.token, requires_leader=caller.origin.requires_leader)
         self._sending = asyncio.Lock()
         self._held: deque[tuple[list[int], dict[int, LeaseInfo], float]] = deque()
-        """The requests that wait in order: their leases, the results so far, and the deadline."""
+        """The groups of renewals whose answers are held back to keep their order. Each has the
+        lease IDs, the results so far by lease ID, and its deadline in event-loop time.
+        """
         self._late: list[int] = []
         """The leases that were still undecided at their deadline."""
         self._pause_s = 0.0

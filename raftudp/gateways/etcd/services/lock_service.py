@@ -49,7 +49,7 @@ class _Entry(NamedTuple):
 
 
 async def lock(caller: EtcdCaller, request: Proto) -> Later:
-    """Lock.Lock: join the queue. The result waits for the lock."""
+    """Lock.Lock: add the caller's key to the queue. Returns a `Later` that waits for the lock."""
     entering = await _join(caller, "lock", request.name, request.lease, b"")
     return Later(_wait_for_lock, caller, request.name, entering)
 
@@ -70,7 +70,9 @@ async def unlock(caller: EtcdCaller, request: Proto) -> Proto:
 
 
 async def campaign(caller: EtcdCaller, request: Proto) -> Later:
-    """Election.Campaign: join the queue. The result waits for the leadership."""
+    """Election.Campaign: add the caller's key to the queue. Returns a `Later` that waits until the
+    caller is the leader.
+    """
     entering = await _join(caller, "campaign", request.name, request.lease, request.value)
     return Later(_wait_to_lead, caller, request.name, entering)
 
@@ -149,8 +151,8 @@ async def _send_leader(
     revision: int,
     sent: tuple[bytes, int],
 ) -> tuple[bytes, int]:
-    """Send the leader of an election. Takes and returns the key and the revision of the latest
-    response, which is not repeated.
+    """Send an election's leader to an observer, unless it was sent already or its key is gone.
+    `sent` and the return value are the key and the modification revision of the last leader sent.
     """
     unsent = caller.shared.unsent_events.part_of(caller.share)
     while True:
@@ -196,7 +198,9 @@ async def _join(
 async def _wait_until_first(
     caller: EtcdCaller, name: bytes, entering: asyncio.Task[_Entry]
 ) -> tuple[KeyValue, int]:
-    """Returns the caller's key as it was written, and a revision at which it was the first."""
+    """Wait until the caller's key is the first in the queue. Returns the key as it was written, and
+    a revision at which it was the first. Raises EtcdError if the key was deleted.
+    """
     prefix = name + b"/"
     async with _leave_on_error(caller, prefix, entering):
         entry = entering.result()
@@ -269,7 +273,9 @@ async def _leave(caller: EtcdCaller, prefix: bytes, entering: asyncio.Task[_Entr
 
 
 async def _as_stream(caller: EtcdCaller, work: Coroutine[Any, Any, None]) -> None:
-    """Do the work, unless the token ends, the gateway stops, or the cluster is replaced."""
+    """Run the coroutine `work` as an open stream. It is cancelled with an error if the token
+    becomes invalid, the gateway stops, the cluster is replaced, or a required leader is lost.
+    """
     running = OpenStream(caller.token, requires_leader=caller.origin.requires_leader)
     running.on_new_cluster = partial(running.end, EtcdError(*failures.STOPPED))
     running.start(work, is_last=True)

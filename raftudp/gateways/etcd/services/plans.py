@@ -1,6 +1,5 @@
-"""What a service makes of a small call, without waiting.
-
-See raftudp/gateways/etcd/README.md#batches.
+"""The types with which a service describes how to answer a call, without waiting itself. See
+raftudp/gateways/etcd/README.md#batches.
 """
 
 from __future__ import annotations

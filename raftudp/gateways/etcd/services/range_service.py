@@ -97,7 +97,9 @@ async def read_many(caller: EtcdCaller, wanted: Range, *, stale: bool) -> Respon
 
 
 def one_large_key(caller: EtcdCaller, result: RangeResult) -> Response | int:
-    """The response for a key that was read, or else the bytes of memory to wait for."""
+    """Encode the response to a read of one key with a large value. If its memory can't be reserved
+    now, return the number of bytes to wait for instead.
+    """
     encoding, (item,) = LargeAnswer(caller).format, result.items
     part = encoding.items(_KVS, (item.key,), (record_of(0, item),))
     if not caller.reserve(len(part)):
@@ -140,8 +142,9 @@ async def execute(
 
 
 class _ResponseBuilder:
-    """Follows a request through the steps that were executed for it, once. Each method gets an
-    empty response, and returns it with all its fields.
+    """Builds one response by matching the operations of a request with the executed steps.
+
+    Each method gets an empty response, and returns it with all its fields.
     """
 
     def __init__(

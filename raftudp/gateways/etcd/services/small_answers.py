@@ -40,7 +40,7 @@ def small_response(
 
 
 class _ResponseBuilder:
-    """Follows a request through the steps that were executed. Each method fills a response."""
+    """Builds a small response by matching the operations of a request with the executed steps."""
 
     def __init__(self, receipt: Receipt, found: Iterator[list[KeyValue]]) -> None:
         self._receipt = receipt
@@ -49,8 +49,8 @@ class _ResponseBuilder:
         self._at = -1
 
     def _next_step(self) -> int:
-        """Go to the next step, and return its revision: the new one from the transaction's first
-        change on.
+        """Advance to the next executed step, and return the revision for its response: the old
+        revision before the transaction's first change, and the new one from that change on.
         """
         self._at += 1
         receipt = self._receipt

@@ -54,7 +54,9 @@ class Events(NamedTuple):
 
 
 async def events_of(batch: Batch, after: int, form: Form, share: Share) -> list[Events]:
-    """The events after a revision, for one response or its fragments. Filters may leave none."""
+    """Encode the batch's events after revision `after`, as one item for each response or fragment.
+    The watch's filters may remove all events.
+    """
     if batch.changes[0].revision <= after:  # only a watch that has just joined the feed
         return await _encode_all(batch, after, form, share)
     return await batch.encoded(form, lambda: _encode_all(batch, after, form, share))
@@ -106,7 +108,9 @@ def _joined(parts: list[bytes]) -> Iterator[bytes]:
 
 
 def encode_event(change: KeyChange, before: KeyValue | None, *, is_json: bool) -> bytes:
-    """An object of JSON, or a WatchResponse that has only this event."""
+    """Encode one change: as a JSON event object, or as a protobuf WatchResponse with only this
+    event.
+    """
     key, value, revision, created, version, lease, previous = change
     response = pb.WatchResponse()
     event = response.events.add(type=int(value is None))

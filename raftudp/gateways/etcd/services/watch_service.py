@@ -48,7 +48,9 @@ async def watch(caller: EtcdCaller, stream: MessageStream) -> None:
 
 
 class _Watch(FeedReader):
-    """One watch of a stream. It is in the feed, or waits for its turn to read by itself."""
+    """One watch of a stream. It gets its changes from the gateway's shared feed, or reads them from
+    the replicas while it is behind that feed.
+    """
 
     __slots__ = ("_watches", "form", "id", "is_new", "wants_progress", "was_quiet")
 
@@ -107,12 +109,14 @@ class _Outbox:
         self._unsent: deque[tuple[Proto | _Delivery, int]] = deque()
         self.of_connection = caller.shared.unsent_events.part_of(caller.share)
         self._counted: deque[tuple[Reading, int]] = deque()
-        """The readings and sizes that are counted in `of_connection`, in response order."""
+        """The memory that this stream has charged to `of_connection`, in response order. Each item
+        has a replica's answer and the number of bytes charged for it.
+        """
         self._reading: Reading | None = None
-        """The reading from which the latest events came."""
+        """The replica's answer from which the latest queued events came."""
         self._uncounted_bytes = 0
-        """The part of `_reading` that is not counted yet. Its events take their memory once,
-        however many watches get them.
+        """The bytes of `_reading` that are not yet charged to the connection. Its events take their
+        memory once, however many watches get them.
         """
         self._is_sending = False
         self._posted = asyncio.Event()

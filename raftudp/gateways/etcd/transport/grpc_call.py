@@ -66,7 +66,7 @@ class GrpcApi(Protocol):
         """Start to answer a call. Use `call.run_lasting` or set `call.cancel`. Raises EtcdError."""
 
     def end_grpc(self, call: GrpcCall, error: Exception | None) -> EtcdError | None:
-        """Count a call. Returns its error as the caller gets it."""
+        """Count a finished call in the metrics. Returns the error to send, or None on success."""
 
 
 class GrpcCall(StreamCall):
@@ -120,7 +120,7 @@ class GrpcCall(StreamCall):
         super().start()
 
     async def answer(self) -> None:
-        """The work of `run_lasting`."""
+        """Run the coroutine that was given to `run_lasting`."""
         assert self._lasting_work is not None, "other calls don't start this task"
         try:
             self._require_time()
@@ -240,7 +240,9 @@ class GrpcCall(StreamCall):
         return messages
 
     def release_requests(self) -> None:
-        """Give back the memory and the connection's window. Other calls do so at their end."""
+        """Release the memory and the flow-control window of the received requests. A call that does
+        not use this method releases them when it ends.
+        """
         self._release()
         if self._stream.has_all and not self._stream.received:  # else `receive` acknowledges
             self._acknowledge()

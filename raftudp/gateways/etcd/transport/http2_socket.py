@@ -33,11 +33,13 @@ and the caller could lose the last frames.
 """
 MANY_CALLS: Final = 128
 CROWD_CALLS: Final = 1_024
-"""Number of open calls in the gateway from which the parsing of a connection is slowed at
-`SOME_CALLS` calls, instead of `MANY_CALLS`.
+"""Number of open calls from which the gateway counts as crowded. It then slows the parsing of
+connections that have `SOME_CALLS` calls, and not only of those that have `MANY_CALLS`.
 """
 UNPAID_S: Final = 2.0
-"""Time after which the work of a connection's last parsing turn is not charged to its next turn."""
+"""How long the cost of a connection's last parsing step is remembered. The scheduler charges that
+cost before the next step, unless this time has passed or the connection has long-lived calls.
+"""
 LARGE_CALLS_MAXIMUM: Final = 16
 """Maximum number of a connection's ranges and large transactions at the replicas at a time."""
 WRITE_WORK: Final = work_of(OUTPUT_BYTES, 16)
@@ -151,7 +153,9 @@ class Http2Socket:
         self._is_reading = True
         self._parsing: asyncio.Task[None] | None = None
         self._writing: asyncio.Task[None] | None = None
-        """The task that writes. Like `_parsing`, it runs only while its work waits for turns."""
+        """The task that writes to the socket. Like `_parsing`, it exists only while the fair
+        scheduler (`Turns`) delays its work.
+        """
         self._will_flush = False
         self._is_stopping = False
         self._has_ended = False
@@ -178,7 +182,9 @@ class Http2Socket:
         self._control_reading()
 
     async def _parse_in_turns(self) -> None:
-        """Parse the frames that wait, in turns."""
+        """Parse the received frames in steps, as the connection's share of the event loop
+        allows.
+        """
         # The work of a turn is known only afterwards, so the next turn pays for it.
         if self.lasting_calls or self.loop.time() > self._unpaid_until_s:
             self._unpaid_work = 0  # a renewal must not wait because of earlier calls
@@ -193,8 +199,10 @@ class Http2Socket:
         return self.http2.has_frames and not (self.is_paused or self._transport.is_closing())
 
     def _parse(self) -> int:
-        """Parse some frames, and return the work. A connection with many calls is parsed no faster
-        than calls are answered, so further ones wait in its socket. Renewals must not wait there.
+        """Parse some frames, and return the units of work to charge to the connection.
+
+        A connection with many calls is charged for each new call too, so further calls wait in its
+        socket. Connections with long-lived calls are exempt, because lease renewals must not wait.
         """
         http2, calls = self.http2, len(self.calls)
         work = http2.parse(self.loop.time())
@@ -248,9 +256,12 @@ class Http2Socket:
             self.flush_soon()
 
     def end_stalled(self, stream: Stream, *, with_others: bool) -> None:
-        """Called when the caller has not read this stream for a long time. If it has read no other
-        one either, the calls that have waited as long end too. Otherwise each would take the memory
-        in turn.
+        """Reset a stream that the caller has not read for a long time. A long-lived call is spared
+        while its connection has memory left for events.
+
+        `with_others` says that the caller has read no other stream either. If this call is a short
+        one, the other short calls that have waited as long are then reset too. Otherwise they would
+        occupy the memory one after the other.
         """
         if (call := self.calls.get(stream)) is None or (
             call.is_lasting and self._events.has_room()

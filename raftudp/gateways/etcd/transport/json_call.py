@@ -36,7 +36,7 @@ from raftudp.limits import (
 OBJECTS_MAXIMUM: Final = 3 * TRANSACTION_KEYS_MAXIMUM
 """Maximum number of JSON objects in one request. Each part of a transaction has two."""
 STREAM_OBJECTS_MAXIMUM: Final = 128
-"""Maximum number of a stream's requests that are parsed in one turn."""
+"""Maximum number of a stream's requests that are parsed before other callers can run."""
 WHOLE_BYTES_MAXIMUM: Final = 4 * KIB
 """Size up to which a response is encoded in one step. A larger one is encoded field by field."""
 _SPACE: Final = " \t\r\n"
@@ -70,7 +70,9 @@ class JsonCall:
         self._request.scope["state"]["token_name"] = name
 
     async def run(self, work: Coroutine[Any, Any, None], *, is_lasting: bool) -> None:
-        """Do the work. It ends at its deadline, and if it is lasting, when its caller has gone."""
+        """Run the coroutine `work` until the call's deadline at the latest. A long-lived call also
+        ends when its caller disconnects.
+        """
         timeout = self._request.scope["state"]["headers"].get(b"grpc-timeout")
         if timeout is None:
             await (self._run_lasting(work) if is_lasting else work)
@@ -227,7 +229,9 @@ def _pieces_of(parts: list[bytes], size_bytes: int) -> Iterator[bytes]:
 
 
 async def json_of(message: Proto, share: Share) -> str:
-    """Encode a message as protobuf's own encoder does, but a large one in many turns."""
+    """Encode a message as JSON, as protobuf's own encoder does. A large message is encoded in
+    steps, between which other callers can run.
+    """
     size_bytes = message.ByteSize()
     if size_bytes <= WHOLE_BYTES_MAXIMUM:
         await share.take(MESSAGE_WORK + size_bytes // MESSAGE_WORK)

@@ -13,7 +13,9 @@ if TYPE_CHECKING:
 
 
 def live_page(controls: Controls | None = None) -> MoreRoutes:
-    """The `more_routes` of a gateway. With `controls`, the page has buttons for the replicas."""
+    """Return a function that creates the live page's routes, to be passed as a gateway's
+    `more_routes`. With `controls`, the page has buttons for the replicas.
+    """
 
     def load(shared: HttpState) -> list[Route]:
         from raftudp.gateways.http.dashboard.routes import page_routes  # noqa: PLC0415  # it needs the extra

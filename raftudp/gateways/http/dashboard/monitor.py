@@ -40,7 +40,9 @@ class Monitor:
         self._view: JsonObject | None = None
         self._view_us = 0
         self._election_us = monotonic_us()
-        """The latest time with a leader, or at which an election may have become possible."""
+        """The monotonic time at which a leader was last seen, or the set of answering servers last
+        changed. The wait for an election is measured from then.
+        """
         self._answering: set[str] = set()
 
     async def run(self) -> None:

@@ -82,8 +82,8 @@ class Recorder:
         return self._records.setdefault(server, _ServerRecord(server))
 
     def _discard_oldest(self) -> None:
-        """Drop the oldest events. All lanes begin at the same time. Otherwise an outage could lose
-        its end.
+        """Drop the oldest events if there are too many. The same cut-off time applies to all
+        servers. Otherwise an outage could lose the event that ends it.
         """
         times_us = sorted(e.at_us for record in self._records.values() for e in record.events)
         if len(times_us) > PAGE_EVENTS_MAXIMUM:
@@ -117,7 +117,7 @@ class _ServerRecord:
         return now_us - 1 if self._answer is None else max(self._answered_us, self._ran_us)
 
     def note(self, name: str, at_us: int) -> None:
-        """Add an event that the server can't tell itself."""
+        """Record an event that was observed from outside the server, such as a crash or a pause."""
         if name in {"stopped", "crashed"} and self._has_ended():
             return
         event = self._event(name, at_us)
@@ -194,7 +194,9 @@ class _ServerRecord:
         return self._absence is not None and self._absence.name in ENDS_PROCESS
 
     def _set_role(self, answer: StatusAnswer, at_us: int) -> None:
-        """Correct the lane by the status. A history is short, and may not arrive."""
+        """Record the role and term in the server's status, if its events imply different ones.
+        Events can be missing, because a server's history is short and may not arrive.
+        """
         role = (
             answer.role if answer.role in {LEADER, CANDIDATE, PRE_CANDIDATE, FOLLOWER} else JOINING
         )
@@ -207,7 +209,7 @@ class _ServerRecord:
         return self._observed(lane[-1].role, lane[-1].term, at_us) if lane else None
 
     def discard_until(self, at_us: int) -> None:
-        """Replace the older events by the role that they lead to."""
+        """Replace the events up to `at_us` by one event with the server's role at that time."""
         later = [event for event in self.events if event.at_us > at_us]
         self.events = [*filter(None, [self._role_at(at_us)]), *later]
         while self.commits and self.commits[0].at_us <= at_us:

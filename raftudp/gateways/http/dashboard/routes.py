@@ -61,7 +61,9 @@ async def _cluster(monitor: Monitor, _request: Request, caller: Caller) -> Respo
 
 
 async def _time_to_live(shared: HttpState, request: Request, caller: Caller) -> Response:
-    """The `ttl` with which a write lets the key end when it would end now."""
+    """Answer with the `ttl_s` that a new write of the key must use to keep its current expiry time.
+    The value is null if the key is absent or does not expire.
+    """
     key = Query(request, "key").get("key")
     if not key:
         raise HttpError(400, "name one key: /page/time-to-live?key=KEY")

@@ -60,7 +60,9 @@ def _why(finding: Finding) -> JsonObject:
 
 
 def _button(finding: Finding, faults: Faults) -> JsonObject:
-    """Replaces the command by a button, if one helps. Faults that lose nothing are undone first."""
+    """Return the JSON fields that replace a finding's suggested command by a button, or no fields
+    if no button helps. Faults that lose no data are undone first.
+    """
     if faults.paused:
         action, names = "resume", Names(faults.paused)
     elif faults.cut_off:

@@ -26,8 +26,10 @@ of them.
 def once(
     handler: RouteHandler, body_bytes_maximum: int, refresh: Refresh | None = None
 ) -> RouteHandler:
-    """Let a handler run at most once for each `Idempotency-Key`. `refresh` gets an earlier answer
-    with the status 200 before it is repeated, if that may no longer be true.
+    """Wrap a handler so that it runs at most once for each `Idempotency-Key`.
+
+    A repeated request gets the stored response. If that has the status 200, the optional function
+    `refresh` first brings it up to date, for example because a lock may have expired since.
     """
 
     async def handle(request: Request, caller: Caller, name: str) -> Response:
@@ -74,7 +76,9 @@ def _meaning(request: Request) -> list[bytes]:
 
 
 def _final_answer(error: Exception, caller: Caller) -> HttpError | None:
-    """What later attempts must get. None if they may execute the request."""
+    """Return the error to store as the response to all repetitions of a failed request. Returns
+    None if a repetition may execute the request.
+    """
     if isinstance(error, ClientError):
         error = caller.translate(error)
     if isinstance(error, HttpError) and (error.status in _DECIDED or error.is_unknown):

@@ -20,7 +20,9 @@ def page_wanted(request: Request) -> PageWanted:
 
 
 def page_fields(wanted: PageWanted, page: VersionedPage, key_prefix: bytes = b"") -> JsonObject:
-    """The revision of a page, and how to go on. The caller does not see `key_prefix`."""
+    """Return the JSON fields `revision`, `more` and `next` for one page of a list. `key_prefix` is
+    removed from the key in the `next` link.
+    """
     revision, following = page.position.revision, None
     if page.more:
         after = page.items[-1].key.removeprefix(key_prefix)
@@ -29,6 +31,8 @@ def page_fields(wanted: PageWanted, page: VersionedPage, key_prefix: bytes = b""
 
 
 def continued(parameters: JsonObject | None) -> JsonObject:
-    """The fields `more` and `next`. The link has only a query, so it works behind any proxy."""
+    """Return the JSON fields `more` and `next`. `parameters` are those of the next page, or None
+    after the last page. The link has only a query, so it works behind any proxy.
+    """
     link = None if parameters is None else f"?{urlencode(parameters, safe='/')}"
     return {"more": parameters is not None, "next": link}

@@ -80,7 +80,9 @@ class Decoder:
 
 
 def _integer(block: bytes, at: int, mask: int) -> tuple[int, int]:
-    """The number that begins in the bits of `mask`, and where it ends."""
+    """Decode the HPACK integer whose prefix is the `mask` bits of `block[at]`. Returns the integer
+    and the offset after it.
+    """
     number = block[at] & mask
     if number < mask:
         return number, at + 1

@@ -43,7 +43,9 @@ EARLY_STREAMS_FACTOR: Final = 4
 BLOCK_FACTOR: Final = 4
 """Multiple of the header size limit beyond which the connection ends, and not only the stream."""
 WORK_MAXIMUM: Final = 512
-"""Maximum work in one call of `parse`. A small frame counts 1, and so does each KiB."""
+"""The units of work after which one call of `parse` stops. Each frame and each KiB is one unit.
+Headers and operations on streams count extra.
+"""
 STREAM_WORK: Final = 4
 GO_PING: Final = bytes((2, 4, 16, 16, 9, 14, 7, 7))
 """The payload of the ping with which Go's client measures the link. It sends one after each answer,
@@ -118,7 +120,7 @@ class Http2Connection:
         return len(self._input) - self._at >= self._needed_bytes
 
     def parse(self, now_s: float) -> int:
-        """Read some of the frames that have arrived. Returns how much work that was."""
+        """Parse some of the frames that have arrived. Returns the units of work used."""
         self._now_s, self._work = now_s, 0
         try:
             if not self._has_preface:

@@ -44,7 +44,7 @@ class Heads:
         self._bytes_maximum = bytes_maximum
         self._decoder = Decoder()
         self.known: dict[bytes, Head] = {}
-        """The blocks that need not be read again."""
+        """A cache of decoded and checked header blocks, by their encoded bytes."""
         self._valid: set[HeaderField] = set()
         """The ordinary fields of the last block. Often only the deadline is new in the next one."""
 

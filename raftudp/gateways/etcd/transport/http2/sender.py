@@ -90,7 +90,7 @@ class Sender:
 
     @property
     def has_data(self) -> bool:
-        """Whether data waits that the windows may allow."""
+        """Whether a stream has data ready, and the connection's flow-control window is open."""
         return bool(self._ready) and self._window > 0
 
     @property
