@@ -299,8 +299,10 @@ def sign_in(*, url: str | None, token_file: Path | None) -> None:
 
 
 def _gateway_of_up(url: str | None) -> tuple[str, Path]:
-    """The URL and token file of the gateway of a running `raftudp up`. That token is never sent to
-    another address.
+    """Return the gateway URL and the token file of a running `raftudp up`.
+
+    If `url` is given, only the gateway at that URL matches, so its token is never sent to another
+    address. Raises ConfigurationError unless exactly one gateway matches.
     """
     wanted = url and url.rstrip("/").replace("//localhost:", "//127.0.0.1:")
     found = [up for up in running_gateways() if wanted in (None, up.gateway_url)]
@@ -320,7 +322,7 @@ def _gateway_of_up(url: str | None) -> tuple[str, Path]:
 
 
 def _url_for(token_file: Path) -> str:
-    """The URL of the gateway for a token file."""
+    """Return the gateway URL of the `raftudp up` with this token file, or else the default URL."""
     # `raftudp up` takes another port if the usual one belongs to another program.
     own = (up for up in running_gateways() if Path(up.token_file).resolve() == token_file.resolve())
     return next((up.gateway_url for up in own), _URL)

@@ -92,9 +92,11 @@ def destination(file: Path, refusal: str) -> Path | StandardOutput:
 def explaining(
     command: str, fields: Sequence[str], *, as_json: bool, to_stderr: bool = False
 ) -> Iterator[None]:
-    """Turn an error into a message and an exit status. In JSON, the fields are null then.
+    """Turn an error or Ctrl-C in this block into a message and an exit status.
 
-    `to_stderr`: standard output is used for data.
+    With `as_json`, also print an object that has `error`, and null for all `fields`, unless the
+    error is a wrong setting. `to_stderr` sends that object to standard error, for commands that
+    write data to standard output.
     """
     try:
         yield
@@ -142,7 +144,10 @@ def parse_cluster_id(option: str, text: str) -> bytes:
 
 
 def confirming(yes: str | None, output: Output) -> Confirm:
-    """A function that shows what will be done, and asks for the cluster ID unless `yes` has it."""
+    """Return a function that shows a planned change, and has the user confirm with the cluster ID.
+
+    `yes` is the value of --yes. If given, it must be the cluster ID, and no question is asked.
+    """
 
     def confirm(cluster_id: bytes, lines: Sequence[str]) -> None:
         for line in lines:

@@ -29,8 +29,10 @@ LOOKUP_TIMEOUT_S: Final = 2.0
 
 
 def candidates_of(main: click.Command | None, before: list[str], letters: str) -> list[str]:
-    """The completions of an unfinished line. `main`: the command `raftudp`, or None for
-    `raftudp-shell`. `before`: the other arguments.
+    """Return the completions of `letters`, the unfinished last word of a line.
+
+    `main` is the command `raftudp`, or None for `raftudp-shell`. `before` has the earlier
+    arguments.
     """
     name, equals, value = letters.partition("=")
     if equals and name.startswith("--"):

@@ -52,7 +52,9 @@ _FACTS: Final = (
     "from_member",
     "left_out",
 )
-"""Fields of a backup in JSON; null if it is damaged."""
+"""The names of the JSON fields that describe a backup. Their values are null for a damaged
+backup.
+"""
 
 
 def inspect_backup(path: Path, *, with_keys: bool, as_json: bool) -> None:

@@ -88,8 +88,10 @@ def _objects(found: Inspection) -> list[dict[str, Any]]:
 
 
 def _lines(found: Inspection, set_aside: Path | None) -> list[str]:
-    """The text for people, at most 80 columns wide except for damage. `set_aside`: the folder, if
-    its files were set aside.
+    """Format the report on a data directory as lines of text.
+
+    `set_aside` is the inspected folder if it holds data that a replica has set aside, and None
+    otherwise.
     """
     facts = _objects(found)[0]
     lines = [f"server       {found.server or 'none: no replica has used this directory'}"]

@@ -35,7 +35,7 @@ def default_source(command: str, if_none: str) -> str:
 
 
 def hints_for_up(command: str) -> list[str]:
-    """The advice on how to read the logs of `up`, if standard input takes their place."""
+    """Return a hint on how to read the logs of `raftudp up`, if standard input is read instead."""
     hint = f"For the logs of a running `raftudp up`, use `raftudp {command} </dev/null`."
     return [hint] if _has_input() else []
 

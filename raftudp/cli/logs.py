@@ -31,7 +31,9 @@ from raftudp_shell.running.signals import Ended, ending_by_signals
 RIGHTS: Final = "You need the rights to list and watch `pods`, and to get `pods/log`."
 POLL_S: Final = 0.1
 _UNIX_TIME: Final = re.compile(r"@?(\d{10,}(?:\.\d+)?)")
-"""As a duration, such a number would be more than 31 years."""
+"""Matches a Unix timestamp of at least ten digits. Such a number is not meant as a duration, which
+would exceed 31 years.
+"""
 
 
 def _since(_context: click.Context, _option: click.Parameter, text: str | None) -> datetime:
@@ -183,9 +185,10 @@ def _open(name: str) -> io.FileIO:
 def _print(
     sources: Sources, merger: LogMerger, *, is_live: bool, stops_early: bool
 ) -> tuple[list[str], bool]:
-    """Print lines until all sources have ended. Returns the problems, and whether lines arrived.
+    """Print the merged log lines until all sources have ended.
 
-    With `stops_early`, the first problem ends it: a followed log must not be lost silently.
+    Returns the error messages of the sources, and whether any line arrived. With `stops_early`,
+    printing stops at the first error, so that a followed log is not lost silently.
     """
     problems: list[str] = []
     has_lines = False

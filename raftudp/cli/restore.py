@@ -340,7 +340,11 @@ def _signals_as_interrupts() -> Iterator[None]:
 
 
 def _asking(yes: str | None, output: Output) -> Confirm:
-    """Ask for the cluster ID. Without a terminal, show what would change, and refuse."""
+    """Return the function with which the user confirms a restore by giving the cluster ID.
+
+    Without a terminal and without --yes, the function shows what would change and raises
+    BackupError.
+    """
     if yes is not None or is_typed_at():
         return confirming(yes, output)
 

@@ -13,7 +13,11 @@ from raftudp.diagnosis.environment import places_of
 
 
 def for_same_cluster(message: str) -> str:
-    """If the last line is a command of `raftudp`, add what the user typed to reach the cluster."""
+    """Complete the `raftudp` command in a message's last line, so that it reaches the same cluster.
+
+    The command gets the --servers and --key-file options that the user typed, and `kubectl exec` if
+    it must run in a pod. Other messages are returned unchanged.
+    """
     text, _, command = message.rpartition("\n")
     if not text or not command.startswith("raftudp ") or " --servers " in command:
         return message

@@ -144,7 +144,9 @@ class Supervisor:
                 signal.signal(number, self._pass_on)
 
     def run(self, number: int, until_us: Callable[[], int]) -> int:
-        """Run the job. Returns the exit status of its command. `until_us` tells when the lock or
+        """Have the supervisor run the command, wait for it, and return the command's exit status.
+
+        `number` is the fencing token or lease ID. `until_us` returns the time at which the lock or
         lease ends, on the boot clock.
         """
         try:
@@ -159,8 +161,10 @@ class Supervisor:
         return status if status >= 0 else SIGNALLED - status
 
     def _pass_on(self, number: int, _frame: FrameType | None) -> None:
-        """Send a signal to the command. Before it starts, end this program, which gives back a lock
-        or lease that it has just got.
+        """Forward a signal to the command.
+
+        If the command has not started yet, exit instead, which releases a lock or lease that was
+        just acquired.
         """
         if not self._has_started:
             if self._early_stops.accept():

@@ -89,7 +89,7 @@ def _read(name: str) -> LogEvents:
 
 
 def _left_out(name: str, log: LogEvents) -> list[str]:
-    """What is missing from the timeline of this log."""
+    """Return warnings about a log that is empty, has unusable lines, or lacks its end."""
     told = []
     if not log.lines:
         told.append(f"{name} is empty")

@@ -35,7 +35,10 @@ class WorkDisplay:
         self._told_share = self._told_s = 0.0
 
     def show(self, work: str, share: float | None) -> None:
-        """Show the progress. `share` of the `work` is done; None if that is not known."""
+        """Show the progress of the step whose label is `work`.
+
+        `share` is the completed fraction, from 0 to 1, or None if it is not known.
+        """
         if work != self._work:
             self.close()
             self._work, self._told_share, self._told_s = work, 0.0, self._clock()
@@ -53,7 +56,7 @@ class WorkDisplay:
         return has_advanced and self._clock() >= self._told_s + LINE_INTERVAL_S
 
     def note(self, line: str) -> None:
-        """Print a line that stays."""
+        """Print a permanent line of text, which the progress bar does not overwrite."""
         self.close()
         with suppress(OSError):
             self._output.note(line)

@@ -83,9 +83,11 @@ def decode_backups(values: Iterable[bytes], now_s: int) -> list[BackupReport]:
 
 
 def last_backup_s(values: Iterable[bytes], now_s: int, *, unrecorded_s: int | None) -> int | None:
-    """The time of the last backup that counts; None if there is none.
+    """Return the Unix time of the last successful backup, from the encoded reports in `values`.
 
-    `unrecorded_s` is the time of a plain backup. It counts only in a cluster without a report.
+    The first report that has an overdue limit or a failure is used, or else the first of all. The
+    result is None if its job has never succeeded. Without any report, the result is `unrecorded_s`,
+    the time of a backup that wrote no report.
     """
     reports = decode_backups(values, now_s)
     if not reports:

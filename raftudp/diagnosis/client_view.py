@@ -45,7 +45,9 @@ class SeenServer(NamedTuple):
 
     @property
     def may_be_service(self) -> bool:
-        """Whether the host is not named like a pod of a StatefulSet."""
+        """Whether the host may be a Kubernetes Service: it is not named like a StatefulSet's
+        pod.
+        """
         return set_and_ordinal(self.report.server.rpartition(":")[0].partition(".")[0]) is None
 
     def __str__(self) -> str:

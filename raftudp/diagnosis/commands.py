@@ -13,14 +13,17 @@ NamedAddresses: TypeAlias = Sequence[tuple[str, str]]
 
 
 class Site(NamedTuple):
-    """All that a command needs to reach a cluster."""
+    """The servers and file paths that an advised command needs to reach a cluster."""
 
     servers: NamedAddresses
     places: Places
 
 
 class Subject(NamedTuple):
-    """What an advised command is made from. Unknown values become placeholders in capitals."""
+    """The values from which an advised command line is built.
+
+    Unknown values become placeholders in capitals.
+    """
 
     site: Site
     servers: Sequence[str] = ()
@@ -57,8 +60,10 @@ class CommandLine(str):
     """A sentence that says what to write in place of the command's placeholders."""
 
     def remedy(self, text: str, places: Places) -> "Remedy":
-        """Return this command as a remedy whose purpose is `text`, such as "To do this". A command
-        that the user's prompt lacks needs a terminal.
+        """Return this command as a `Remedy` that is introduced by `text`, such as "To do this".
+
+        If the user is in the raftudp shell and the command is a separate program, the remedy says
+        to run it in another terminal.
         """
         line = str(self)
         if places.prompt is Prompt.TERMINAL or not self.program:
@@ -76,7 +81,9 @@ class Remedy(NamedTuple):
     command: str
     note: str = ""
     needs_terminal: bool = False
-    """Whether the user's prompt does not have this command."""
+    """Whether the command must be run in another terminal, because the user is in the raftudp
+    shell.
+    """
 
     def __str__(self) -> str:
         return "\n".join(filter(None, (f"{self.text}:", self.command, self.note)))
@@ -89,7 +96,9 @@ class Remedy(NamedTuple):
 
 
 def in_shell(servers: NamedAddresses, places: Places, line: str) -> CommandLine:
-    """The command that runs this line in a shell."""
+    """Return `line`, a command of the raftudp shell, in the form that works where the user
+    types.
+    """
     if places.prompt is not Prompt.TERMINAL:
         return CommandLine(line)
     if places.known_in_pod is not None:
@@ -110,7 +119,10 @@ def scale(it: Subject) -> CommandLine:
 
 
 def host_command(it: Subject, *program: str) -> CommandLine:
-    """A command about the host of the first server, which is given by name or address."""
+    """Build a command that runs `program` with the host of `it.servers[0]` as its last argument.
+
+    That server may be given by name or by address.
+    """
     address = dict(it.site.servers).get(it.servers[0], it.servers[0])
     return _line([*program, address.rpartition(":")[0].strip("[]")])
 
@@ -209,8 +221,9 @@ def restore(it: Subject) -> CommandLine:
 
 
 def resume_restore(it: Subject, *, saves: bool = False) -> CommandLine:
-    """The command that finishes a restore which was confirmed before. `saves`: the cluster has
-    data.
+    """Build the `raftudp restore --resume` command that finishes an already confirmed restore.
+
+    `saves` is true if the cluster has data that the restore must save first.
     """
     words = ["--resume", "--yes", _cluster_id(it)]
     return _with_cluster_note(_restore(it.site, words, saves=saves), it)
@@ -287,8 +300,10 @@ def _in_pod(
     words: Sequence[str],
     redirect: str = "",
 ) -> CommandLine:
-    """The command as it is run in a pod. It names the servers only if the pod's settings lack one.
-    The settings may have shorter forms of the addresses.
+    """Build the `kubectl exec` command that runs `program` in a pod.
+
+    It has --servers only if the pod's settings lack one of `servers`. A shorter form of an address
+    in those settings counts as a match.
     """
     known = dict(places.known_in_pod or ())
     if not all(name in known and is_short_form(known[name], at) for name, at in servers):

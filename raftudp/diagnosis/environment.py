@@ -58,8 +58,10 @@ def programs_directory() -> str | None:
 
 
 def pod_for_commands(environment: Mapping[str, str], this_pod: str) -> str:
-    """The pod in which the administrator's commands work: this one, if its environment names a
-    marker that can be written. Older manifests have that setting only in the client's pod.
+    """Return the name of the pod in which to run administrative commands.
+
+    That is `this_pod` if its RAFTUDP_MARKER names a ConfigMap, which can be written. Otherwise it
+    is the client pod, the only one with that setting in older manifests.
     """
     marker = environment.get("RAFTUDP_MARKER", "")
     return this_pod if marker.startswith(CONFIG_MAP) else CLIENT_POD

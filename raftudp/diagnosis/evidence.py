@@ -62,7 +62,7 @@ class OwnState(NamedTuple):
     is_new: bool
     """Whether the replica has run too briefly to know which servers are silent."""
     has_waited: bool
-    """Whether an election would have ended by now."""
+    """Whether the replica has had no leader for longer than an election normally takes."""
     unused_marker: str = ""
     """The path of a marker file beside the key file, which the replica was not given."""
     disk_write_us: int = 0
@@ -84,19 +84,21 @@ class Evidence:
     marker_problem: str = ""
     """Why the marker file can't be read."""
     unused_marker: str = ""
-    """The path of a marker file nearby that was not used, if there is no other."""
+    """The path of a marker file that was found nearby but not used, if the user named none."""
     used_cluster: bytes | None = None
     """The ID of the cluster that this client used before."""
     processes: LocalProcesses | None = None
     pods: Mapping[str, StuckPod] = field(default_factory=dict)
     without_pod: Sequence[str] = ()
-    """Members for which the StatefulSet is too small."""
+    """The members that have no pod, because the StatefulSet was scaled down too far."""
     left: Sequence[str] = ()
-    """Listed servers that are no members and have no pod. They have no report."""
+    """The servers in the client's list that have left the cluster and have no pod. They are omitted
+    from `reports`.
+    """
     declared_gone: Collection[str] = ()
     """Silent servers whose data the administrator has declared permanently lost."""
     has_waited: bool = False
-    """Whether an election would have ended by now."""
+    """Whether the caller has waited long enough for a normal election to end."""
     certificates: Sequence[CertificateReport] = ()
     """The gateways' certificates that have expired, or soon will."""
     refused_files: Sequence[RefusedFile] = ()
@@ -129,7 +131,10 @@ class Evidence:
 
     @cached_property
     def newest(self) -> list[StatusAnswer]:
-        """The servers with the most recent log. A learner without a membership has none."""
+        """The status answers of the servers with the most recent log.
+
+        A learner that has not received a membership counts as having no log.
+        """
         holding = [answer for answer in self.answers.values() if has_log(answer)]
         best = max(map(log_position, holding), default=None)
         return [answer for answer in holding if log_position(answer) == best]
@@ -153,15 +158,15 @@ class Evidence:
 
     @cached_property
     def heard_us(self) -> dict[str, int | None]:
-        """How long ago the leader heard each follower. None: never."""
+        """Microseconds since the leader last heard each follower, by name; None if it never has."""
         return {f.name: f.last_heard_us for f in self.leader.followers} if self.leader else {}
 
     @cached_property
     def running_twice(self) -> dict[str, str]:
-        """Names that two processes use, with the address of the member.
+        """The address of each member whose name a second process also uses, by name.
 
-        The process that answers under this name is not the member. But the leader has heard from
-        the member since that process started.
+        This is detected when another instance answers under the name at another address, and the
+        leader has heard from the real member since that instance started.
         """
         found: dict[str, str] = {}
         for server, _, answer, _ in self.reports:
@@ -208,7 +213,10 @@ class Evidence:
 
     @cached_property
     def unreached(self) -> dict[str, list[str]]:
-        """The silent servers that run, each with the servers that have just heard it."""
+        """The servers that don't answer this client, although other servers have just heard them.
+
+        Maps the name of each such server to the names of the servers that heard it.
+        """
         found: dict[str, list[str]] = {}
         within_us = min(JUST_HEARD_US, self.status_wait_us)
         for address, told in self.diagnoses.items():
@@ -227,7 +235,7 @@ class Evidence:
 
     @cached_property
     def gone(self) -> set[str]:
-        """The servers that are known to have lost their data without answering."""
+        """The names of the servers that were declared gone, or were stopped and have no disk."""
         here = self.processes
         return {*self.declared_gone, *(here.stopped if here and not here.has_disks else ())}
 
@@ -238,7 +246,11 @@ class Evidence:
 
     @property
     def earlier_cluster(self) -> bytes | None:
-        """The ID of a cluster that was open to clients, by the marker file or this client."""
+        """The ID of the cluster that existed before, or None if none is known.
+
+        The ID comes from the marker file, where an unfinished creation does not count. Without a
+        marker file, it is that of the cluster that this client used.
+        """
         if self.marker is None:
             return self.used_cluster
         return None if self.marker.state is MarkerState.CREATING else self.marker.cluster.cluster_id
@@ -248,7 +260,7 @@ class Evidence:
         return namespace_of(self.places.marker) is not None
 
     def heard_within(self, time_us: int) -> set[str]:
-        """The servers that another one has heard within this time."""
+        """Return the names of the servers that any other server has heard in the last `time_us`."""
         heard = (each for told in self.diagnoses.values() for each in told.heard)
         return {name for name, ago_us in heard if ago_us <= time_us}
 
@@ -265,7 +277,9 @@ class Evidence:
         return {name: one.value for name, figures in told for one in figures if one.name == figure}
 
     def followers_in(self, figure: str) -> list[str]:
-        """The followers that the leader reports in a `followers_figure`."""
+        """Return the names of the followers whose bits are set in the leader's figure of this
+        name.
+        """
         if (leader := self.leader) is None:
             return []
         bits = self.figure(figure).get(leader.name, 0)
@@ -298,5 +312,5 @@ def log_position(answer: StatusAnswer) -> tuple[int, int, int]:
 
 
 def log_end(answer: StatusAnswer) -> str:
-    """How recent a log is, for a sentence."""
+    """Describe the end of a server's log, as in "up to term 3, index 17"."""
     return f"up to term {answer.last_log_term}, index {answer.last_log_index}"

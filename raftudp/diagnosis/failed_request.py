@@ -93,7 +93,7 @@ class FailedRequest(NamedTuple):
     has_key: bool
     places: Places
     is_directed: bool
-    """Whether only one server could have answered."""
+    """Whether the request was addressed to one particular server, and not to the whole cluster."""
     leaderless_us: int = 0
     """For how long during this request all servers with data have reported that none leads."""
     is_in_pod: bool = False
@@ -105,7 +105,7 @@ class FailedRequest(NamedTuple):
 
     @property
     def holding(self) -> list[Contact]:
-        """The servers that answered with data."""
+        """The servers whose answers show that they belong to a cluster, and so are not empty."""
         return [server for server in self.answered if server.told_cluster is not None]
 
     @property

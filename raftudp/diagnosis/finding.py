@@ -34,7 +34,10 @@ class Finding(NamedTuple):
     """Whether the command or the footnote begins a recovery. `why` then suggests a backup."""
 
     def then(self, other: Finding | None) -> Finding:
-        """This finding, continued by another one, whose cause and command win if it has any."""
+        """Return this finding with the text of `other` appended to its next step.
+
+        If `other` has a cause or a command, that replaces the one of this finding.
+        """
         if other is None:
             return self
         step, command = _joined(self.step, other.text), other.remedy or self.remedy
@@ -67,7 +70,11 @@ class Finding(NamedTuple):
 
     @property
     def log_line(self) -> str:
-        """The line for the log. It leaves out a loss, which the log's message names already."""
+        """The finding as one line for a replica's log.
+
+        If a majority lost its data, the problem is omitted, because the log message already states
+        it.
+        """
         return (self._replace(problem="") if self.is_loss else self).line
 
 

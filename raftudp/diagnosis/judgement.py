@@ -88,7 +88,10 @@ def judge(evidence: Evidence, plan: plans.RepairPlan) -> Finding | None: ...
 def judge(
     evidence: Evidence | OwnState | FailedRequest, plan: plans.RepairPlan | None = None
 ) -> Finding | None:
-    """The most likely cause, and what to do. With a plan: the objection to it, or None."""
+    """Return a finding with the most likely cause of a problem, and what to do.
+
+    With a repair `plan`, return the objection to that plan instead, or None if there is none.
+    """
     if isinstance(evidence, OwnState):
         return _replica(evidence)
     if isinstance(evidence, FailedRequest):
@@ -274,8 +277,9 @@ def _cluster(evidence: Evidence) -> Finding:
 
 
 def _with_fault(found: Finding, fault: Finding) -> Finding:
-    """Replace guesses by a fault that the user has caused. Ending the fault loses nothing, so that
-    comes before all other advice.
+    """Rewrite `found` to name `fault`, a failure that the user has injected, such as a pause.
+
+    Ending the fault loses no data, so that advice replaces all other advice.
     """
     if found.cause in {advice.WORKS.cause, "member-apart"}:
         found = advice.WORKS_WITH_FAULT.found(servers=fault.servers, fault=fault.problem)
@@ -355,7 +359,7 @@ def _quorum_lost(evidence: Evidence) -> Finding:
 
 
 def _without_rollout(found: Finding, site: Site) -> Finding:
-    """In a pod, add the warning against a rollout."""
+    """On Kubernetes, add to a finding the warning not to start a rollout of the pods."""
     # On Kubernetes, a rollout could end the pod with the last copy of the data.
     return found if site.places.known_in_pod is None else found.then(advice.NO_ROLLOUT.found())
 
@@ -576,8 +580,9 @@ def _with_restart(found: Finding, evidence: Evidence) -> Finding:
 
 
 def expiring_certificate(reports: Sequence[CertificateReport]) -> Finding:
-    """The finding about the first certificate to expire, with all gateways that use it. An
-    authority may be an unused one, so the certificate of a gateway comes before it.
+    """Return the finding about the first certificate to expire, with all gateways that use it.
+
+    Gateway certificates take precedence over those of certificate authorities, which may be unused.
     """
     first = min(reports, key=lambda each: (each.is_authority, each.expires))
     servers = [each.server for each in reports if each._replace(server=first.server) == first]
@@ -804,7 +809,10 @@ def _total_loss(site: Site, marker: MarkerContent | None, used: bytes | None = N
 
 
 def _replace_without(site: Site, gone: Sequence[str], cluster_id: bytes | None) -> Finding:
-    """The commands of a total loss, for servers that never come back."""
+    """Return the advice to replace a lost cluster without the servers in `gone`.
+
+    Its command restores a backup. Its footnote shows how to create an empty cluster instead.
+    """
     found = advice.RESTORE_WITHOUT.found(site, gone, cluster_id=cluster_id)
     empty = advice.REPLACE_BY_EMPTY.found(site, gone, cluster_id=cluster_id)
     return found._replace(footnote=str(empty))
@@ -833,7 +841,7 @@ def _on_kubernetes(case: Case, evidence: Evidence) -> Finding | None:
 
 
 def _missing(case: Case, evidence: Evidence, silent: Sequence[str], **facts: object) -> Finding:
-    """A case about these silent servers, and how to start them."""
+    """Return the finding of `case` for the `silent` servers, with advice on how to start them."""
     names = Names(silent)
     are_stopped = all(evidence.runs(name) is False for name in names)
     how = f"{names:is|are} not running" if are_stopped else f"{names:does|do} not answer"
@@ -915,7 +923,10 @@ def _members_without_pods(evidence: Evidence) -> Finding:
 
 
 def _with_pods(found: Finding, evidence: Evidence) -> Finding:
-    """Pass on what Kubernetes reports. Where that explains a silence, it replaces the guesses."""
+    """Add to a finding the problems that Kubernetes reports about the pods.
+
+    If they explain why servers are silent, they replace the guessed causes.
+    """
     pods, site = evidence.pods, evidence.site
     if not pods:
         return found

@@ -15,7 +15,9 @@ SUPPORTED_LEVEL: Final = "level_supported"
 
 
 def level_figure(level: int) -> dict[str, int]:
-    """The figures of a replica whose log has this level."""
+    """Return the figures for the log's feature `level`, and the highest one this version
+    supports.
+    """
     return {LOG_LEVEL: level, SUPPORTED_LEVEL: LEVEL_SUPPORTED}
 
 
@@ -25,7 +27,7 @@ def log_level(diagnosis: DiagnosisAnswer) -> int | None:
 
 
 def outdated(diagnoses: Mapping[str, DiagnosisAnswer], level: int = LEVEL_SUPPORTED) -> list[str]:
-    """The servers that don't support this level."""
+    """Return the servers that don't support this feature level."""
     figures = {server: dict(diagnosis.figures) for server, diagnosis in diagnoses.items()}
     # A replica that has just started has no figures of its own yet.
     return [

@@ -7,7 +7,11 @@ from raftudp.formats.wire.client_messages import StatusAnswer
 
 
 class _ErrorText(str):
-    """A text with its cause. A fifth field in a report would break programs that unpack it."""
+    """An error message that also carries the name of its cause.
+
+    The cause is not a field of `ServerReport`, because a fifth field would break programs that
+    unpack reports.
+    """
 
     cause = ""
 

@@ -28,7 +28,9 @@ class RestoreReport(NamedTuple):
     is_closed: bool
     """Whether reads are refused too, because the cluster had no data before."""
     is_placeholder: bool = False
-    """Whether the command has only created the cluster, so that its options are not known."""
+    """Whether `raftudp restore` has only created the cluster so far, so that the options of the
+    restore are not known.
+    """
 
     def figures(self) -> dict[str, int]:
         """Encode the report as figures of a diagnosis. A long file name is cut to its end."""

@@ -37,7 +37,9 @@ def left_behind(evidence: Evidence) -> list[str]:
 
 
 def open_upgrade(evidence: Evidence) -> Finding | None:
-    """The note if all members support a higher level than the log has."""
+    """Return a note if all members support a higher feature level than the log has, or else
+    None.
+    """
     told = evidence.figure(SUPPORTED_LEVEL)
     supported = min((told.get(name, 0) for name in evidence.members), default=0)
     level = max(evidence.figure(LOG_LEVEL).values(), default=0)

@@ -6,13 +6,19 @@ from collections.abc import Collection, Iterable
 from typing import Final
 
 DISK_WAIT: Final = "disk_wait_us"
-"""The age of the oldest write that the replica's disk has not finished."""
+"""The name of the figure for the age of a replica's oldest unfinished disk write, in
+microseconds.
+"""
 COMMIT_WAIT: Final = "commit_wait_us"
-"""For how long a leader has had uncommitted entries, and has committed none."""
+"""The name of the figure for how long a leader has had uncommitted entries without committing any,
+in microseconds.
+"""
 WAIT_US_MINIMUM: Final = 1_000_000
 """The shortest disk wait or commit wait that a replica reports."""
 FOLLOWERS_BEHIND: Final = "followers_behind"
-"""The followers that answer, and have lacked a committed entry for `BEHIND_US`."""
+"""The name of the figure for the followers that answer, but have lacked a committed entry for
+`BEHIND_US`.
+"""
 BEHIND_US: Final = 2_000_000
 FOLLOWERS_LOSSY: Final = "followers_lossy"
 """The figure for the followers whose network paths the leader has logged as lossy."""

@@ -182,7 +182,9 @@ class Node:
         self.unlisted: dict[str, Node] = {}
         """Commands that have help, but are not listed, completed or abbreviated."""
         self.elsewhere: dict[str, str] = {}
-        """Words that are commands elsewhere, and the end of a sentence that says where."""
+        """Commands that are not available in this shell. Maps each name to the end of the error
+        message, which says where to run the command.
+        """
         self.synonyms: dict[str, str] = {}
         """Words that are accepted in place of a child's name. They can't be abbreviated."""
 
@@ -318,8 +320,10 @@ def _split_options(node: Node, texts: Sequence[str]) -> LinePosition:
 
 
 def _refuse_unknown_option(command: ShellCommand, text: str, values: Sequence[str]) -> None:
-    """Raise `WrongUsage` if the argument after `values` looks like an option. Only a VALUE may,
-    because many do.
+    """Raise `WrongUsage` if `text`, the argument after `values`, begins with `--`.
+
+    Values and parts of a transaction may begin that way, and so may the arguments of a command that
+    a subclass added.
     """
     arguments = command.arguments[len(values) :]
     argument = arguments[0] if arguments else None
@@ -532,8 +536,9 @@ def _wrong_arguments(
 
 
 def _is_short_option(text: str) -> bool:
-    """Whether a word is a short option, such as `-r` in `del -r app/`. No command has one, so it
-    was taken for the key.
+    """Whether a word looks like a short option, such as `-r` in `del -r app/`.
+
+    No command has short options, so the parser takes such a word for the key.
     """
     return text.startswith("-") and text[1:].isalpha()
 

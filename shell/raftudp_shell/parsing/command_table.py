@@ -104,7 +104,7 @@ _INIT = ShellCommand(
 
 
 def _fault(word: str, help_text: str, *options: CommandOption, ends: bool = False) -> ShellCommand:
-    """A command that causes a failure, or `ends` one."""
+    """Define a command that injects a fault into servers or, with `ends`, removes a fault."""
     return ShellCommand(
         (word,),
         (_NAME._replace(repeated=True, optional=ends),),
@@ -330,7 +330,9 @@ _MORE = (
         changes_state=True,
     ),
 )
-"""The commands that the overview of `help` only names. Abbreviations mean other commands first."""
+"""The commands that the overview of `help` names without a description. An ambiguous abbreviation
+prefers other commands.
+"""
 _EXIT = ShellCommand(("exit",), (), "leave the shell, like Ctrl-D")
 _CLEAR = ShellCommand(("clear",), (), "clear the screen, like Ctrl-L")
 _REST = (
@@ -439,15 +441,17 @@ _ALIASES: Final = {
 }
 """Names that users of other databases and shells expect. `help` shows the first one."""
 _SYNONYMS: Final = {"read": "get", "write": "put", "delete": "del", "list": "ls"}
-"""The short command for each word after `submit`. The words after `submit` work alone too, and the
-short names work after `submit`.
+"""Maps subcommands of `submit` to the equivalent short commands, so that `read` alone means
+`get`.
 """
 
 _OF_PROGRAM: Final = """
     access backup benchmark completion disruption-budget etcd expect-backups http init inspect
     keygen logs offsite-backup restore setup shell simulate skip sync-secrets timeline up
 """
-"""Commands of `raftudp`. Here, `lock` and `serve` are abbreviations of `locks` and `servers`."""
+"""The subcommands of the program `raftudp`, for which the shell says to use another terminal.
+`lock` and `serve` are omitted, because in the shell they abbreviate `locks` and `servers`.
+"""
 _FOR_TERMINAL: Final = (
     "is not a command of this shell: keep the shell open, and run the line in another terminal."
     " Commands of this shell are typed alone, for example 'status'"

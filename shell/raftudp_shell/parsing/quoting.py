@@ -55,8 +55,10 @@ def advice_for_spaces(root: Node, error: WrongUsage, line: str | None) -> str:
 
 
 def _with_quotes_kept(line: str, *, has_parts: bool) -> tuple[str, list[str]]:
-    """The corrected line, and the values that have lost quotes in the typed one. `has_parts`: words
-    are split again.
+    """Quote a line again so that the quotes inside its words are kept.
+
+    Returns the corrected line, and the values that lose quotes in the original line. With
+    `has_parts`, each word is a part of a transaction, which is split into words itself.
     """
     results: list[str] = []
     for word in reversed(split(line).words):

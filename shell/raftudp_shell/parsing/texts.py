@@ -25,7 +25,9 @@ _ORDINARY: Final = (
     "|(?<=\U0001f3f4)[\U000e0061-\U000e007a]+\U000e007f"  # the flags of England, Scotland and Wales
     "|[\xa0\u2000-\u200a\u202f\u205f\u3000]"  # spaces of French, Japanese and typographic text
 )
-"""Characters that `str.isprintable` rejects, where they are part of ordinary text."""
+"""Matches joiners, flag tags and special spaces that are printed unescaped. `str.isprintable`
+rejects them, but they occur in ordinary text.
+"""
 
 
 def bytes_of(typed: str) -> bytes:
@@ -109,7 +111,7 @@ def counted(number: int) -> str:
 
 
 def revision_note(revision: int) -> str:
-    """Names the moment that a list, an export or the start of a watch shows."""
+    """Return the note that states the revision of a list, an export or the start of a watch."""
     return f"keys at revision {revision}"
 
 

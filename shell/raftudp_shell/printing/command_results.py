@@ -73,8 +73,9 @@ class TableLayout(NamedTuple):
 
 
 class LongResult(NamedTuple):
-    """A result that may have a million lines. A command gives it to `context.show`, which prints it
-    while it is read. Only one of the two forms is read.
+    """A result that is printed while it is produced, because it may have a million lines.
+
+    A command passes it to `context.show`, which consumes either `texts` or `json_texts`.
     """
 
     texts: Callable[[TableLayout], Iterable[str]]

@@ -43,8 +43,10 @@ class KeyPages:
         server: str | None = None,
         is_one_moment: bool = True,
     ) -> None:
-        """Read the first page. Without `is_one_moment`, each page has the present keys, so the list
-        needs no history.
+        """Read the first page.
+
+        With `is_one_moment`, later pages are read at the same revision. Otherwise each page is read
+        at the current revision, so the servers need not keep older values.
         """
         self._client, self._prefix, self._server = client, prefix, server
         self._first = client.read_page(prefix, revision=revision, server=server)
@@ -96,8 +98,10 @@ def item_texts(
     revision: int | None = None,
     has_details: bool = False,
 ) -> Iterator[str]:
-    """How many keys there are, and a table of them. A long table begins before the number is known,
-    so that it comes at the end. Only a terminal gets the `revision`.
+    """Yield the text of a listing: the number of keys, and a table of the keys.
+
+    For a long table, the number comes last, because printing begins before it is known. `revision`
+    is shown only at a terminal.
     """
     count, has_locks = 0, False
     created_width = max(len("CREATED"), len(str(revision)))

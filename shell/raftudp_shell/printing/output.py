@@ -93,7 +93,9 @@ class Output:
         self._messages = _Stream(sys.stderr)
         self._waiting: _Spinner | None = None
         self._is_line_open = False
-        """Whether a long result ended within its `items`, because it could not all be read."""
+        """Whether a long JSON result has been printed only up to the middle of its `items` array.
+        If reading the rest fails, the error output must close that array.
+        """
 
     @property
     def _out(self) -> _Stream:
@@ -147,7 +149,7 @@ class Output:
         return self._out.is_terminal
 
     def show(self, result: CommandResult | LongResult, *, place: str = "") -> None:
-        """Print a result. `place`: the line or command, for errors."""
+        """Print a result. `place` is the position that an error message names, such as `line 3`."""
         if isinstance(result, LongResult):
             self._show_long(result)
             return
@@ -189,7 +191,10 @@ class Output:
             self._out.write(rendered(shown, self._out.console))
 
     def _show_long(self, result: LongResult) -> None:
-        """Print a result while it is read. What is read before the first line may take long."""
+        """Print a long result piece by piece, in a pager if one is enabled and needed.
+
+        The progress message stays until the first output, which may take long to produce.
+        """
         layout = TableLayout(
             self.width() if self.is_terminal else PIPE_WIDTH,
             is_terminal=self.is_terminal,

@@ -26,7 +26,9 @@ _COMMAND = re.compile(
     r"(?<![`'])(kubectl exec (-n \S+ )?-ti \S+ -- )?"
     r"\S*(?<![\w`'-])(raftudp (recover|restore|init|serve)|raftudp-shell) --.*$"
 )
-"""A command that fills or ends a line. In quotes, it is a part of the sentence."""
+"""Matches a `raftudp` or `kubectl` command that fills or ends a line of a message. A command in
+quotes is part of a sentence, and does not match.
+"""
 
 
 def new_table(*columns: str) -> Table:

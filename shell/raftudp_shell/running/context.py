@@ -61,7 +61,9 @@ class CommandContext(NamedTuple):
     timeout_s: float = TIMEOUT_S
     """How long to wait for each answer."""
     program: Sequence[str] = ()
-    """`raftudp` and its options for the cluster, if the command was typed after them."""
+    """The words `raftudp` and its connection options, if the command was given as arguments of that
+    program. Otherwise it is empty.
+    """
     words: tuple[str, ...] = ()
     """The name of the running command as the user chose it: `get` or `submit read`."""
     controls: Controls | None = None

@@ -53,10 +53,12 @@ def stopped_servers(context: CommandContext) -> list[str]:
 def urgent_advice(
     context: CommandContext, emptied: Collection[str] = (), *, is_brief: bool = False
 ) -> str | None:
-    """What `status` advises, unless a majority answers with its data and is not cut apart.
+    """Return the urgent advice that `status` would show, or None if there is none.
 
-    `emptied` were just started empty: the replicas get some time to find out what that means.
-    `is_brief`: leave out what `recover` explains before it asks. For the error of each command.
+    There is none if a majority answers with its data, unless `cut` has left the cluster without a
+    leader. `emptied` names servers that were just started empty; the replicas then get up to
+    `LOSS_TIMEOUT_S` to detect a lost quorum. `is_brief` omits the explanation that `recover` itself
+    prints, for use in error messages.
     """
     deadline = time.monotonic() + (LOSS_TIMEOUT_S if emptied else 0)
     while not Voters(evidence := evidence_of(context)).have_majority():

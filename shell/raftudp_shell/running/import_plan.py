@@ -31,12 +31,14 @@ if TYPE_CHECKING:
 
 _BATCH_BYTES: Final = 512 * KIB
 _Batch: TypeAlias = list[tuple[bytes, bytes, int, Item | None]]
-"""Rows of `StagedKeys.wanted`, each with the cluster's item."""
+"""A batch of keys to import. Each tuple has the key, its value in the file, its row number in
+`StagedKeys`, and its current item in the cluster or None.
+"""
 
 
 @dataclass(slots=True)
 class SomeKeys:
-    """A number of keys, and the first of them."""
+    """A count of keys, with the first keys as examples."""
 
     count: int = 0
     first: bytes = b""

@@ -65,7 +65,9 @@ class Runner:
         self.line = InputLine("")
         """The line that the shell's loop has read."""
         self._typed: dict[tuple[str | None, str | None], str] = {}
-        """The running line as it was typed, by the name and the arguments of its method."""
+        """Maps the name and argument text of the running command to the line as the user typed it,
+        so that advice can quote that line.
+        """
         self._has_begun = False
         """Whether the running line may have changed something."""
         self._epoch: int | None = None
@@ -73,7 +75,7 @@ class Runner:
 
     @contextmanager
     def reading(self, line: InputLine) -> Iterator[None]:
-        """In this block, errors name the place of this line."""
+        """In this block, error messages give the position of this line, such as `line 3`."""
         before, self.line = self.line, line
         try:
             yield
@@ -130,7 +132,10 @@ class Runner:
         self._finish(parsed, {})
 
     def end_unfinished(self, next_place: str) -> None:
-        """Called when an interruption has ended a script. `next_place`: such as `line 3`."""
+        """Report that a script was interrupted, and make its exit status a failure.
+
+        `next_place` names the first command that was not run, such as `line 3`.
+        """
         rest = f": nothing was run from {next_place} on" if next_place else ""
         self.output.note(f"interrupted{rest}")
         self.status = max(self.status, ExitStatus.FAILED)

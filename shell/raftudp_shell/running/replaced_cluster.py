@@ -17,9 +17,11 @@ if TYPE_CHECKING:
 
 
 def places_after_restart(client: Client, places: Places) -> Places:
-    """Continue with the present run of `raftudp up`, if the shell has found an earlier one.
+    """Reconnect the client if its `raftudp up` was restarted, and return the updated `places`.
 
-    At a prompt, raises NotDone if none runs. A script waits, because the cluster may come back.
+    This applies only if the shell found `raftudp up` by itself. Raises NotDone if `up` now runs an
+    unrelated cluster, or if it has ended and the shell is interactive. A script goes on waiting,
+    because the cluster may come back.
     """
     if not places.is_found_up:
         return places
@@ -56,7 +58,10 @@ def replacement(client: Client, result: CommandResult | FailedCommand) -> str | 
 
 
 def _reports(client: Client, result: CommandResult | FailedCommand) -> Iterable[ServerReport]:
-    """The status of the servers, if the result has it, or may be about another cluster."""
+    """Return the status reports in a result or, after a failed command, ask the servers for them.
+
+    There are none after a usage error, or if the client's key does not allow `status`.
+    """
     if isinstance(result, CommandResult):
         return result.reports
     try:

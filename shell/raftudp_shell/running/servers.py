@@ -22,7 +22,9 @@ if TYPE_CHECKING:
     from raftudp.operations.local.process_manager import ProcessManager
 
 _STOPPED, _OUTSIDE = "stopped", "no-member"
-"""Causes that the shell finds itself. Their errors begin with the name of the server."""
+"""The causes that the shell itself assigns to a silent server: it is stopped, or it is not a
+member. Their error messages already begin with the server's name.
+"""
 NO_LEADER = "there is no leader now; 'why' shows the reason"
 POLL_INTERVAL_S = 0.05
 NO_REQUEST_ID = ""

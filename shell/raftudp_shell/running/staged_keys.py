@@ -76,7 +76,11 @@ class StagedKeys:
         return self._database.execute("SELECT key, value, rowid FROM wanted ORDER BY key")
 
     def add_changes(self, changes: Sequence[tuple[int, int, bytes | None]]) -> None:
-        """Note writes: the key's row, the bytes that the store grows by, and the present value."""
+        """Record planned writes.
+
+        Each tuple has the key's row number, the bytes by which the store grows, and the key's
+        current value in the cluster or None.
+        """
         replace_rows(self._database, "changes", changes)
 
     def changes(self, *, is_growing: bool | None) -> Iterator[ConditionalChange]:

@@ -17,7 +17,9 @@ STANDARD_INPUT = "-"
 ENCODING_ADVICE = "save it as UTF-8, or name its encoding, for example --encoding cp1252"
 FILES_SHOWN_MAXIMUM = 50
 _READ_BYTES = 2 * VALUE_BYTES_MAXIMUM + 4
-"""The size limit in bytes, for any encoding of a text that is small enough as UTF-8."""
+"""The maximum number of bytes read from a value's file. It is about twice the largest value,
+because UTF-16 text may shrink by half when converted to UTF-8.
+"""
 
 ReadInput: TypeAlias = Callable[[], BinaryIO]
 """Returns standard input."""

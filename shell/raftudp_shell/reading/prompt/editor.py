@@ -246,7 +246,7 @@ class LineEditor:
             self._enter(event)
 
     def _recall(self, event: KeyPressEvent) -> None:
-        """Go to the next entry of the history, and not through the lines of this one."""
+        """Handle Up and Down: move by a whole history entry, even if an entry has several lines."""
         if event.key_sequence[0].key == Keys.Up:
             self._buffer.history_backward()
         else:
@@ -290,8 +290,10 @@ class LineEditor:
             buffer.insert_text("\t")
 
     def _look_up(self, suggestions: Suggestions, line: str) -> list[Completion]:
-        """The completions, or none if the user types on. Enter waits for them, because it must not
-        run a command with half a key.
+        """Fetch the completions in a thread. Returns an empty list if the user keeps typing.
+
+        If the typed keys include Enter, wait for the result, so that no command runs with a
+        half-completed key.
         """
         found: list[Completion] = []
         thread = threading.Thread(

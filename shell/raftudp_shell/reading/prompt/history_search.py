@@ -23,7 +23,7 @@ class HistorySearch:
         self._state = SearchState()
         self._previous_text = ""
         self._origin = 0, 0
-        """The entry and the cursor position before the search."""
+        """The index of the history entry and the cursor position at which the search began."""
         self._enter_runs = True
 
     @property
@@ -70,7 +70,11 @@ class HistorySearch:
         return self._buffer.text.startswith(self._state.text, self._buffer.cursor_position)
 
     def _extend_match(self) -> None:
-        """Find the longer text. The library would miss a match that includes the cursor."""
+        """Find a match after the user has added a character to the search text.
+
+        The current line is checked first, because prompt_toolkit would miss a match that includes
+        the cursor.
+        """
         buffer, text = self._buffer, self._state.text
         position = buffer.text.rfind(text, 0, buffer.cursor_position + len(text))
         if position >= 0:

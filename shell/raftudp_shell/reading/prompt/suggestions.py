@@ -21,7 +21,9 @@ from raftudp_shell.reading.line_completion import as_typed, complete, last_word
 from raftudp_shell.running.lookups import Lookups
 
 WordChoices = Callable[[str], list[str] | None]
-"""What the `complete_*` methods offer for a line. None if its command has none."""
+"""A function that returns the completions of a line from its command's `complete_*` method, or None
+if there is no such method.
+"""
 _HINTED_CHARACTERS_MAXIMUM: Final = 10_000
 """Maximum length of a line that gets hints. A longer line is not parsed after each key."""
 

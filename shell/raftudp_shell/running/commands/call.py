@@ -43,7 +43,7 @@ def _result(operation: str, reply: bytes, text: str, raw: str) -> CommandResult:
 
 
 def command_to_check(_call: CommandCall) -> str:
-    """The command that shows whether an interrupted one was executed."""
+    """Return the command with which the user can check whether an interrupted change was made."""
     return "ask QUERY"
 
 

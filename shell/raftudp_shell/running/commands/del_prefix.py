@@ -17,8 +17,10 @@ from raftudp_shell.running.many_changes import summary
 
 
 def delete_prefix(context: CommandContext, prefix: bytes, *, is_confirmed: bool) -> CommandResult:
-    """Delete the keys with a prefix. A script must confirm only the empty prefix, which may be a
-    variable that is not set.
+    """Delete all keys that begin with `prefix`.
+
+    At a terminal, the user must confirm. A script needs --yes only for the empty prefix, which may
+    come from an unset variable.
     """
     pages = KeyPages(context.client, prefix, is_one_moment=False)
     has_keys = any(_deletions(pages, prefix))

@@ -98,10 +98,11 @@ def _group_pattern(prefix: bytes, separators: str | None, length: int | None) ->
 
 
 def _paced_items(context: CommandContext, prefix: bytes) -> Iterator[Item]:
-    """Read one page at a time, and pause for as long as it took. So a busy leader is asked less.
+    """Yield the items with a prefix, and pause between pages to limit the load on the leader.
 
-    Each page has the present keys, so no history is needed. The keys of the system are included,
-    because they count for the data limit.
+    Each pause is as long as the previous read took, up to `PAUSE_S_MAXIMUM`. Each page is read at
+    the current revision, so no history is needed. System keys are included, because they count
+    towards the data limit.
     """
     cursor, pause_s = ListCursor(is_one_moment=False), 0.0
     while cursor.more:

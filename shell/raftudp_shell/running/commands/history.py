@@ -138,7 +138,7 @@ def _changes_after(client: Client, key: bytes, page: Listing, after: int) -> lis
 
 
 def command_to_check(call: CommandCall) -> str:
-    """The command that shows whether an interrupted one was executed."""
+    """Return the command with which the user can check whether an interrupted change was made."""
     return read_command(bytes_of(call.values[0]), call.command.words)
 
 

@@ -203,8 +203,10 @@ def _check_values_exist(
 
 
 def _steps_that_fit(context: CommandContext, source: str, plan: ImportPlan) -> list[bool | None]:
-    """The groups of changes that must be made one after the other, as `is_growing`. Raises NotDone
-    if the store has too little room for them.
+    """Return the passes of an import, as `is_growing` arguments for `StagedKeys.changes`.
+
+    `[None]` makes all writes in one pass. `[False, True]` first makes the writes that add no bytes,
+    to free room for the others. Raises NotDone if the import would still exceed the data limit.
     """
     added_bytes, needed = plan.added_bytes, plan.added_bytes - plan.freed_bytes
     use = _data_use(context) if added_bytes else None
@@ -229,7 +231,7 @@ def _room(use: DataUse) -> int:
 
 
 def _data_use(context: CommandContext) -> DataUse | None:
-    """The figures of the leader, whose limit counts. None if it does not tell them."""
+    """Return the leader's data size and data limit, or None if the leader does not report them."""
     try:
         reports = context.client.status()
         leaders = [one.server for one in reports if one.answer and one.answer.role == "leader"]
@@ -240,7 +242,7 @@ def _data_use(context: CommandContext) -> DataUse | None:
 
 
 def command_to_check(call: CommandCall) -> str:
-    """The command that shows whether an interrupted one was executed."""
+    """Return the command with which the user can check whether an interrupted change was made."""
     given = [each for each in call.command.options if each.keyword in call.options]
     options = [
         f"{each.name}={call.options[each.keyword]}" if each.value else each.name for each in given

@@ -158,7 +158,7 @@ def show(context: CommandContext, lease: str) -> CommandResult:
 
 
 def command_to_check(call: CommandCall) -> str:
-    """The command that shows whether an interrupted one was executed."""
+    """Return the command with which the user can check whether an interrupted change was made."""
     return "lease list" if call.command.words[1] == "grant" else f"lease show {call.values[0]}"
 
 

@@ -79,7 +79,7 @@ def _obstacles(found: FeatureLevel) -> list[str]:
 
 
 def command_to_check(_call: CommandCall) -> str:
-    """The command that shows whether an interrupted one was executed."""
+    """Return the command with which the user can check whether an interrupted change was made."""
     return "level"
 
 

@@ -22,7 +22,9 @@ from raftudp_shell.running.servers import leader_of, named_error, require_answer
 
 ENTRIES_SHOWN: Final = 12
 EARLIER_PAGES: Final = 270
-"""Maximum number of requests in the search for the writes before ticks. It covers a day's ticks."""
+"""Maximum number of earlier log pages that `log` reads to find entries before a run of tick
+entries. That is enough for a day of ticks.
+"""
 TICK: Final = "tick"
 TICK_NOTE: Final = (
     "A tick records that time has passed, while a key or lease has a long time to live."
@@ -37,7 +39,7 @@ LOG_MARKS = {
 
 
 class _Row(NamedTuple):
-    """One entry, or ticks that follow each other."""
+    """A row of the table: one log entry, or a run of consecutive tick entries."""
 
     first: int
     last: int
@@ -91,7 +93,7 @@ def _leader(context: CommandContext) -> str:
 def _filled(
     context: CommandContext, servers: Sequence[str], rows: list[_Row], wanted: int
 ) -> list[_Row]:
-    """Fill the room that folded ticks have left with earlier entries."""
+    """Prepend earlier log entries, up to `wanted` rows, if merging tick entries has left fewer."""
     if all(row.first == row.last for row in rows):
         return rows
     for _ in range(EARLIER_PAGES):
@@ -109,7 +111,10 @@ def _filled(
 
 
 def _folded(rows: Iterable[_Row]) -> list[_Row]:
-    """Join ticks, unless that would hide a new term or a difference between the logs."""
+    """Merge consecutive tick entries into one row.
+
+    Rows stay separate if merging would hide a new term or a difference between the logs.
+    """
     found: list[_Row] = []
     for row in rows:
         if found and found[-1].summary == row.summary == TICK and found[-1].terms == row.terms:
@@ -170,7 +175,9 @@ def _text(
 
 
 def _entry_at(log: HistoryAnswer, index: int) -> LogEntry | SummarisedEntry | str:
-    """The entry, or a mark if it is not there."""
+    """Return the entry at `index`: `IN_SNAPSHOT` before the received entries, `ABSENT` after
+    them.
+    """
     place = index - log.first_index
     if place < 0:
         return IN_SNAPSHOT

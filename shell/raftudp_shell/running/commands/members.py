@@ -40,7 +40,9 @@ VACANT = "not running"
 LEARNER = "learner"
 NO_ANSWER = "no answer"
 GONE = "lost its data"
-"""The state of a member whose name another instance has now. That instance has its own row."""
+"""The state shown for a member if a server with another instance ID now answers under its name. The
+new instance has its own row.
+"""
 RUNS_TWICE = "runs twice"
 """The state of a member whose name two processes use. The leader communicates with the member."""
 

@@ -62,7 +62,10 @@ def run(
 
 
 def _without_folder(request: QueueRequest) -> QueueRequest:
-    """Accept `emails/failed/` for the queue, and the key of a failed job for a retry."""
+    """Shorten a prefix inside a queue, such as `emails/failed/`, to the prefix of the queue.
+
+    If a retry gives the key of a job as its prefix, that key is added to the jobs to retry.
+    """
     if request.prefix is None or not (found := QUEUE_KEY.match(request.prefix)):
         return request
     key = request.prefix.removesuffix(b"/")
@@ -108,7 +111,10 @@ def _list_queues(context: CommandContext) -> CommandResult:
 
 
 def _queue_prefixes(context: CommandContext) -> Iterator[bytes]:
-    """Read the names of all keys, but skip the rest of each folder of a queue."""
+    """Yield the prefixes of all queues, possibly repeated, by scanning the key names.
+
+    If a page of names ends inside a folder of a queue, the rest of that folder is skipped.
+    """
     after = None
     while names := context.client.list_names("", after=after, limit=NAMES_AT_A_TIME):
         yield from (found[1] for name in names if (found := QUEUE_KEY.match(name)))

@@ -62,10 +62,10 @@ def run(context: CommandContext, *letters: str) -> CommandResult:
 
 
 def _has_its_data(name: str, reports: Iterable[ServerReport], before: bytes | None) -> bool:
-    """Whether a server that was just started has data from its disk.
+    """Whether a server that was just started has kept the data on its disk.
 
-    `before` is the instance that the others knew. An empty server starts another instance, and may
-    have got all data from the others already.
+    `before` is its previous instance ID, if known. A server that starts empty gets a new ID. The
+    IDs are compared because such a server may already have received all data from the others.
     """
     answers = [report.answer for report in reports if report.answer and report.name == name]
     if not answers:

@@ -96,7 +96,7 @@ def _data_use(use: DataUse) -> str:
 
 
 def _with_known_state(report: ServerReport, evidence: Evidence, found: Finding) -> ServerReport:
-    """The report with the state that the other servers show."""
+    """Return a server's report, with its state or error corrected by the cluster's diagnosis."""
     # A replica may not know that a majority has lost its data, or that it is left behind.
     if report.answer and not found.is_loss and report.name in versions.left_behind(evidence):
         return report._replace(answer=report.answer._replace(state=OUTDATED))

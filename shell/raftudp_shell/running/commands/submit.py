@@ -128,7 +128,10 @@ def write(
 
 
 def _expiry(ttl: str | None, lease: str | None, keep_lease: str) -> dict[str, Any]:
-    """The option of the client that says when a written key is deleted. Empty if it stays."""
+    """Convert --ttl, --lease or --keep-lease to a keyword argument for the client's write.
+
+    The result is empty if none is given. Raises `WrongUsage` if several are.
+    """
     if (ttl is not None) + (lease is not None) + bool(keep_lease) > 1:
         raise WrongUsage("give only one of --ttl, --lease and --keep-lease")
     if ttl is not None:
@@ -240,7 +243,7 @@ def delete(context: CommandContext, key: str, *, prefix: str = "", yes: str = ""
 
 
 def command_to_check(call: CommandCall) -> str:
-    """The command that shows whether an interrupted one was executed."""
+    """Return the command with which the user can check whether an interrupted change was made."""
     key = bytes_of(call.values[0])
     if "prefix" in call.options:
         return f"ls {typed_key(key)}"

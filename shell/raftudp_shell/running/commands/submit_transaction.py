@@ -22,7 +22,7 @@ from raftudp_shell.running.context import CommandContext
 from raftudp_shell.running.lifetimes import expiry_hint
 
 WORDS: Final = {"is": 2, "absent": 1, "write": 2, "delete": 1}
-"""What a part can begin with, and how many words follow."""
+"""The number of arguments of each keyword that can begin a part of a transaction."""
 _FORMS: Final = '"is KEY VALUE", "absent KEY", "write KEY VALUE" or "delete KEY"'
 
 

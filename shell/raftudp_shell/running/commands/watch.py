@@ -65,13 +65,19 @@ def _advice_for_the_shell() -> Iterator[None]:
 
 
 def watch_position(page: Listing, revision: int) -> str:
-    """The position after a revision of the cluster that sent this page."""
+    """Return the position from which a watch continues after `revision`, in the cluster of
+    `page`.
+    """
     assert page.cluster is not None, "only a member of a cluster answers"
     return str(Position(page.cluster, revision))
 
 
 def _without_hidden(changes: Iterable[Change], prefix: bytes) -> list[Change]:
-    """Leave out the keys of the system. The last change of each group still has no `more`."""
+    """Return the changes without those of hidden system keys.
+
+    If a removed change ended its group (`more` is false), the previous visible change ends the
+    group instead.
+    """
     shown: list[Change] = []
     for change in changes:
         if not is_hidden(change.key, prefix):

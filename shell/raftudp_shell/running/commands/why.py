@@ -20,7 +20,9 @@ from raftudp_shell.running.context import CommandContext
 from raftudp_shell.running.findings import evidence_of, stopped_servers, urgent_advice
 
 WORKS: Final = {"none", "catching-up", "removed", "store-full", "file-refused"}
-"""Causes that keep no command waiting."""
+"""The causes of a diagnosis that don't delay commands, and so are never shown as the reason for a
+wait.
+"""
 NOT_CHECKED: Final = (
     "The replicas themselves were not checked: the application key does not allow this. For that,"
     " run `raftudp why` {}."

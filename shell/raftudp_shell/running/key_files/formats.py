@@ -23,7 +23,9 @@ from raftudp_shell.running.key_files.text_window import TextWindow
 
 FORMATS: Final = ("jsonl", "json", "env", "consul", "etcd")
 _NOT_WRITTEN: Final = ("yaml", "yml", "csv", "tsv", "ini", "toml", "xml", "properties")
-"""Endings of file names that promise another format."""
+"""The file extensions of formats that `export` can't write. Such a file gets JSON lines, with a
+warning.
+"""
 _TWICE: Final = "the file has different values for the key. The last one counts."
 
 

@@ -26,11 +26,15 @@ from raftudp_shell.running.key_files.json_tokens import (
 from raftudp_shell.running.key_files.text_window import TextWindow
 
 ESCAPED_KEY: Final = r'"\u006bey"'
-"""The JSON text "key" in another spelling, which shows that it is not the field of an entry."""
+"""The JSON string "key", spelt with an escape sequence. `export` uses it so that a json file with
+the two keys `key` and `value` is not mistaken for a jsonl entry.
+"""
 _KNOWN_FIELDS: Final = frozenset(
     ("key", "Key", "value", "flags", "Flags", "lease", "create_revision", "mod_revision")
 ) | {"header", "kvs", "more"}
-"""The fields of an outer object that can have a meaning."""
+"""The field names of a top-level JSON object that the reader uses to detect the format or to read
+an entry.
+"""
 _ENTRY_FIELDS: Final = ("key", "value")
 _ETCD_ENTRY = re.compile(r'\{\s*"(?:key|create_revision)"[^{}\[]*\}')
 """Matches a usual entry of etcd. Unlike a whole answer of etcd, it has no list and can be read at
@@ -109,7 +113,11 @@ def _first_document(text: str) -> tuple[object, bool]:
 
 
 def _is_long_list(window: TextWindow) -> bool:
-    """Pass the list that begins here, unless it is too long for a value or has no proper end."""
+    """Read past the JSON list at the current position. Returns whether it is too long for a value.
+
+    A list that can't be parsed raises ValueError, unless the text from its start on exceeds the
+    limit.
+    """
     start = window.position
     try:
         for _ in elements(window):
@@ -188,7 +196,10 @@ def _listed_entries(window: TextWindow) -> Iterator[tuple[int, Any]]:
 def _etcd_entries(
     window: TextWindow, warnings: FileWarnings, *, needs_header: bool
 ) -> Iterator[tuple[int, Any]]:
-    """The entries in a file of etcd. The object is an answer of etcd, or one of its entries."""
+    """Yield the line number and JSON of each etcd entry in the object at the current position.
+
+    The object is either a whole response of etcd with a `kvs` list, or a single entry.
+    """
     line, has_list = window.line(), False
     fields: dict[str, object] = {}
     for field in field_names(window):
