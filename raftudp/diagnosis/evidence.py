@@ -84,7 +84,7 @@ class Evidence:
     marker_problem: str = ""
     """Why the marker file can't be read."""
     unused_marker: str = ""
-    """The path of a marker file that was found nearby but not used, if the user named none."""
+    """The path of a marker file that was found nearby but not used, if no marker was read."""
     used_cluster: bytes | None = None
     """The ID of the cluster that this client used before."""
     processes: LocalProcesses | None = None
