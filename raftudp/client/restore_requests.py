@@ -45,7 +45,9 @@ class RestoreRequests:
         )
 
     def pending(self, *, timeout: float) -> RestoreAnswer | None:
-        """The options of the pending restore. None if the leader is too old to have any."""
+        """Ask the leader for the options of the pending restore; `restore_id` is 0 if there is
+        none. Returns None if the leader's version does not know this request.
+        """
         question = Question(RestoreRequest(0), None)
         try:
             return run_blocking(run, self._client, question, RestoreAnswer, timeout)

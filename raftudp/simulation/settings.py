@@ -179,7 +179,7 @@ class DrawnFaults(NamedTuple):
     data_bytes_maximum: int
     """The limit on the size of a server's store. Every second server has twice this limit."""
     disks: float
-    """The fraction of servers with a disk."""
+    """The probability that a server has a disk."""
     wants_encryption: bool
     wants_search: bool
     wants_keyspace: bool

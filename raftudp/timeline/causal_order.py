@@ -17,8 +17,8 @@ _LINKS: Final = 3
 
 
 def in_causal_order(events: Sequence[Event], servers: int, tolerance_us: int) -> list[Event]:
-    """Delay each event that is before its cause, by up to `tolerance_us`. The events of one server
-    keep their order.
+    """Move each event that precedes its cause by less than `tolerance_us` to just after that
+    cause. Delays can add up along a chain of causes. The events of one server keep their order.
     """
     ordered = [*events]
     for _ in range(_LINKS):

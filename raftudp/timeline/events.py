@@ -8,7 +8,9 @@ from typing import Final, NamedTuple
 NOTHING: Final = -1
 """Stands for a term, index or server that an event does not have."""
 OBSERVED: Final = "observed"
-"""An event of the live page: a server reported the role `state`. It has no mark."""
+"""The name of an event that records a server's role in `Event.state`, as seen by the dashboard or
+the simulator. The chart shows the role, but draws no symbol for the event.
+"""
 
 
 class Event(NamedTuple):

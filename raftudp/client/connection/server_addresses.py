@@ -111,7 +111,9 @@ class ServerAddresses:
     ) -> None:
         self._look_up = look_up
         self._wake = wake
-        """Called from another thread when a lookup has ended. Then call `refresh`."""
+        """The callback that tells the owner of this object to call `refresh`. It runs on the
+        lookup thread when a name lookup has ended.
+        """
         self._start = start
         self._places: dict[str, _ServerAddress] = {}
         self._servers: dict[tuple[str, int], str] = {}

@@ -34,7 +34,9 @@ CHECK_S: Final = 1.0
 because timers stand still in a suspended machine.
 """
 SEARCH_INTERVAL_US: Final = 25_000
-"""The shortest time between two scans of the paused jobs for those that are due."""
+"""The shortest time between two scans for paused jobs that are due, unless a newly added pause
+ends sooner.
+"""
 
 JobReceiver: TypeAlias = Callable[[Value | ClientError], None]
 Cancel: TypeAlias = Callable[[], None]

@@ -30,7 +30,9 @@ from raftudp.formats.wire.admin_messages import RaiseLevel, StartMachine
 from raftudp.formats.wire.client_messages import Hello, HelloAnswer, SessionOpened
 
 LEVEL_TOO_LOW: Final = "not done: the feature level of the cluster is too low for this command"
-"""The error of a write that does not raise the level."""
+"""The error message for a write that needs a higher feature level and, unlike other writes, does
+not raise the level automatically (`Increment`).
+"""
 
 
 class FeatureGate:

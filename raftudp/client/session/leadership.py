@@ -346,7 +346,10 @@ class LeaderSearch:
         self._on_leader()
 
     def _follow(self, hint: LeaderHint, now_us: int) -> None:
-        """Ask the server that a hint names. It is asked at once, unless hints lead in a circle."""
+        """Follow a hint about who leads: accept that server as the leader if it is known to be
+        serving and no leader is known, or else send it a Hello. Does nothing if it is the leader
+        already, the present leader is not in doubt, or `HINTS_PER_ROUND` is used up.
+        """
         server = self._roster.locate(hint)
         if server is self.leader or (self.leader is not None and not self._is_doubted):
             return

@@ -70,7 +70,9 @@ class KnownServer:
         self.unanswered_count = 0
         """Number of requests in a row that were not answered."""
         self.repeated_us = 0
-        """When the server last got an early repetition."""
+        """When a request was last resent to this server before its timeout, because the answer was
+        late.
+        """
         self.told_cluster: Cluster | None = None
         """The cluster of the server's latest answer."""
         self.told_leader: LeaderHint | None = None

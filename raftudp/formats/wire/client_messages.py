@@ -586,10 +586,11 @@ class RequestRefused(NamedTuple):
 
 
 ALL_WATCHES: Final = 0
-"""The request number that stands for all watches; no real request has it. A replica that is about
-to end refuses this number with NOT_READY, and so refuses all watches of the client. Clients up to
-0.11.2 ignore that refusal. After the refusal of a single watch, they would return to the stopped
-leader and wait there for another second.
+"""The request number that stands for all watches of a client; no real request has it. A replica
+that shuts down refuses this number with NOT_READY.
+
+It does not refuse each watch separately, because clients up to 0.11.2 would then retry at the
+stopped leader and lose a second. Those clients ignore the refusal of this number.
 """
 
 

@@ -37,7 +37,9 @@ class Repetitions:
         self._run: _Run | None = None
         """The run to which the last line belongs."""
         self._folded: list[MergedLine] = []
-        """The last line and its indented lines, if it was only counted."""
+        """The latest log line and its indented continuation lines, if they were hidden as a
+        repetition. Empty if they were shown.
+        """
 
     def fold(self, line: MergedLine) -> Iterator[MergedLine]:
         """Yield a count for each series of repetitions that has ended. Then yield `line`, unless it

@@ -50,7 +50,9 @@ class OwnMachine:
         again.
         """
         self.has_new_results = False
-        """Whether a command was executed since the latest comparison."""
+        """Whether a command was executed since `compare` last computed the digest of results that
+        is checked against the leader's.
+        """
         self.size_bytes = 0
         """The size of the state when it was saved or loaded last."""
         self.compared = (0, b"")

@@ -91,7 +91,9 @@ class TtlExpiry:
         """The keys whose expiry this leader has proposed, each with the log index of its latest
         renewal at that time."""
         self._long: dict[bytes, int] = {}
-        """Users' keys with a long time to live, and some that had one. The values mean nothing."""
+        """An ordered set (all values are 0) of the user keys whose time to live is above
+        `LONG_TTL_MS`. It may still contain keys for which that is no longer true.
+        """
         self.inherited_index: Index = 0
         """The end of the log when this replica became the leader."""
         self._epoch = FIRST_EPOCH

@@ -131,8 +131,9 @@ class KeyspaceRequests:
         return [CommandsProposed(PROPOSAL, [leader_command(advance)])]
 
     def advance_for(self, epoch: int) -> bytes:
-        """The command with which this replica begins a recovery epoch. Only it knows which of its
-        entries may not have been committed.
+        """Build the encoded `AdvanceEpoch` command that begins a recovery epoch. It includes the
+        index up to which this replica knows its log to be committed, which no other replica can
+        tell.
         """
         confirmed = self._confirmed.setdefault(epoch, self._state_machine.last_applied)
         return leader_command(AdvanceEpoch(self._first_revision(epoch), epoch, confirmed))
