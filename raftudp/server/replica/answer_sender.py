@@ -99,7 +99,9 @@ class AnswerSender:
         self._history_release = history_release
         self.responses = ResponseBatcher(body_bytes)
         self.reports: list[RequestReport] = []
-        """Failed and slow requests, for the log. Each comes with an answer."""
+        """The reports of failed and slow requests that the next `send` logs. Each comes with an
+        answer to the client.
+        """
         self.large_messages = LargeMessages(
             self.responses,
             body_bytes,

@@ -21,7 +21,7 @@ PUT_WORK: Final = 2
 """The units of work to apply and answer one put, not counting its bytes. No write costs less."""
 ENTRIES_PER_STEP: Final = 256
 """The most entries that are applied in one batch. A small write has up to 9 KiB, so the bytes of a
-batch take less than a share of the budget.
+batch cost less work than one iteration may spend on commands.
 """
 AT_ONCE: Final = 2**62
 """An unlimited allowance of work, with which `apply` applies all entries without a pause."""
@@ -50,7 +50,7 @@ class Applier:
         iteration. The caller clears this flag."""
 
     def abandon(self) -> None:
-        """Called when the store was replaced by a snapshot."""
+        """Drop the partly applied command, because a snapshot has replaced the store."""
         self._command = None
 
     def apply(self, entries: Sequence[Entry], allowance: int, now_us: int) -> None:

@@ -17,7 +17,7 @@ class EventHistory:
 
     def __init__(self) -> None:
         self._times_us: dict[TraceEvent, int] = {}
-        """The latest time of each event, in order."""
+        """The time at which each event last occurred, by event, oldest first."""
 
     def add(self, event: TraceEvent, now_us: int) -> None:
         if event.action in _LEFT_OUT:

@@ -19,11 +19,15 @@ from raftudp.server.replica.requests.write_requests import WriteRequests
 
 RETRY_US_MINIMUM: Final = 1_000_000
 RETRY_US_MAXIMUM: Final = 60_000_000
-"""The longest time between two attempts to execute a command. Each failure doubles the pause."""
+"""The longest time between two attempts to execute a command for which the user's state machine
+lacked memory. Each failure doubles the pause.
+"""
 
 
 class MachinePacing:
-    """Applies the log of one instance."""
+    """Applies committed entries on a replica with a user's state machine, and retries a command
+    that lacked memory.
+    """
 
     def __init__(
         self,

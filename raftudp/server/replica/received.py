@@ -54,9 +54,13 @@ class AdaptedOrigin(UnversionedOrigin):
     """
 
     adapt: Callable[[Any], Any]
-    """Returns an answer in the form that the client expects. None if it must ask again."""
+    """The function that converts an answer to the form that the old client expects. It returns None
+    if nothing is to be sent, so that the client asks again.
+    """
     wants_whole_revisions = False
-    """Whether the client's watch can't continue within a revision."""
+    """Whether each answer to the client's watch must end with a complete revision, because the
+    client can't continue in the middle of one.
+    """
 
 
 EARLIER_ORIGINS: Final[dict[str, type[Origin]]] = {
@@ -66,8 +70,8 @@ EARLIER_ORIGINS: Final[dict[str, type[Origin]]] = {
     "p3": PlainLockOrigin,
     "p4": PlainLockOrigin,
 }
-"""The class of origin for clients of earlier protocols, by the sender's name in the envelope. All
-other clients have an `Origin`.
+"""The `Origin` subclass for clients of each earlier protocol, by the sender's name in the envelope
+("p3" means protocol 3). All other clients have a plain `Origin`.
 """
 BATCHING_ORIGINS: Final = (Origin, PlainLockOrigin)
 """The origin classes of clients that can decode a `CalledBatch` answer."""
@@ -93,24 +97,28 @@ class RequestReport(NamedTuple):
     """A client's request that failed, was slow, or is for the audit log."""
 
     kind: str
-    """The kind of request: write, read, list or an administrative request's name."""
+    """The kind of request as the log names it, such as `write`, `read`, `list`, `add-token`, or the
+    class name of an administrative action.
+    """
     origin: Origin
     client_id: bytes
     """The client ID of a write; empty for other requests."""
     request: int
     """The sequence number of a write; otherwise the number that the client chose."""
     outcome: str
-    """The outcome or the refusal, in lower case."""
+    """The request's outcome, or the reason for its refusal, in lower case."""
     duration_us: int
     audited_key: bytes = b""
-    """The key of a token's record, if this is for the audit log (`token_audit`)."""
+    """The key of the gateway token that the write changes, in a report for the audit log
+    (`token_audit`). Empty in other reports.
+    """
 
 
 class FormatFault(NamedTuple):
-    """Data could not be encoded, or a leader's snapshot could not be decoded."""
+    """A report that data could not be encoded, or that a leader's snapshot could not be decoded."""
 
     message: str
-    """What has failed, and what the replica does about it."""
+    """The text for the log: what has failed, and what the replica does about it."""
     error: EncodeError | DecodeError
 
 

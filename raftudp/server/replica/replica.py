@@ -116,7 +116,9 @@ class Replica:
         self._observer = observer
         self._now_us = identity.started_us
         self._inputs: Final[list[Input]] = []
-        """The queue for the core's next step. Components get this list as `core_inputs`."""
+        """The inputs that wait for the next step of the Raft core. Components get this list as
+        `core_inputs`.
+        """
         self._facts = ProcessFacts(self._inputs)
         self._barrier = WriteBarrier(storage, transport, self._inputs)
         self.expects_cluster = False

@@ -38,9 +38,11 @@ from raftudp.server.replica.received import BATCHING_ORIGINS, AnswerTo, FormatFa
 from raftudp.server.replica.scheduling.alarms import NOW, Alarm
 
 ANSWER_OVERHEAD_BYTES: Final = 64
-"""An upper limit for everything in an answer except its results."""
+"""An upper bound for the encoded size of an answer without its results."""
 REFUSAL_OVERHEAD_BYTES: Final = 424
-"""Like `ANSWER_OVERHEAD_BYTES`, for a refusal, which has the name and address of the leader."""
+"""An upper bound for the encoded size of a refusal without its request or sequence numbers. It
+includes the name and address of the leader.
+"""
 NUMBER_BYTES: Final = 9
 """The size of the longest CBOR integer."""
 WRITE_RESULT_BYTES: Final = 1 + NUMBER_BYTES + 1 + NUMBER_BYTES
@@ -79,7 +81,7 @@ class ResponseBatcher:
         list.
         """
         self.has_large = False
-        """Whether an answer may be too large for a datagram."""
+        """Whether any of the answers that wait to be sent may be too large for a datagram."""
         self.is_empty = True
         """Whether there is nothing to send."""
 

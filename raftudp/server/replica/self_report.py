@@ -70,7 +70,8 @@ class SelfReport:
         self._machine_stopped_at = machine_stopped_at
         self._joined_at: Index | None = None
         """The last log index when this server was first seen as a voting member. Lower if the log
-        was truncated since.
+        was truncated since. None until it is a voter in a committed membership, and after its
+        removal.
         """
 
     def note_status(self, status: ServerStatus) -> None:

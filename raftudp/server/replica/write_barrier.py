@@ -30,7 +30,9 @@ class _AwaitingSync(NamedTuple):
     addressed_messages: list[AddressedMessage]
     persisted: EntriesPersisted | None
     has_term_or_vote: bool
-    """Whether the write has the term and vote, or the cluster that this server joins."""
+    """Whether the write saves the term and vote, or the identity of the cluster that this server
+    joins.
+    """
     began_us: int
 
 
@@ -47,7 +49,9 @@ class WriteBarrier:
         """
         self._awaiting_sync: deque[_AwaitingSync] = deque()
         self._votes_awaiting_sync = 0
-        """How many of the writes in `_awaiting_sync` have the term and vote."""
+        """The number of writes in `_awaiting_sync` that save the term and vote, or the joined
+        cluster.
+        """
 
     def end_instance(self) -> None:
         """Set the data aside, and drop the messages that wait."""
@@ -56,7 +60,8 @@ class WriteBarrier:
         self._votes_awaiting_sync = 0
 
     def write_and_send(self, outputs: Outputs, now_us: int) -> EntriesPersisted | None:
-        """Write first, then send messages. Returns the new entries, if they are durable already.
+        """Write first, then send messages. Returns an `EntriesPersisted` if there are new entries
+        and they are durable already.
 
         One exception: messages that promise nothing about the log, such as a leader's
         AppendEntries, leave while entries are written. This is safe only if the term is already

@@ -62,17 +62,19 @@ DEFAULTS: Final[Mapping[str, str]] = {
     "log_format": "auto",
     "log_level": "info",
 }
-"""The defaults, for settings that neither the command line nor the environment has."""
+"""The default of each setting as text, by option name. It applies if neither the command line nor
+the environment has the setting.
+"""
 ON_STOP: Final = ("return", "leave", "auto")
 LOG_FORMATS: Final = ("auto", "json", "text", "console")
 LOG_LEVELS: Final = ("debug", "info", "warning", "error")
 HEARTBEATS_PER_ELECTION_TIMEOUT: Final = 3
-"""The shortest election timeout must be at least this many heartbeats, so that one or two lost
-heartbeats start no election.
+"""The minimum ratio of the shortest election timeout to the heartbeat interval, so that one or two
+lost heartbeats start no election.
 """
 HISTORY_BYTES_MINIMUM: Final = 16 * MIB
-"""The lowest limit that can be set for the history. The history must have room for the values that
-the largest command replaces.
+"""The smallest allowed value of `--history-bytes-maximum`. The history of changes must have room
+for the values that the largest command replaces.
 """
 ELECTION_TIMEOUT_MS_LIMIT: Final = 600_000
 STOP_TIMEOUT_S_LIMIT: Final = 3_600.0
@@ -194,7 +196,7 @@ class Configuration:
     With warning or error, changes of the leader and the membership are not logged.
     """
     warnings: tuple[str, ...]
-    """Settings that are probably not what the user meant."""
+    """The warnings to log about settings that are valid, but probably not what the user meant."""
 
     @property
     def datagram_bytes_maximum(self) -> int:

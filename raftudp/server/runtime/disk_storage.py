@@ -44,7 +44,10 @@ class DiskStorage:
         self._own: SnapshotFileStream | None = None
         self._arriving: SnapshotFileStream | None = None
         self._log_cost_bytes = 0 if instance is None else _cost_bytes(instance.state.entries)
-        """The cost of reading all entries that were written since the start."""
+        """The estimated cost of replaying the log entries that this process has recovered or
+        written, in bytes: their sizes, plus `DISK_ENTRY_COST_BYTES` for each. A snapshot does not
+        reset it.
+        """
         self._cost_at_own_bytes = 0
         """The value of `_log_cost_bytes` when the snapshot that is being saved was begun."""
         self._due_cost_bytes = 0
@@ -52,8 +55,8 @@ class DiskStorage:
         """
         self._bytes_per_work = 0
         self.is_due = False
-        """Whether the log after the latest snapshot has become so long that applying it at a start
-        takes long.
+        """Whether a snapshot should be saved, because a restart would take too long to replay the
+        log since the latest one.
         """
         self._note_snapshot(snapshot_bytes, at_cost_bytes=0)
 

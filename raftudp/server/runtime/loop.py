@@ -28,7 +28,7 @@ from raftudp.system.network.addresses import AddressBook
 from raftudp.system.network.udp import UdpSocket, count_datagrams
 
 SLEEP_US_MAXIMUM: Final = 100_000
-"""The longest time between two iterations, so that a pause of the process is noticed."""
+"""The longest time that the event loop sleeps, so that a pause of the process is noticed."""
 USUAL_DELAY_US: Final = 50_000
 """The delay of an iteration that counts as normal. Only the time beyond it counts as a pause of the
 process. So timeouts still end if every iteration is late.
@@ -38,8 +38,9 @@ SHUTDOWN_CHECK_US: Final = 20_000
 PUBLISH_INTERVAL_US: Final = 200_000
 PERIODIC_TASKS_INTERVAL_US: Final = 2_000_000
 GSO_RETRY_INTERVAL_US: Final = 60_000_000
-"""How long datagrams are sent one by one to a peer after the kernel refused to take several in one
-call.
+"""The interval at which UDP segmentation offload (several datagrams in one system call) is tried
+again for the peers for which the kernel refused it. Until then, their datagrams are sent one by
+one.
 """
 
 
@@ -86,7 +87,9 @@ class Loop:
         self._run_periodic_tasks = run_periodic_tasks
         self._shutdown: GracefulShutdown | None = None
         self._announced_end_us: int | None = None
-        """When the process ends, once the replica has begun to announce that to its clients."""
+        """The time at which the process will end. None until the replica begins to announce its end
+        to its clients.
+        """
         self._stops_wanted = 0
         self._do_all_stop = False
         self._periodic_tasks_wanted = self._ended = False

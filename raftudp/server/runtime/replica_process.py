@@ -76,7 +76,7 @@ from raftudp.system.network.udp import UdpSocket
 from raftudp.version import __version__, reported_version
 
 LAST_LINES_WAIT_S: Final = 2.0
-"""How long a process that ends waits for a log that is blocked."""
+"""The longest time that an ending process waits until its remaining log lines are written."""
 
 
 def run_replica(configuration: Configuration, *, has_parent: bool = False) -> None:
@@ -314,7 +314,8 @@ class _ReplicaData:
         self._recovered: StoredInstance | None = None
         self.disk: DiskStorage | None = None
         self._is_new = False
-        """Whether the data directory never had data."""
+        """Whether the data directory had no data at the start, not even damaged or set-aside files.
+        """
         path = configuration.data_directory
         if path is not None:
             began_us = monotonic_us()

@@ -12,8 +12,8 @@ from collections.abc import Callable
 from typing import Final
 
 CHECK_INTERVAL_S: Final = 0.025
-"""The time between two checks for a blocked call. The second thread takes over after one or two
-intervals.
+"""The time between two checks whether the event loop's thread is blocked in a disk sync. A second
+thread takes over the loop after one or two intervals.
 """
 
 

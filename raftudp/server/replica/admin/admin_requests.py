@@ -62,7 +62,7 @@ from raftudp.server.replica.response_batcher import ResponseBatcher
 
 _NOBODY: Final = LeaderHint("", "")
 CHALLENGE_VALID_US: Final = 10_000_000
-"""How long a challenge can be used."""
+"""How long a client has to use a challenge, the random token for one administrative request."""
 _OPENINGS: Final = (OpenCluster, OpenForRestore)
 FOR_LEADER: Final = (Transfer, *_OPENINGS, RemoveMember, AddMember, SkipCommand, ForceSkip)
 """Requests that only a leader can run."""
@@ -101,13 +101,17 @@ class Administration:
         self._reports = reports
         self._challenges: OrderedDict[bytes, _Challenge] = OrderedDict()
         self._opening: list[bytes] = []
-        """Challenges of OpenCluster requests that wait until the log entry is committed."""
+        """The challenge tokens of the `OpenCluster` and `OpenForRestore` requests that wait until
+        their log entry is committed.
+        """
         self._changing: dict[bytes, None] = {}
-        """Challenges of membership changes that the core has not answered yet, oldest first."""
+        """An ordered set of the challenge tokens of membership changes that the core has not
+        answered yet, oldest first.
+        """
         self.stop_requested = False
         self.skip_refusal: Callable[[int, int], RefusalReason | None] = lambda *_: None
-        """Returns why a command may not be skipped. It is `MachinePacing.skip_refusal`, if there is
-        a user's state machine.
+        """A function of a log index and the time that returns why that command may not be skipped,
+        or None. It is `MachinePacing.skip_refusal` if there is a user's state machine.
         """
 
     def challenge(
@@ -234,7 +238,7 @@ class Administration:
             self._end(known, None)
 
     def opened(self) -> None:
-        """The cluster is open to clients: answer those who asked for that."""
+        """Answer the requests to open the cluster. Called when it has opened to clients."""
         self._end_opening(None)
 
     def refuse_pending(self) -> None:

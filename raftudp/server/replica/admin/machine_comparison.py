@@ -13,7 +13,7 @@ from raftudp.formats.encoding.records import encode_command
 from raftudp.limits import IDENTIFIER_BYTES, MACHINE_COMPARED_BYTES_MAXIMUM
 
 INTERVAL_US: Final = 5_000_000
-"""The shortest time between two comparisons."""
+"""The shortest time between two proposals to compare the user's state machine across replicas."""
 NO_CLIENT: Final = bytes(IDENTIFIER_BYTES)
 """The client ID in a command that the leader proposes by itself."""
 

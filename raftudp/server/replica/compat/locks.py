@@ -19,12 +19,15 @@ from raftudp.server.replica.compat.answers import watch_answer
 from raftudp.server.replica.compat.changes import decode_changes, encode_changes
 
 OLD_CLIENT_US: Final = 10_000_000
-"""For how long a lock has no queue after an old client tried to get it."""
+"""How long a lock has no queue of waiting clients after a client of version 0.3.0 tried to take it.
+"""
 PROMPT_INTERVAL_US: Final = 5_000_000
 """The shortest time between two prompts to an old client. A prompt withholds the changes after a
 lock's release, so that the client tries to take the lock."""
 SPREAD_MS: Final = 200
-"""The longest wait that a client asks for while it believes a lock to be free."""
+"""The largest `wait_ms` in the watch of a client of version 0.3.0 that believes a lock to be free.
+The client tries to take the lock after that wait.
+"""
 
 
 class OldWaiter:
@@ -33,7 +36,9 @@ class OldWaiter:
     def __init__(self, now_us: int) -> None:
         self._due_us = now_us + PROMPT_INTERVAL_US
         self._released_at: int | None = None
-        """The revision of the lock's release at which the latest answer was cut off, if it was."""
+        """The revision of the lock's release after which the latest answer was cut off. None if
+        that answer was complete, or the client has asked again since.
+        """
 
     def is_about_to_try(self, request: WatchRequest, now_us: int) -> bool:
         """Whether the client is about to try the lock, so that its request must get no changes."""
@@ -63,7 +68,9 @@ class OldLocks:
 
     def __init__(self) -> None:
         self._tried_us: dict[bytes, int] = {}
-        """The time of the latest attempt to get each lock, by key, the oldest one first."""
+        """The time at which a client of version 0.3.0 last tried to take each lock, by the lock's
+        key, oldest first.
+        """
         self._waiters: dict[tuple[bytes, bytes], OldWaiter] = {}
         """The clients that watch a lock, by process and key, the least recently seen first."""
 

@@ -41,14 +41,16 @@ _PAGES: Final = frozenset({wire.RangePage, wire.WatchPage, wire.EventsAnswer})
 
 
 class Translator:
-    """The translation for one replica."""
+    """Converts the requests of old clients to their current form, for one replica."""
 
     def __init__(self, state_machine: ReplicatedState, responses: ResponseBatcher) -> None:
         self._state_machine = state_machine
         self._responses = responses
         self.locks: Final = OldLocks()
         self.is_used = False
-        """Whether answers may need `translate_answers`."""
+        """Whether any old client has sent a request yet, so that answers must pass through
+        `translate_answers`.
+        """
 
     def translate(self, origin: Origin, request: Any, now_us: int) -> tuple[Origin, Any]:
         """Returns the origin to give with the answers, and the request in its current form. Raises

@@ -1,9 +1,10 @@
-"""Lets the leader answer renewals while it applies the switch of a restore.
+"""Lets the leader answer renewals while it applies the *switch* of a restore: the command
+`SwitchRestore`, which replaces the store with the restored one.
 
-A switch can take seconds, and the commands behind it wait. A holder without an answer must give up
-by its own clock. But the switch does not change held locks, nor the leases that it keeps. So the
-leader executes the committed commands for these on copies, and knows their results in advance.
-All replicas still apply them in order, with the same results.
+A switch can take seconds, and the commands behind it wait. A holder of a lock or lease without an
+answer must give up by its own clock. But the switch does not change held locks, nor the leases that
+it keeps. So the leader executes the committed commands for these on copies, and knows their results
+in advance. All replicas still apply them in order, with the same results.
 """
 
 from __future__ import annotations
@@ -33,12 +34,15 @@ _UNRELATED: Final = frozenset(
         *(commands.CompareMachines, commands.UseMachine),
     }
 )
-"""The operations that change no lock, living lease or revision when they follow a switch."""
+"""The types of operations that change no lock, no existing lease and no revision when they follow a
+`SwitchRestore` in the log.
+"""
 _SESSIONS_PER_KEY: Final = 4
-"""The number of sessions whose shallow copy counts as the work for one key."""
+"""The number of sessions whose shallow copy counts as one unit of work (the cost of reading a key).
+"""
 _CALL_RESULTS_PER_KEY: Final = 32
-"""The number of call results whose copy counts as the work for one key. Their `dict` is faster to
-copy than the sessions' `OrderedDict`.
+"""The number of call results whose copy counts as one unit of work (the cost of reading a key).
+Their `dict` is faster to copy than the sessions' `OrderedDict`.
 """
 
 
@@ -46,12 +50,16 @@ class EarlyResult(NamedTuple):
     """The result of a renewal or an `OpenSession`, known before the command is applied."""
 
     revision: int
-    """The revision to report. For an `OpenSession`, it is the log index of the session."""
+    """The revision to report to the client. For an `OpenSession`, it is the log index at which the
+    session was opened.
+    """
     receipt: keyspace.Receipt | None = None
 
 
 class SwitchLookahead:
-    """Looks at the entries after a switch that is being applied, and can no longer fail."""
+    """Computes in advance the results of renewals that follow a `SwitchRestore` in the log, while
+    that command is being applied and can no longer fail.
+    """
 
     def __init__(self, state_machine: ReplicatedState) -> None:
         restore = state_machine.restore
@@ -60,9 +68,13 @@ class SwitchLookahead:
         self.index: Index = state_machine.last_applied
         """The index of the last entry that `follow` has processed."""
         self.is_stopped = False
-        """Whether the next entry is a command whose effects are not known here."""
+        """Whether `follow` has stopped, because the entry after `index` is a command whose effects
+        this class can't predict.
+        """
         self.copies: Final = state_machine.store.successor(self.switch)
-        """The locks and leases that were used so far, as they are at `index`."""
+        """A separate store with copies of the locks and leases that were looked up so far, in their
+        state after the log entry `index`.
+        """
         self.copies.revisions = restore.new_store.revisions
         self.copies.ttls.latest_token = restore.new_store.ttls.latest_token
         self._executor = KeyspaceExecutor(self.copies)
@@ -72,20 +84,22 @@ class SwitchLookahead:
         self._keeps_leases = restore.begin.keeping.has_living_leases
         self._kept_prefixes = (RESERVED_PREFIX, *restore.begin.keeping.prefixes)
         self.inherited_index: Index = self.switch
-        """The end of the log when this replica became the leader. The caller keeps it current."""
+        """The last log index at the time when this replica became the leader. The caller keeps it
+        current.
+        """
         self._unknown_at: Index = 0
         """The index of the first entry that may have raised the store's revision above that of
         `copies`; 0 if there is none."""
         self._changed_keys: set[bytes] = set()
         self._ended_leases: set[int] = set()
-        """The leases that commands after the switch may have ended. Requests for them, and for
-        `_changed_keys`, must wait.
+        """The IDs of the leases that commands after the `SwitchRestore` may have ended. Requests
+        for these leases, and for `_changed_keys`, get no early answer.
         """
         self.work = (
             len(self._sessions) // _SESSIONS_PER_KEY
             + len(self._sessions.call_results) // _CALL_RESULTS_PER_KEY
         )
-        """The work that was done since the caller last reset this counter."""
+        """The units of work used since the caller last reset this counter."""
 
     @property
     def knows_revision(self) -> bool:

@@ -17,14 +17,15 @@ from raftudp.server.replica.expiry.ttl_expiry import PROPOSAL, TtlExpiry, leader
 from raftudp.server.replica.scheduling.alarms import NOW, Alarm
 
 TICK_INTERVAL_US: Final = TICK_US_MAXIMUM // 2
-"""The time between two ticks. A change of leader loses at most this time. A tick can be late by the
-same time, and lose nothing.
+"""The time between two `Tick` commands, which advance the log's clock. If ticks are on time, a
+change of leader leaves at most this much of the old leader's time uncounted. A tick that is late by
+up to this time still counts all elapsed time.
 """
 
 
 class Ticks:
-    """The ticks of one replica. Only a leader that has applied all earlier terms knows long times
-    to live, so only such a leader ticks.
+    """Proposes the `Tick` commands that advance the log's clock. Only a leader that has applied all
+    earlier terms knows long times to live, so only such a leader ticks.
     """
 
     def __init__(self, state_machine: ReplicatedState, expiries: Sequence[TtlExpiry]) -> None:
@@ -36,10 +37,13 @@ class Ticks:
         """
         self._due_us = NOW
         self._proposed = Tick(0)
-        """The latest `Tick` command that this replica has proposed in its term as leader."""
+        """The latest `Tick` command that this replica has proposed in its term as leader; `Tick(0)`
+        if there is none.
+        """
         self.alarm: Final = Alarm(self._deadline_us)
-        """The alarm that says when `step` must be called. Reset it after the store or an expiry
-        has changed."""
+        """The alarm that says when `step` must be called. Reset it after the store or a `TtlExpiry`
+        has changed.
+        """
 
     def _deadline_us(self) -> int:
         return self._due_us if self._since_us is not None or self._is_needed() else NEVER

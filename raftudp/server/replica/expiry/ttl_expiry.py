@@ -30,13 +30,17 @@ from raftudp.server.replica.scheduling.alarms import NOW, Alarm
 from raftudp.server.replica.scheduling.log_work import LogWork
 
 PROPOSAL: Final = "expiries"
-"""The token of the proposal. Its outcome does not matter: what did not expire is proposed again."""
+"""The token that marks the leader's own proposals of expiries, clock ticks and lease renewals. The
+core's answer to them is ignored, because a command that had no effect is proposed again.
+"""
 RETRY_US: Final = 1_000_000
 POSTPONED_US: Final = 100_000
-"""The delay of the expiry of a lease with many keys, if the log has no room for long commands."""
+"""How long the expiry of a lease with many keys is postponed if the log has too many expensive
+commands that are not applied yet.
+"""
 LATE_US: Final = 100_000
-"""How long a key or lease must be overdue before expiry counts as late. A short burst does not make
-it late.
+"""How long a key or lease must be overdue before `TtlExpiry.is_late` reports a backlog. A short
+burst of expiries stays below this time.
 """
 MARGIN_DIVISOR: Final = 5
 """A time to live divided by this number is the margin that is added to it. A leader waits for a
@@ -45,14 +49,14 @@ change its rate by up to a twelfth. If they do so on both machines, in opposite 
 clock is faster by 2/11.
 """
 LEASE_MARGIN_US: Final = 250_000
-"""The time that is added to each lease, and to each window of a counter. etcd looks for expired
-leases twice a second, so it waits this much longer on average.
+"""The extra time that the leader waits before it lets a lease, or the time window of a counter,
+expire. etcd looks for expired leases twice a second, so it waits this much longer on average.
 """
 TAKEOVER_US: Final = 1_000_000
 """The time that a new leader adds to each lease, as etcd does, because clients had no leader."""
 SWEEP_SLACK: Final = 256
-"""The number of extra heap entries that is tolerated. A sweep of stale entries begins when the
-heaps have more than two entries for each time to live, plus this number.
+"""The number of extra entries that the heaps of expiry times tolerate. Obsolete entries are removed
+once the heaps have more than two entries for each time to live, plus this number.
 """
 
 
@@ -69,7 +73,9 @@ def with_margin_us(ttl: TimeToLive) -> int:
 
 
 class TtlExpiry:
-    """The ends of all times to live, while this replica is the leader."""
+    """Tracks when each key's time to live ends, and proposes its expiry, while this replica is the
+    leader.
+    """
 
     _takeover_us = 0
 
@@ -77,14 +83,20 @@ class TtlExpiry:
         self._log_work = log_work
         self._state_machine = state_machine
         self._ends: dict[bytes, int] = {}
-        """When each key may expire at the earliest."""
+        """The earliest time at which the expiry of each key may be proposed, or proposed again, by
+        key.
+        """
         self._queue: list[tuple[int, bytes]] = []
-        """A heap of times and keys. An entry counts only if `_queued` has the same time."""
+        """A heap of (time to check for expiry, key) for all keys except locks. An entry is obsolete
+        unless `_queued` has the same time for its key.
+        """
         self._lock_queue: list[tuple[int, bytes]] = []
-        """A heap like `_queue`, for locks. Locks expire first, because the next holder waits."""
+        """A heap of (time to check for expiry, key) for locks. Locks expire before other keys,
+        because another client may be waiting for them.
+        """
         self._unswept: list[list[tuple[int, bytes]]] = []
-        """The heaps that a sweep has yet to empty: the earlier `_lock_queue` and `_queue`. Their
-        entries still count.
+        """The former `_lock_queue` and `_queue`, while `_sweep` moves their valid entries to the
+        new heaps. Keys still expire from them. Empty at other times.
         """
         self._queued: dict[bytes, int] = {}
         self._proposed: dict[bytes, int] = {}
@@ -95,16 +107,20 @@ class TtlExpiry:
         `LONG_TTL_MS`. It may still contain keys for which that is no longer true.
         """
         self.inherited_index: Index = 0
-        """The end of the log when this replica became the leader."""
+        """The last log index at the time when this replica became the leader."""
         self._epoch = FIRST_EPOCH
         self._leadership = 0
         """A counter that grows whenever this replica begins or ceases to lead."""
         self._is_leading = False
         self.is_loading = False
-        """Whether the keys that had a time to live at the beginning must still be read."""
+        """Whether the store's existing times to live have yet to be read, after this replica became
+        the leader or a restore replaced the store.
+        """
         self._loaded: bytes | None = None
         self._unused: list[dict[bytes, int] | list[tuple[int, bytes]]] = []
-        """The tables and heaps that an earlier leadership has left. They are freed in steps."""
+        """The dictionaries and heaps that are left from this replica's earlier terms as leader.
+        They are freed in steps.
+        """
         self.alarm: Final = Alarm(self._deadline_us)
         """The alarm that says when `step` must be called."""
 
@@ -352,7 +368,9 @@ class LeaseExpiry(TtlExpiry):
     def __init__(self, state_machine: ReplicatedState, log_work: LogWork) -> None:
         super().__init__(state_machine, log_work)
         self._unlogged: dict[bytes, None] = {}
-        """The long leases for which `step` must propose a renewal."""
+        """An ordered set of the names of the leases for which `step` must propose a `LogRenewal`.
+        Only leases with a time to live above `LONG_TTL_MS` need that.
+        """
         self._logging: set[tuple[bytes, int]] = set()
         """The renewals that were recently queued for the log, as pairs of lease name and reading
         of the log's clock. The set prevents duplicate proposals."""

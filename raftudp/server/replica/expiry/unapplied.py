@@ -49,17 +49,21 @@ class UnappliedCommands:
         self._latest_entries = latest_entries
         self._searched: Index = 0
         self._switch: Index = 0
-        """The log index of the last switch of a restore that was found. A switch may make any
-        change, unless `lookahead` knows more.
+        """The log index of the last `SwitchRestore` that the search has found; 0 if there is none.
+        That command replaces the store, so it may make any change, unless `lookahead` knows more.
         """
         self.lookahead: SwitchLookahead | None = None
-        """The view of the entries after a switch. It is set only while the leader applies one. The
-        caller keeps it current.
+        """The predicted effects of the entries after the `SwitchRestore` that the leader is
+        applying; None at other times. The caller keeps it current.
         """
         self.early_revision = 0
-        """The latest revision that `lookahead` has had. The store reaches it after the switch."""
+        """The latest revision that `lookahead` has predicted, which clients may have been told; 0
+        if there is none. The store reaches it after the `SwitchRestore`.
+        """
         self._changes: OrderedDict[tuple[int, bytes], Index] = OrderedDict()
-        """The log index of the last command that may make each change, oldest first."""
+        """The log index of the last command that may make each change, oldest first. A change is
+        (`_GRANT` or `_END`, name of a lease) or (`_TOKEN`, key).
+        """
 
     @property
     def searched(self) -> Index:

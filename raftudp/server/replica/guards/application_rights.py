@@ -139,8 +139,8 @@ def may_run(operation: Operation) -> bool:
 
 
 def visible_status(status: StatusAnswer) -> StatusAnswer:
-    """The status without the figures of the server. A client needs the rest to find the members,
-    and to say why it gets no answer.
+    """Return the status for an application, without the server's terms, log indexes, uptime and
+    followers. A client needs the rest to find the members, and to say why it gets no answer.
     """
     return status._replace(
         term=0,

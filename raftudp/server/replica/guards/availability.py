@@ -50,7 +50,7 @@ class Availability:
         self.is_total_loss = False
         """Whether the marker file says that a cluster was created, and all replicas are empty."""
         self.is_stopped = False
-        """Whether a user's state machine has stopped."""
+        """Whether the user's state machine has stopped at a command for which it lacks memory."""
         self.is_behind = False
         """Whether this follower has lacked a committed entry for too long to serve watches."""
         self.note_status(status)

@@ -33,7 +33,9 @@ from raftudp.limits import (
 
 UNLIMITED: Final = 2**62
 UNCHECKED_TRANSACTIONS_MAXIMUM: Final = 2_048
-"""The number of pending writes above which small transactions are checked against the limit too."""
+"""The number of pending writes above which small transactions are checked against the data limit
+too.
+"""
 _UNCHECKED_KEYS: Final = (
     PENDING_WRITES_MAXIMUM + SMALL_WRITE_PARTS_MAXIMUM * UNCHECKED_TRANSACTIONS_MAXIMUM
 )
@@ -75,17 +77,23 @@ class DataLimit:
         self._log = log
         self._leads = False
         self._inherited: Index = 0
-        """The last index that this leader had in its log when it was elected."""
+        """The last log index at the time when this replica got its first write as the leader.
+        Entries up to it may come from an earlier leader, and are not counted in `pending`.
+        """
         self.pending: dict[CommandKey, int] = {}
-        """The bytes that each checked write will add to the data when it is applied. Call `forget`
-        for each one that is applied.
+        """The estimated bytes that each admitted write will add to the data, by command. Unchecked
+        writes are absent. Call `forget` for each write that is applied.
         """
         self._pending_bytes = 0
         """The sum of the sizes in `pending`."""
         self.is_near = False
-        """Whether every write must be checked in this iteration, not only large transactions."""
+        """Whether this replica leads and its data is within `FAR_BYTES` of the limit, or above it.
+        Then every write of this iteration must be checked, not only large transactions.
+        """
         self.refused = 0
-        """How many writes were refused, since the start."""
+        """The number of writes that `admits` has refused because of the data limit, not counting
+        restores.
+        """
 
     def begin_iteration(self, *, leads: bool) -> None:
         """Call this before the first write of an iteration. Only a leader's limit counts: the core

@@ -18,7 +18,9 @@ class TokenAudit:
         self._state_machine = state_machine
         self._reports = reports
         self.pending: dict[CommandKey, list[RequestReport]] = {}
-        """Reports that wait for the outcome of their command."""
+        """The audit reports of token changes that wait for the outcome of their command, by
+        command.
+        """
 
     def begin(self, origin: Origin, command: CommandKey, operation: Operation) -> None:
         """Called when a command is proposed."""

@@ -31,16 +31,16 @@ from raftudp.server.replica.response_batcher import ResponseBatcher, encoding_wo
 from raftudp.server.replica.scheduling.alarms import NOW, Alarm
 
 KEPT_US: Final = 1_500_000
-"""How long an answer is kept after the client's next request has become late. By then, the client
-has repeated its request by itself.
+"""How long the answer to a watch or lock wait is kept for resending after the client's next request
+has become late. By then, the client has repeated its request by itself.
 """
 ANSWER_WORK_MAXIMUM: Final = 8
-"""The most encoding work of an answer that is kept for repetition. A larger answer travels in
-parts, which are acknowledged.
+"""The size limit for an answer that is kept for resending, in units of `encoding_work`. A larger
+answer travels in parts, which are acknowledged.
 """
 CLIENTS_MAXIMUM: Final = 1_024
-"""The most clients that have a budget for repetitions. A client that has been quiet for `KEPT_US`
-makes room for a new one.
+"""The maximum number of client processes that have a `RepetitionBudget`; others get no resent
+answers. A client that has been quiet for `KEPT_US` makes room for a new one.
 """
 
 _Name: TypeAlias = tuple[bytes, bytes]
@@ -57,8 +57,8 @@ class _Sent:
     sent_us: int
     late_us: int
     quiet_at: int | None
-    """The index of the store's latest change when an answer without news was sent; None for an
-    answer with news. The loss of an answer without news matters only after the next change.
+    """The log index of the store's latest change at the time of sending, if the answer reported
+    nothing new; otherwise None. The loss of such an answer matters only after the next change.
     """
 
 
@@ -71,16 +71,17 @@ class EarlyAnswers:
         self._responses = responses
         self._sent: dict[_Name, _Sent] = {}
         self._times: list[tuple[int, int, _Name, _Sent]] = []
-        """A heap of the sent answers by deadline: first when the client's next request is late, and
-        then when the answer is forgotten.
+        """A heap of (deadline, tie-breaker, request identifier, sent answer). An answer's first
+        deadline is when the client's next request is late; its second is when it is forgotten.
         """
         self._order = count()
         self.parked: OrderedDict[_Sent, None] = OrderedDict()
-        """The answers that reported no change and whose client's next request is late. They are
-        resent only after the store changes, so idle watches cost nothing."""
+        """An ordered set of the answers that reported no change and whose client's next request is
+        late. They are resent only after the store changes, so idle watches cost nothing.
+        """
         self._budgets: OrderedDict[bytes, tuple[RepetitionBudget, int]] = OrderedDict()
-        """Each client's budget for repetitions and the time of its latest answer, by process, the
-        oldest first.
+        """Each client's budget for resent answers and the time of the latest answer to it, by
+        process ID, oldest first.
         """
         self.alarm: Final = Alarm(self._deadline_us)
         """The alarm that says when `repeat_late` must be called."""
@@ -131,9 +132,9 @@ class EarlyAnswers:
         return budget
 
     def admit(self, origin: Origin, request: Watch | LockWait, now_us: int) -> bool:
-        """Whether to handle a request. Call this for each one. False if the request is an early
-        repetition of one that was answered: it would take a place in a lock's queue for a client
-        that does not wait any more.
+        """Whether to handle a request. Call this for each one. False if the request is a
+        retransmission of one that was answered: it would take a place in a lock's queue for a
+        client that does not wait any more.
         """
         sent = self._sent.get((origin.process, request.key))
         if sent is None or not request.wait_ms:  # a mirror's `sync` asks beside its watch

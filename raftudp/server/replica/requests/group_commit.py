@@ -20,14 +20,19 @@ from raftudp.formats.wire.client_messages import Write
 from raftudp.server.replica.received import ReceivedRequest
 
 BUSY_US: Final = 12_000
-"""The longest time between a client's last two rounds with which it counts as busy. A number of
-rounds would not do: waits make the rounds longer, and then more clients would count as busy.
+"""The longest time between the last two replication rounds with writes of a client, for that client
+to count as busy. The next round waits for busy clients.
+
+A limit in rounds would not do: waits make the rounds longer, and then more clients would count as
+busy.
 """
 MISSING_CLIENTS: Final = 2
-"""The number of busy clients that a round may begin without, so as not to wait for the slowest."""
+"""The number of busy clients (see `BUSY_US`) whose next write may still be missing when a
+replication round begins. So the round does not wait for the slowest clients.
+"""
 FULL_WRITES: Final = 32
-"""The number of writes at which a round begins without further waiting. A larger group saves
-little, and would leave the followers idle.
+"""The number of collected `Write` requests at which a replication round begins without further
+waiting. A larger group saves little, and would leave the followers idle.
 """
 WAIT_US_MAXIMUM: Final = 3_000
 
@@ -38,9 +43,13 @@ class GroupCommit:
     def __init__(self) -> None:
         self._group: list[ReceivedRequest] = []
         self.due_us = NEVER
-        """When `admit` must be called again."""
+        """The time at which `admit` must be called to release the waiting writes; `NEVER` if none
+        wait.
+        """
         self._recent: deque[tuple[int, set[bytes]]] = deque()
-        """The time and the clients of each of the latest rounds."""
+        """The start time and the writers' process IDs of each replication round within `BUSY_US` of
+        the latest one, oldest first.
+        """
         self._awaited: set[bytes] = set()
 
     def admit(self, requests: Sequence[ReceivedRequest], now_us: int) -> Sequence[ReceivedRequest]:

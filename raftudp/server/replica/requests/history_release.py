@@ -22,7 +22,9 @@ LATEST_KEPT_US: Final = 5_000_000
 watches that this replica does not know to be behind, for example because an answer was lost.
 """
 NEXT_PAGE_US: Final = 60_000_000
-"""How long the history is kept for a list that pauses between two pages."""
+"""How long the history of changes that a paginated list needs is kept after a page was read,
+despite a `Compact`.
+"""
 READERS_MAXIMUM: Final = 8_192
 INTERVAL_US: Final = 250_000
 
@@ -47,10 +49,13 @@ class HistoryRelease:
         """The current time. The caller sets it before anything is read."""
         self._readers: OrderedDict[Hashable, _Hold] = OrderedDict()
         self.given_up = 0
-        """The revision of the latest `Compact` that `note_compact` has seen."""
+        """The revision (as a log index) up to which `Compact` commands have allowed the history to
+        be freed, as of the latest call of `note_compact`.
+        """
         self._recent = (0, 0)
-        """A recent value of `given_up`, and the time at which `LATEST_KEPT_US` has passed for
-        it. The value then moves to `_settled`."""
+        """A recent value of `given_up`, and the time at which that value is `LATEST_KEPT_US` old.
+        It then becomes `_settled`, up to which even the latest changes may be freed.
+        """
         self._settled = 0
         self._next_step_us = NEVER
         self.alarm: Final = Alarm(lambda: self._next_step_us)

@@ -32,9 +32,10 @@ from raftudp.server.replica.scheduling.log_work import LogWork
 from raftudp.server.replica.scheduling.turns import WorkQueues
 
 SMALL_COMMAND_BYTES: Final = 1_536
-"""The maximum size of a command that counts as small, such as the renewal of a lock. A Write
-with one small command is handled at once, unless the iteration has exceeded its allowance for
-requests by a whole share of the budget."""
+"""The maximum size of a command that counts as small, such as the renewal of a lock. A Write with
+one small command is not queued on a busy replica, unless the iteration has exceeded its allowance
+for requests by `WorkBudget.share` or more.
+"""
 SMALL_GETS: Final = 8
 """The maximum number of keys in a Read that is admitted at once even when the replica is busy."""
 
@@ -77,13 +78,17 @@ class Intake:
         self._log_work = log_work
         self._handle = handle
         self._arrived = WorkQueues(budget, WAITING_WORK_MAXIMUM)
-        """Requests that an iteration had no budget for."""
+        """The requests that were postponed because an iteration of the event loop had no work
+        budget left for them, or because others were waiting.
+        """
         self._long_commands = WorkQueues(budget, WAITING_WORK_MAXIMUM)
-        """Writes with long commands, which wait until the log has room."""
+        """The writes whose commands are expensive to apply. They wait until the log has few enough
+        such commands that are not applied yet (`LogWork.has_room`).
+        """
         self._new: Sequence[ReceivedRequest] = ()
         """The requests that have arrived in this iteration, until `take_in` handles them."""
         self._has_backlog = False
-        """Whether requests wait that could be handled now."""
+        """Whether any postponed request could be handled now."""
         self._left = 0
         """The units of work that remain of the allowance during `take_in`. The number can be
         negative."""

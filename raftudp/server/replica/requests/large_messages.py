@@ -32,17 +32,18 @@ from raftudp.server.replica.scheduling.alarms import Alarm
 from raftudp.server.replica.scheduling.budget import WorkBudget
 
 ANSWERED_US: Final = 1_000_000
-"""The time after the arrival of a large answer in which the same request gets no second one. The
-client has probably repeated the request while the answer was on its way.
+"""How long a repeated request is ignored after its client has acknowledged a large answer to it.
+The client has probably repeated the request while the answer was on its way.
 """
 RUN_WORK: Final = 12
-"""The fixed units of work to send or receive a run of parts or a single part, without its
-datagrams."""
+"""The fixed units of work to send or receive one `Part` of a large message, or one `Run` of
+consecutive parts. The work for each datagram and for the bytes is added.
+"""
 DATAGRAM_WORK: Final = 1
-"""The units of work for each datagram of a run, without its bytes."""
+"""The units of work for each datagram with a part of a large message, not counting its bytes."""
 LISTS_PER_CLIENT_MAXIMUM: Final = 64
-"""The most lists whose pages are sent to one client at a time. Further ones wait until the client
-asks again.
+"""The maximum number of range reads whose pages are sent to one client at a time. Further ones are
+dropped, and the client asks again.
 """
 
 
@@ -70,11 +71,16 @@ class _Client:
         self.origin = origin
         self.sender = PartSender(body_bytes)
         self.lists: OrderedDict[int, Series] = OrderedDict()
-        """The pages of each list that were not read from the store yet, by request number."""
+        """The iterator over the remaining pages of each range read, by request number. It reads
+        them from the store on demand.
+        """
         self.requests_of: dict[int, Sequence[int]] = {}
-        """The numbers of the requests that each transfer answers, by transfer number."""
+        """The numbers of the requests that each unfinished transfer (one message sent in parts)
+        answers, by transfer number.
+        """
         self.latest_transfer: dict[int, int] = {}
-        """The latest transfer of each request that must not be answered again, by request number.
+        """The number of the latest transfer (one message sent in parts) that answers each request,
+        by request number. `is_answered` is true for these requests.
         """
         self.answered: deque[tuple[int, Sequence[int], int]] = deque()
         """The large answers that the client has recently acknowledged in full, oldest first.
@@ -124,14 +130,16 @@ class LargeMessages:
         self._clients: OrderedDict[bytes, _Client] = OrderedDict()
         """The state of each client, by process, the least recently used first."""
         self._timers: list[tuple[int, bytes]] = []
-        """A heap of `due_us` and process. Entries with another time than the client's are stale."""
+        """A heap of (time at which a client must be served, its process ID). An entry is obsolete
+        if its time differs from the client's `due_us`.
+        """
         self.alarm: Final = Alarm(self._deadline_us)
         """The alarm that says when `acknowledge` and `take_parts` must be called."""
         self._uplink = SharedUplink()
         self._transfer = 0
         self._outgoing_count = 0
         self.outgoing_bytes = 0
-        """The size of all answers that have not arrived yet."""
+        """The total size of the large answers that are still being sent."""
 
     def _deadline_us(self) -> int:
         return min(self._timers[0][0] if self._timers else NEVER, self._unacknowledged.due_us)

@@ -33,10 +33,13 @@ from raftudp.server.replica.scheduling.budget import WorkBudget
 ATTEMPT_US: Final = 50_000
 """How long a notified client has to take a free lock before the next client is notified."""
 KEPT_US: Final = 1_000_000
-"""How long the leader remembers that it sent a client a `LockTurn`. An empty queue is kept
-equally long."""
+"""The minimum time for which the leader remembers that it offered a lock to a client (with a
+`LockTurn`). An empty queue is kept for this time after its last offer has ended.
+"""
 CONTENDED_US: Final = 1_000_000
-"""How long a client whose attempt has failed may need to join the queue."""
+"""How long a lock still counts as wanted after a client has failed to take it. That client may need
+this time to join the lock's queue.
+"""
 REJOIN_US: Final = 300_000
 """How long a new leader waits before it offers a lock to any client. The client that was first
 in the queue may still be searching for the leader."""
@@ -53,11 +56,14 @@ class _Waiting:
 
 @dataclass(slots=True)
 class _Turn:
-    """A request that was answered with a `LockTurn`."""
+    """The record of a `LockWait` request that was answered with a `LockTurn`, which tells the
+    client to try to take the lock.
+    """
 
     wait_ms: int
-    """The `wait_ms` of the answered request. An early retransmission is recognised by its
-    different value."""
+    """The `wait_ms` of the answered request. A retransmission carries the remaining wait time, so
+    it is recognised by its different value.
+    """
     told_us: int
 
 
@@ -68,10 +74,11 @@ class _Queue:
     waiting: dict[tuple[bytes, int], _Waiting] = field(default_factory=dict)
     """The requests that wait, by the client's process and the number of the request."""
     turns: OrderedDict[tuple[bytes, int], _Turn] = field(default_factory=OrderedDict)
-    """The requests that were recently answered with a `LockTurn`, by client process and request
-    number, oldest first."""
+    """The requests that were recently answered with an offer of the lock (`LockTurn`), by client
+    process and request number, oldest first.
+    """
     next_us: int = 0
-    """The time at which the lock is offered to the next client, if it is free then."""
+    """The earliest time at which the lock, if it is free, is offered to the next client."""
 
 
 class LockQueues:
@@ -92,7 +99,7 @@ class LockQueues:
         self._failed_us: OrderedDict[bytes, int] = OrderedDict()
         """The time of the latest failed attempt to get each lock, by key, the oldest one first."""
         self._count = 0
-        """How many requests wait."""
+        """The number of requests that wait in the queues of all locks."""
         self._due: OrderedDict[bytes, bool] = OrderedDict()
         """The keys of the locks whose queues must be checked now. The value says whether a
         request in the queue may have timed out."""
@@ -100,13 +107,14 @@ class LockQueues:
         """The log index up to which the store's changes were checked for locks that have a
         queue."""
         self._ticks: dict[int, dict[bytes, None]] = {}
-        """The keys of the queues that must be looked at later, by the time at which they are due.
+        """The keys of the locks whose queues must be checked later, as ordered sets, by the time of
+        the check (a multiple of `TICK_US`).
         """
         self._rejoined_us = 0
         """The time before which this leader offers no lock, so that the clients of the previous
         leader can rejoin the queues."""
         self._work = 0
-        """The work that was done and that `answer` has not reported yet."""
+        """The units of work that were used and that `answer` has not returned yet."""
         self.alarm: Final = Alarm(self._deadline_us)
         """The alarm that says when `answer` must be called."""
 

@@ -23,7 +23,9 @@ from raftudp.server.replica.requests.history_release import HistoryRelease
 
 _NO_PAGE: Final = Page(0, (), ())
 Series: TypeAlias = Iterator[int | RangePage | RequestRefused]
-"""An iterator over the pages of a list. Before each page, it yields the work of reading it."""
+"""An iterator over the pages of a range read. Before each page, it yields the units of work used to
+read that page, as integers. A refusal ends the series.
+"""
 
 
 def one_page(

@@ -93,8 +93,8 @@ ReadItem: TypeAlias = (
 )
 """A read that is answered from the store at a read index. A backup needs one only to start."""
 _BOUND_BYTES: Final = 256
-"""The length to which the key in `LifetimeAnswer.no_ttl_before` is cut. The beginning of a key is a
-lower bound too, and it fits into one datagram.
+"""The length to which the key in `LifetimeAnswer.no_ttl_before` is cut. A prefix sorts before the
+whole key, so the answer stays true, and it fits into one datagram.
 """
 GET_WORK: Final = 2
 """The units of work to answer a read of one key, without its bytes."""
@@ -105,7 +105,9 @@ _KINDS: Final[dict[type, str]] = {
     RangePages: "list",
     LeaseCheck: "leaserequest",
 }
-"""The names of requests in log lines. All other requests have the name of their class."""
+"""The name of a read in log lines, by request class. Other reads are named after their class, in
+lower case.
+"""
 
 
 @dataclass(slots=True)
@@ -118,7 +120,9 @@ class _Batch:
     read_index: int | None = None
     """The log index that the store must apply before these reads. None until the core grants it."""
     tried_early: int = 0
-    """The number of reads at the start of `wanted` that must wait for the end of a switch."""
+    """The number of reads at the start of `wanted` that `answer_in_switch` has tried and could not
+    answer while a restore replaces the store. They wait until `read_index` is applied.
+    """
 
 
 class Reads:
@@ -151,26 +155,36 @@ class Reads:
         self._ttl_expiry = ttl_expiry
         self._responses = responses
         self.batches: dict[int, _Batch] = {}
-        """The batches that wait for their read index, or until it is applied, by token."""
+        """The batches of reads that wait for their read index or until it is applied, by the token
+        of their `ReadRequested`.
+        """
         self._next_token = 0
         self._gathering: _Batch | None = None
         self._next_round_us = 0
-        """When the next round may start: when the latest one has ended, or is late."""
+        """The earliest time at which the next read index may be requested: when the core answered
+        the latest request, or else `ROUND_WAIT_US` after that request.
+        """
         self._due: deque[tuple[Origin, ReadItem]] = deque()
         """Reads that can be answered from the store as it is now, or at any later time."""
         self._with_urgent: deque[_Batch] = deque()
-        """Granted batches whose urgent reads are not all answered. Urgent reads have an allowance
-        of their own, so they and ordinary reads can't block each other.
+        """The batches that have their read index and still contain urgent reads: lease renewals,
+        and the reads of tokens and rights that precede them. Urgent reads have their own work
+        allowance, so they and ordinary reads can't block each other.
         """
         self._pending = 0
         """The number of reads that wait in batches."""
         self._reports = reports
         self.served = 0
-        """The number of answered gets and lists since the start."""
+        """The number of reads that this instance has served, including lease renewals but not
+        backups.
+        """
         self.malformed = 0
         """The number of reads whose content turned out to be invalid. They get no answer."""
         self.durations = Durations()
-        """The times from the arrival of a linearizable read to its answer."""
+        """The times that linearizable reads have waited, from the arrival of the first read of
+        their batch until the read index was applied. For urgent reads, such as lease renewals, the
+        time ends when the read index is granted.
+        """
         self.round_alarm: Final = Alarm(self._round_deadline_us)
         """The alarm that says when `start_round` must be called. This alarm is never early."""
         self.alarm: Final = Alarm(self._deadline_us)
@@ -378,7 +392,9 @@ class Reads:
         return work
 
     def answer_in_switch(self, lookahead: SwitchLookahead, allowance: int, now_us: int) -> int:
-        """Answer the reads that gateways make for a renewal. Returns the units of work used."""
+        """Answer the reads that gateways make for a renewal, while a restore replaces the store.
+        Returns the units of work used.
+        """
         work = 1 + len(self.batches) // PASSED_PER_KEY
         for batch in self.batches.values():
             if batch.read_index is None or batch.read_index > lookahead.index:
@@ -396,8 +412,9 @@ class Reads:
     def _answer_early(
         self, lookahead: SwitchLookahead, origin: Origin, one: ReadItem, now_us: int
     ) -> int | None:
-        """Answer a read during a switch. Returns the units of work used, or None if the read
-        must wait."""
+        """Answer a read while a restore replaces the store. Returns the units of work used, or None
+        if the read must wait.
+        """
         machine, copies = self._state_machine, lookahead.copies
         if refuses_read(machine, one):
             return None

@@ -1,4 +1,6 @@
-"""Answers renewals during the switch of a restore. `expiry.switch_lookahead` knows the results."""
+"""Answers renewals while a `SwitchRestore` command replaces the store. `expiry.switch_lookahead`
+computes the results.
+"""
 
 from __future__ import annotations
 
@@ -12,8 +14,8 @@ from raftudp.server.replica.requests.write_requests import WriteRequests
 
 
 class SwitchRenewals:
-    """Answers renewals while the switch of a restore is applied. It needs no alarm: a replica that
-    applies a switch never waits.
+    """Answers renewals while a `SwitchRestore` command replaces the store. It needs no alarm,
+    because the event loop never sleeps while that command is being applied.
     """
 
     def __init__(

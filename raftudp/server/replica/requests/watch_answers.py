@@ -39,7 +39,9 @@ class Search(NamedTuple):
     revisions: Revisions
     wants_whole_revisions: bool
     kept: KeptChanges | None = None
-    """The changes from before the switch of a restore, if the search is in those; else None."""
+    """The changes that were kept from the store that a restore has replaced, if these are to be
+    searched. None to search the current store's history.
+    """
 
 
 class WatchResult(NamedTuple):
@@ -48,7 +50,9 @@ class WatchResult(NamedTuple):
     answer: ChangesAnswer
     """The answer to send. The number of the request is not filled in yet."""
     quiet_until: int | None = None
-    """The log index up to which there are no changes, if the answer has no news; else None."""
+    """The log index up to which the watched keys have not changed, if the watch may go on waiting.
+    None if the answer must be sent now, for example because it has changes or a failure.
+    """
     has_more: bool = False
     """Whether further changes did not fit into the answer."""
 

@@ -42,7 +42,9 @@ from raftudp.server.replica.scheduling.budget import WorkBudget
 from raftudp.server.replica.scheduling.turns import WorkQueues
 
 TICK_US: Final = 50_000
-"""Waiting ends at multiples of this time, so that many watches need few iterations of the loop."""
+"""The granularity of the timeouts of watches and lock waits. Deadlines are rounded up to a multiple
+of it, so that one iteration of the event loop ends many waits.
+"""
 SHARED_RESULTS_MAXIMUM: Final = 16
 
 
@@ -89,19 +91,26 @@ class Watches:
         self.pending: dict[tuple[bytes, int], _Watch] = {}
         """The unanswered watches, by the client's process and the number of the request."""
         self._without_changes: dict[bytes, dict[_Watch, None]] = {}
-        """The watches without changes up to `_searched`, by prefix."""
+        """The watches whose keys have not changed up to the log index `_searched`, as ordered sets,
+        by watched prefix.
+        """
         self._lengths: dict[int, int] = {}
-        """The number of prefixes in `_without_changes` that have each length."""
+        """The number of prefixes in `_without_changes`, by prefix length in bytes."""
         self._searched = 0
-        """The log index up to which changes were compared with the prefixes."""
+        """The log index up to which the changed keys were compared with the watched prefixes."""
         self._woken: deque[tuple[int, dict[bytes, dict[_Watch, None]]]] = deque()
-        """Groups of watches that wait for a turn. Each group has the log index up to which its
-        watches have no changes, and the watches by prefix.
+        """The watches that may have changes or have timed out, and have no job in `WorkQueues` yet.
+        Each item has a log index up to which its watches have no changes, and the watches by
+        prefix.
         """
         self._ends: dict[int, list[_Watch]] = {}
-        """The watches, by the time at which their wait ends."""
+        """The watches by their timeout, rounded up to a multiple of `TICK_US`. Watches that were
+        answered or extended since may still be listed.
+        """
         self._shared: dict[Search, WatchResult] = {}
-        """The latest results with changes. They are dropped when the store changes."""
+        """A cache of recent results with changes or a failure, by search, so that equal watches
+        read the history only once. It is cleared when the store changes.
+        """
         self._refusal = refusal
         self.alarm: Final = Alarm(self._deadline_us)
         """The alarm that says when `find_due` must be called."""
@@ -211,8 +220,9 @@ class Watches:
         return work + len(woken) // 2
 
     def _end_waiting(self, tick_us: int, now_us: int) -> int:
-        """Give a turn to the watches whose wait ends at `tick_us`, like those with changes.
-        Returns the units of work used."""
+        """Wake the watches whose wait ends at `tick_us`, like those with changes. Returns the units
+        of work used.
+        """
         watches = self._ends.pop(tick_us)
         ended: dict[bytes, dict[_Watch, None]] = {}
         for watch in watches:

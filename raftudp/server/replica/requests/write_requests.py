@@ -106,7 +106,9 @@ _ALWAYS_SLOW: Final = (RestoreBlock, SwitchRestore)
 _NOT_REPORTED: Final = frozenset(
     {RefusalReason.NOT_LEADER, RefusalReason.STORE_FULL, RefusalReason.RESTORING}
 )
-"""Refusals that are normal or that the log tells about once, not for each request."""
+"""The refusal reasons that are not logged for each write, because they are normal or their cause is
+logged once.
+"""
 FAILURES: Final = frozenset(Outcome) - {
     Outcome.DONE,
     Outcome.ABSENT,
@@ -116,7 +118,9 @@ FAILURES: Final = frozenset(Outcome) - {
 }
 
 RENEWALS_RESERVE: Final = 4_096
-"""The number of renewals that may wait beyond the limit at which other requests are refused."""
+"""The number of renewals of locks and leases that may be pending beyond the limit at which other
+requests are refused as OVERLOADED. The reads of tokens and rights may use this reserve too.
+"""
 _RENEWALS: Final = (RenewTtl, KeepLease)
 _WITH_TTL: Final = (PutWithTtl, Increment, GrantLease)
 _PUTS: Final = (Put, PlainPut)
@@ -127,7 +131,9 @@ because they go to each follower and to the disk.
 _OF_MANY_KEYS: Final = (Transaction, Txn, BeginRestore, RestoreBlock)
 """The operations for which `receive` checks the data limit even while the limit is not near."""
 PROPOSAL: Final = "writes"
-"""The token of the proposal with the writes of an iteration."""
+"""The token of the `CommandsProposed` with the clients' writes of one iteration. The core returns
+it with its answer.
+"""
 
 
 @dataclass(slots=True)
@@ -138,7 +144,8 @@ class ProposedWrite:
     attempt: int
     received_us: int
     proposal: int
-    """The number of the proposal that has the commands."""
+    """The serial number of the proposal (the writes of one iteration) that contains these commands.
+    """
     keys: list[CommandKey]
 
 
@@ -179,17 +186,21 @@ class WriteRequests:
         self._state_machine = state_machine
         self._responses = responses
         self.pending: dict[CommandKey, ProposedWrite] = {}
-        """Commands that are in the log and not yet applied."""
+        """The request to answer for each command that is proposed, or about to be, and has no
+        result yet.
+        """
         self.early_results: dict[CommandKey, EarlyResult] = {}
-        """The results of commands that wait behind the switch of a restore. The caller empties it
-        when they are applied.
+        """The results that were computed in advance for commands that wait behind a
+        `SwitchRestore`, by command. `SwitchRenewals` empties it when they are applied.
         """
         self._gathered: list[bytes] = []
         """Commands to propose in this iteration."""
         self._proposed: list[ProposedWrite] = []
         """The requests to refuse if the core refuses the proposal."""
         self._proposal = 0
-        """The number of the next proposal."""
+        """The serial number of the proposal for which writes are being collected. It grows when the
+        core has accepted or refused that proposal.
+        """
         self._log_work = log_work
         self._turns = turns
         self._budget = budget
@@ -202,9 +213,10 @@ class WriteRequests:
         self._ttl_expiry = ttl_expiry
         self._time_of_day_us = time_of_day_us
         self.served = 0
-        """The number of commands answered with their result, since the start."""
+        """The number of results that this instance has sent for commands, including repeated ones.
+        """
         self.durations = Durations()
-        """The times from the arrival of a command to its result."""
+        """The times from the acceptance of a command to its result."""
 
     def __len__(self) -> int:
         return len(self.pending)

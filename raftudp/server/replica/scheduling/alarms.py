@@ -11,9 +11,11 @@ from typing import Final, TypeAlias
 from raftudp.core.consensus.state import NEVER
 
 NOW: Final = 0
-"""A time that has always passed."""
+"""The deadline that means "due at once", because it is never later than the current time."""
 Work: TypeAlias = Callable[[int, int], int]
-"""A function that gets an allowance and the time, and returns how much work it has done."""
+"""A function that runs a component. Its arguments are the units of work that it may use and the
+current time. It returns the units of work used.
+"""
 
 
 class Alarm:
@@ -26,7 +28,9 @@ class Alarm:
         """A function that computes from the component's state when it must next be called."""
         self.due_us = NEVER
         self.armed: set[Alarm] = set()
-        """The alarms of the same schedule that are set. Usually there are few."""
+        """The alarms that have a due time, in one set that all alarms of a `Schedule` share.
+        Usually there are few.
+        """
 
     def set(self, due_us: int = NOW) -> None:
         """Announce that the component has new work at this time. An earlier time stays."""
@@ -80,7 +84,9 @@ class Schedule:
         self.requests: Final = WorkStage(self._register)
         """The stage that turns requests into inputs for the core. The core's step follows."""
         self.expiry: Final = WorkStage(self._register)
-        """The stage that proposes the ends of keys and leases, and ticks."""
+        """The stage that proposes the expiry of keys and leases, and the `Tick` commands that
+        advance the log's clock.
+        """
         self.housekeeping: Final = WorkStage(self._register)
         """The stage that makes snapshots, and frees memory."""
         self.answers: Final = WorkStage(self._register)

@@ -23,11 +23,13 @@ class Load(NamedTuple):
     waiting: int
     """The number of requests in the work queues."""
     wait_us: int
-    """The longest time that a request has waited in a work queue."""
+    """The longest recent time that a request has spent in a work queue, until it was finished or
+    dropped.
+    """
     dropped: int
     """The number of requests dropped or refused because of overload, since the start."""
     work: int
-    """The most units of work that one iteration has used."""
+    """The most units of work that one recent iteration of the event loop has used."""
 
 
 class WorkBudget:
@@ -64,7 +66,9 @@ class WorkBudget:
         """The units of work that this iteration has left to apply committed commands, or to load
         a snapshot."""
         self.loading = 0
-        """The work that a snapshot has taken from `commands` in this iteration."""
+        """The units of work used in this iteration to load the leader's snapshot. They are also
+        subtracted from `commands`.
+        """
         self.answers = share
         """The units of work that this iteration has left to answer reads of single keys, and to
         send large answers."""
@@ -78,7 +82,7 @@ class WorkBudget:
         self.longest_wait = RecentMaximum(now_us)
         self._most_work = RecentMaximum(now_us)
         self._peak = 0
-        """The most work of an iteration since the latest call of `load`."""
+        """The most units of work that one iteration has used since the latest call of `load`."""
 
     def begin_iteration(self) -> None:
         """Refill `requests`, `commands` and `answers`. `reads` and `housekeeping` lose what they

@@ -20,9 +20,12 @@ class LogWork:
         self._reserve = share
         self.work = 0
         self._proposed = 0
-        """The part of `work` whose commands the core has not seen yet."""
+        """The estimated work of the expensive commands that were proposed since the core's latest
+        step. It is included in `work`.
+        """
         self._appended: deque[tuple[Index, int]] = deque()
-        """The parts of `work` that are in the log: the index at which each is done, and its work.
+        """The expensive commands that are in the log and not applied yet, oldest first. Each item
+        has the last log index after their proposal, and their estimated work.
         """
 
     @property

@@ -63,17 +63,20 @@ class WorkQueues:
         self._size_maximum = size_maximum
         self._size = 0
         self.jobs: dict[Hashable, _Job] = {}
-        """All unfinished jobs, by name."""
+        """All unfinished jobs, by the `name` given to `add`, which identifies the request."""
         self._queues: dict[tuple[Hashable, bool], _Queue] = {}
-        """The queues, by caller and by whether the queue is for long work."""
+        """The job queues, by (caller, whether the queue is for jobs estimated above `SMALL_WORK`).
+        """
         self._order: list[tuple[int, int, tuple[Hashable, bool]]] = []
-        """A heap of the queues, by the work that was done for them."""
+        """A heap of (work count, tie-breaker, key in `_queues`). A queue's count grows with the
+        work done for it, and the queue with the lowest count runs next.
+        """
         self._done = 0
         """The virtual time of fair queuing: the work count in `_order` of the queue that ran
         last. The counts of new queues are based on it."""
         self._numbers = count()
         self.now_us = 0
-        """The time of the current step."""
+        """The time given to the latest call of `run`. Jobs read it as the current time."""
         self.alarm: Final = Alarm(self._deadline_us)
         """The alarm that says when `run` must be called."""
 

@@ -27,7 +27,9 @@ from raftudp.limits import BACKUP_BLOCK_BYTES, BACKUP_BLOCKS_AHEAD, BACKUP_TIMEO
 from raftudp.server.replica.snapshots.snapshot_steps import SnapshotSource
 
 SILENCE_US: Final = 2_000_000
-"""How long a download must have stood still before it gives way to a restore."""
+"""How long the client of a backup must have been silent before a new backup may replace that
+backup. This applies only if a restore has taken `RESTORE_LOCK` in the meantime.
+"""
 
 
 def backup_source(state: ReplicatedState, head: SnapshotHead) -> SnapshotSource:
@@ -48,11 +50,13 @@ class Backups:
         self.failed_token: bytes | None = None
         """The token of the latest backup that could not be encoded."""
         self.token: bytes | None = None
-        """Identifies the backup; chosen by the client. None if there is no backup."""
+        """The ID of the current backup, chosen by its client. None if there is no backup."""
         self._asked_us = 0
         """When the client sent its latest request."""
         self._restore_lock: bytes | None = None
-        """The record of the lock of restores when the backup began."""
+        """The record of the key `RESTORE_LOCK` when the backup began; None if no restore held that
+        lock. A different record is taken to mean that another restore has begun since.
+        """
         self._head: SnapshotHead | None = None
         """The head of the backup's snapshot. None until the store is frozen for this backup."""
         self._source: SnapshotSource | None = None
@@ -60,17 +64,19 @@ class Backups:
         self.with_log = False
         """Whether the backup is a `MemberBackup`, which also has the unapplied log entries."""
         self._tail: Iterator[bytes] | None = None
-        """The encoded entries that come before `_source`. None when all are read."""
+        """The encoded log entries of a `MemberBackup` that are not applied yet. In the backup, they
+        precede the snapshot. None when all are read, and for other backups.
+        """
         self._blocks: list[bytes] = []
         """The blocks that were produced so far. Blocks that the client has received are replaced by
         empty ones.
         """
         self._sent: set[int] = set()
-        """The blocks that were asked for and sent."""
+        """The numbers of the blocks that were sent to the client."""
         self._rest = bytearray()
         """Bytes that do not fill a block yet."""
         self._size_bytes = 0
-        """The size of everything that was produced."""
+        """The total size of the backup's data that was produced so far."""
 
     # ---- requests of the client
 

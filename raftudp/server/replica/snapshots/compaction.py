@@ -15,10 +15,12 @@ from raftudp.core.consensus.vocabulary import Index
 from raftudp.limits import LOG_BYTES_KEPT, LOG_ENTRIES_KEPT
 
 TRIGGER_FACTOR: Final = 2
-"""The log is compacted when it is this many times as long as the part that is kept."""
+"""The factor by which the log must exceed `Compaction.entries` or `Compaction.bytes` before it is
+compacted.
+"""
 WAIT_FACTOR: Final = 8
-"""If the log is longer than this many times the part that is kept, compaction no longer waits for
-followers that are catching up.
+"""The factor by which the log must exceed `Compaction.entries` or `Compaction.bytes` before
+compaction also drops entries that a follower still needs.
 """
 
 

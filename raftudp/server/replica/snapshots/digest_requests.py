@@ -50,8 +50,8 @@ class Digests:
         self._digests: dict[Index, _Digest] = {}
         self._current: _Current | None = None
         self.next_index: Index | None = None
-        """The lowest index at which a digest has yet to begin. When the store has applied this
-        index, `begin` must be called before it applies more.
+        """The lowest log index at which a requested digest has yet to begin; None if there is none.
+        When the store has applied this index, `begin` must be called before it applies more.
         """
 
     def answer(self, request: DigestRequest, now_us: int) -> DigestAnswer:

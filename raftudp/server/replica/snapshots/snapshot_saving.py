@@ -12,7 +12,7 @@ class SnapshotStream(Protocol):
 
     @property
     def backlog_bytes(self) -> int:
-        """Bytes that are not yet written."""
+        """The number of bytes that were passed to `write` and are not in the file yet."""
 
     def write(self, data: bytes) -> None:
         """Append bytes."""

@@ -42,8 +42,8 @@ from raftudp.server.replica.received import FormatFault
 from raftudp.server.replica.snapshots.snapshot_saving import SnapshotFiles, SnapshotStream
 
 ENCODED_SLICES_KEPT: Final = 8
-"""The number of encoded slices that are cached for a snapshot that is encoded while it is sent: one
-for each follower, and one for repetitions.
+"""The number of encoded slices of the store that are cached during a restore, when a snapshot is
+encoded as it is sent. It allows for one slice for each follower, and one for retransmissions.
 """
 
 
@@ -62,8 +62,9 @@ class SnapshotSource:
         self.work = 0
         """The units of work that the latest call of `read` used."""
         self.content: Slice | None = None
-        """The slice of the store that the latest `read` encoded. None if that call also returned
-        other bytes, such as the snapshot's head."""
+        """The slice of the store that the latest `read` encoded. None if that call returned the
+        snapshot's head or its end.
+        """
         self._frozen: FrozenState = state_machine.freeze(only_data=only_data)
         self._encoder = SnapshotEncoder()
         self._begun = False
@@ -117,9 +118,11 @@ class OutgoingSnapshots:
         """The snapshot so far, with one item for each call of `produce`. An item is encoded
         bytes or, during a restore, a slice of the store that is encoded again when it is sent."""
         self._encoded: dict[int, bytes] = {}
-        """The bytes of the slices that were sent last, by their position in `_blocks`."""
+        """A cache of the encoded bytes of the store slices that were sent last, by their position
+        in `_blocks`, least recently used first.
+        """
         self._offsets = [0]
-        """Where each block begins in the snapshot, and where the last one ends."""
+        """The byte offset in the snapshot of each item of `_blocks`, followed by the total size."""
         self.work = 0
         """The units of work that the latest call of `produce` used."""
 
@@ -222,7 +225,7 @@ class _Transfer:
         self.snapshot = message.snapshot
         self.index = message.index
         self.count = 0
-        """The number of pieces; 0 until a piece names it."""
+        """The total number of pieces in the snapshot; 0 until a received piece states it."""
         self.state_machine = state_machine
         self.stream = stream
         self._present = present

@@ -34,7 +34,8 @@ from raftudp.server.replica.snapshots.snapshot_steps import (
 )
 
 DISK_WAIT_US: Final = 2_000
-"""How long the saving of a snapshot pauses when the disk is behind."""
+"""How long the saving of a snapshot pauses when `SNAPSHOT_BACKLOG_BYTES` or more wait for the disk.
+"""
 RETRY_US: Final = 60_000_000
 """How long no snapshot is saved or sent after one could not be encoded."""
 
@@ -66,7 +67,9 @@ class SnapshotWork:
         self._incoming = IncomingSnapshots(make_state_machine, files, state_machine, report)
         self._report = report
         self._retry_us = 0
-        """The end of the pause after an EncodeError; 0 if there is no pause."""
+        """The time until which no snapshot is saved or sent, because one could not be encoded; 0 if
+        there is no such pause.
+        """
         self.backups = Backups(state_machine, self._wake)
         """The backup that a client downloads."""
         self.digests = Digests(state_machine)
@@ -77,19 +80,21 @@ class SnapshotWork:
         """The restore that was pending at the latest check, if any. When it ends, this replica's
         own snapshots are dropped, because they may keep its data in memory."""
         self._source: SnapshotSource | None = None
-        """The snapshot that is being saved."""
+        """The reader of the snapshot that is being saved to disk; None if none is being saved."""
         self._stream: SnapshotStream | None = None
         """The file of the snapshot that is being saved."""
         self._save_us = NOW
         """When the next part of the snapshot may be written to its file."""
         self.is_log_long = True
-        """Whether `compact` must be called although the log has not grown."""
+        """Whether the log was long enough for compaction at the latest call of `compact`; True
+        before the first call. If so, `compact` must be called even if the log has not grown.
+        """
         self._is_wanted = False
         """Whether a follower needs a snapshot, but none can begin now, as in the middle of a
         command.
         """
         self.is_transferring = False
-        """Whether a snapshot is being sent or received."""
+        """Whether a snapshot is being sent or received, or a follower waits for one to begin."""
         self.alarm: Final = Alarm(self._deadline_us)
         """The alarm that says when `step` must be called."""
         self.load_alarm: Final = Alarm(lambda: NOW if self._incoming.has_work else NEVER)

@@ -23,7 +23,9 @@ class ReplicaKeys:
         self.ring: KeyRing | None = None if path is None else read_keys(path)
         self._path = None if self._stamp is None else path  # a pipe can be read only once
         self.problem = ""
-        """Why the present file is not in use. Empty if it is."""
+        """The reason why the changed key file can't be used, so that the earlier keys still apply.
+        Empty if there is no problem.
+        """
 
     def look(self) -> None:
         """See whether the file has changed. Any thread may call this."""

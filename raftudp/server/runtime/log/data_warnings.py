@@ -31,7 +31,9 @@ class DataWarnings:
         self.fullness = Fullness.NORMAL
         self._refused = 0
         self._full_at_bytes = 0
-        """The size of the data when it was last known to be full."""
+        """The estimated memory of the data at the latest update that found the limit reached or a
+        write refused.
+        """
 
     def update(self, memory_bytes: int, bytes_maximum: int, refused: int) -> bool:
         """Whether the fullness has changed. `refused` counts the refused writes since the start."""

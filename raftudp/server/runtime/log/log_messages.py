@@ -54,9 +54,9 @@ EVENTS: Final[Mapping[Action, str]] = {
     Action.TRANSFER_ENDED: "{other} did not take over leadership in time.",
     Action.MEMBER_STOPPING: "Planned stop: {other} was told to stop, and is expected back.",
 }
-"""The log message for each event of the core. `{server}` has the event, `{other}` is the server
-that it is about, and `{detail}` its detail. `{up_to}` names the index if it is known: the live page
-gets events without it.
+"""The template of the log message for each event of the core. `{server}` is the server on which the
+event occurred, `{other}` is the other server involved, and `{detail}` is the event's detail.
+`{up_to}` names the log index if it is known: the dashboard gets events without it.
 """
 HANDOVER_EVENTS: Final[Mapping[Action, str]] = {
     Action.TIMEOUT: "Planned handover: {other} hands leadership to {server}, which starts the"
@@ -69,7 +69,9 @@ DISK_HANDOVER: Final = (
     " {other}. Check that disk: it hangs, or is too slow for these writes."
 )
 FINAL_EVENTS: Final = frozenset({"wrong_setting", "machine_refused", "storage_failed"})
-"""The events that end a process. The field `why` has the error."""
+"""The names of the log events for errors that end the process. Their field `why` has the error
+text.
+"""
 STATES: Final[Mapping[str, str]] = {
     "ready": "{server} is ready.",
     replica_states.NOT_INITIALISED: "{server} is empty, and belongs to no cluster.",
@@ -91,7 +93,7 @@ REFUSED: Final[Mapping[str, str]] = {
     "malformed": "with invalid content",
     "misaddressed": "for another server or cluster",
 }
-"""What the reasons of refused datagrams mean."""
+"""The description of refused datagrams in the log, by the reason for the refusal."""
 _EXECUTED: Final = {"done", "absent", "different"}
 """Outcomes of requests that were executed. They are only logged if they were slow."""
 

@@ -12,10 +12,12 @@ from raftudp.server.runtime.log.member_news import NewsLine
 
 PERIOD_US: Final = 2_000_000
 PERIODS: Final = 5
-"""The number of periods over which the loss of a path is averaged."""
+"""The number of sampling periods (`PERIOD_US`) over which the message loss to a follower is
+averaged, once that loss has been reported.
+"""
 LOSSY_PERIODS: Final = 3
-"""The number of consecutive periods that must have losses before a path is reported. A restart or
-one outage has all its losses at once.
+"""The number of consecutive sampling periods (`PERIOD_US`) in which messages to a follower must be
+lost before a warning is logged. A restart or one outage has all its losses at once.
 """
 LOST_MINIMUM: Final = 10
 BEGINS_PERCENT: Final = 5

@@ -10,12 +10,13 @@ from raftudp.core.consensus.outputs import FollowerStatus, ServerStatus
 from raftudp.core.consensus.vocabulary import NO_MEMBERSHIP, Role, ServerId
 
 PLANNED_ABSENCE_US: Final = 60_000_000
-"""How long a member may be absent after an announced stop before that is reported. A new pod needs
-less.
+"""How long a member may be absent after an announced stop before that is reported. Kubernetes
+usually replaces a pod in less time.
 """
 WHOLE_UPDATES: Final = 2
-"""The number of consecutive updates in which the cluster must look whole before that is logged. A
-leader that has handed over still answers for a moment before it announces its stop.
+"""The number of calls of `MemberNews.update` in which all members must answer and have the data
+before `cluster_whole` is logged. A leader that has handed over still answers for a moment before it
+announces its stop.
 """
 
 

@@ -23,7 +23,9 @@ class RecentTrouble:
 
     def __init__(self) -> None:
         self._pauses: deque[tuple[int, int]] = deque(maxlen=KEPT_MAXIMUM)
-        """When each pause ended, and how long it was."""
+        """The end time and the duration of each of the latest pauses of this process, in
+        microseconds, oldest first.
+        """
         self._elections_us: deque[int] = deque(maxlen=KEPT_MAXIMUM)
         self._led_term = 0
         """The latest term whose leader this instance knew."""
@@ -43,8 +45,8 @@ class RecentTrouble:
             self._led_term = event.term
 
     def figures(self, now_us: int) -> dict[str, int]:
-        """Returns the figures about recent pauses and elections, for a diagnosis. Elections come
-        last: if they do not fit into the answer, other replicas tell them.
+        """Returns the counts and times of recent pauses and elections, for a diagnosis. Elections
+        come last: if they do not fit into the answer, other replicas tell them.
         """
         figures: dict[str, int] = {}
         since_us = now_us - RECENT_US

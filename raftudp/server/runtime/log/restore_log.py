@@ -13,8 +13,9 @@ from raftudp.diagnosis.restore_report import RestoreReport
 from raftudp.server.runtime.log.telemetry import Telemetry
 
 PLACEHOLDER_UPDATES: Final = 25
-"""The number of updates, about 5 s, for which the placeholder of a restore is not logged. A command
-that has created the cluster can take its lock only after that creation.
+"""The number of calls of `RestoreLog.update` (about 5 s) during which nothing is logged about the
+placeholder restore of a cluster that was created for a restore. The `restore` command can take its
+lock only after it has created the cluster; until then the restore looks interrupted.
 """
 
 
@@ -36,7 +37,9 @@ class RestoreLog:
         self._subject = telemetry.subject
         self._site = site
         self._pending: tuple[int, bool] | None = None
-        """The log index at which the pending restore began, and whether it was interrupted."""
+        """The log index at which the pending restore began, and whether it was interrupted, as of
+        the previous update. None if no restore was pending.
+        """
         self._switched_at: int | None = None
         self._before_advance = 0
         self._placeholder_updates = 0

@@ -22,9 +22,13 @@ class SilentMembers:
         """The term in which this replica leads; 0 while it does not."""
         self._leading_since_us = 0
         self.last_contact_us: dict[str, int] = {}
-        """How long ago each other member and each learner answered. Empty unless this one leads."""
+        """The time since the last answer of each other member and each learner, by name. Without an
+        answer, it counts from when this replica became the leader. Empty unless this replica leads.
+        """
         self.failures_tolerated: int | None = None
-        """How many more members can fail. None unless this replica leads."""
+        """The number of further members that can fail while a majority remains. None unless this
+        replica leads.
+        """
 
     def update(self, status: ServerStatus, now_us: int) -> None:
         """Bring the public attributes up to date."""

@@ -39,8 +39,8 @@ from raftudp.system.network.paths import PathChange
 from raftudp.system.network.udp import GsoRefusal
 
 LINES_PER_SECOND: Final = 20
-"""The most lines per second for each event that others can cause. The next line of the event has
-the number of lines that were left out.
+"""The maximum number of log lines per second for each rate-limited event, such as those that
+clients or other servers can cause. The event's next line says how many were left out.
 """
 LOG_LINES_WAITING_MAXIMUM: Final = 4_096
 """The most lines that a replica keeps while its log is blocked. Further ones are lost."""
@@ -114,11 +114,14 @@ COMMIT_INTERVAL_US: Final = 1_000_000
 NO_QUORUM: Final = "no-quorum"
 ERROR_STATES: Final = frozenset({"quorum-lost", "total-loss", "peers-too-old", "outdated"})
 ROUTINE_REFUSALS: Final = frozenset({"not_leader", "transferring", "other_process", "not_ready"})
-"""The refusals that are logged only at the level `debug`. Planned work causes them, and the client
-asks again. Trouble behind them has its own event.
+"""The refusals of client requests that are logged only at the level `debug`. They are normal during
+planned stops and handovers, and the client asks again. If a fault causes them, that fault has its
+own log event.
 """
 REMOVED: Final = "it is no longer a member"
-"""The detail of `Action.OVER` after a removal."""
+"""The `detail` of the event `Action.OVER` (an instance has ended) if the replica was removed from
+the cluster.
+"""
 
 
 class LogOutput:
@@ -279,18 +282,20 @@ class Telemetry:
         self.recent_trouble: Final = RecentTrouble()
         self._log = structlog.get_logger().bind(server=name)
         self.subject: Final = name or "This replica"
-        """The name of this replica in log messages. It has no name only if its settings are wrong.
+        """The name of this replica in log messages, or "This replica" if wrong settings left it
+        without one.
         """
         self._limit = RateLimit()
         self._last_copy_logged_us = -LAST_COPY_INTERVAL_US
         self._slow_disk_logged_us = -SLOW_DISK_INTERVAL_US
         self.is_leaving = False
-        """Whether this replica leaves the cluster for good, so the end of its instance is no
-        warning.
+        """Whether this replica is leaving the cluster for good. The end of its instance is then
+        logged at the level `info`, not as a warning.
         """
         self._was_removed_while_running = False
-        """Whether the previous instance ended because it was removed while it ran. A removal that
-        is found at the start is a surprise.
+        """Whether the previous instance was removed from the cluster after it had known a leader.
+        Such a removal is logged at the level `info`; one that is discovered at the start is a
+        warning.
         """
         self._is_handing_over = False
         """Whether this replica's latest leadership ends, or has ended, with a planned handover."""
@@ -304,9 +309,13 @@ class Telemetry:
         """The commit index that was logged last, and the time of that line in microseconds."""
         self._latest_action: Action | None = None
         self._followed = (0, "")
-        """The term and the name of the leader that this instance followed last."""
+        """The term and the name of the latest leader that this instance knew; (0, "") before the
+        first. The name is empty if this replica was that leader.
+        """
         self.refused_files: dict[str, bool] = {}
-        """Whether each file that is read again can't be used now, by the label of the metric."""
+        """Whether this replica has a problem with its key file and with its marker file, by the
+        label in the metrics: `key_file` or `marker_file`.
+        """
         self.leader_changes = 0
         """How often this replica saw another leader, or became the leader, since the start."""
 

@@ -12,20 +12,23 @@ GATEWAY: Final = "gateway"
 """The name that is shown in place of a server for the lines of gateways, which have none."""
 WARNINGS: Final = ("warning", "error", "critical")
 TEXT_LINE: Final = re.compile(r"(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3})  (\S+)  (.*)")
-"""The time, the server and the sentence of a line that `text_line` has made."""
+"""The pattern of a log line from `text_line`. Its groups are the time, the server and the message.
+"""
 INDENT: Final = "    "
 ROUTINE: Final = frozenset(
     {"incarnation", "membership", "membership_in_force"}
     | {"path_measured", "segmentation_offload_refused"}
 )
-"""Routine events, which are hidden from a person by default. The leader tells each change of the
-members.
+"""The routine log events, which the text form of the log hides by default. Those about the
+membership are not needed, because the leader logs each change as an event of its own.
 """
 _NO_DETAILS: Final = frozenset(
     {"timestamp", "event", "level", "server", "incarnation", "message"}
     | {"term", "index", "other", "other_incarnation", "detail", "state"}
 )
-"""Fields that the sentence or a column has already, or that only programs need."""
+"""The fields that are not appended to a text line as `name=value`, because its message or a column
+shows them already, or only programs need them.
+"""
 _PARAGRAPHS: Final = {
     "why": "Why",
     "what": "What",

@@ -39,11 +39,15 @@ class MarkerUpdater:
         self._tried: object = None
         """The cluster, term, membership and marker content at the latest attempt to write."""
         self._retry_us: int | None = None
-        """When to repeat the latest attempt to write. None if it has succeeded."""
+        """When to try again to update the marker file. None if the latest attempt succeeded, or
+        there was none.
+        """
         self._is_busy = False
         self._logged = ""
         self.problem = ""
-        """Why this replica can't write the file, while it must."""
+        """The error of the latest attempt to update the marker file. Empty if there was no error,
+        or if this replica is not responsible for the file.
+        """
 
     def update(
         self, telemetry: Telemetry, status: ServerStatus, seen: MarkerContent | None

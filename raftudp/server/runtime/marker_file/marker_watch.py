@@ -20,10 +20,13 @@ from raftudp.system.marker.file_marker import FileMarker
 from raftudp.system.network.addresses import Starter, start_thread
 
 INTERVAL_US: Final = 10_000_000
-"""How often a marker that is not a file is read. Each time is a request to a server."""
+"""The interval between reads of a marker that is not a local file. Each such read is a request to a
+server.
+"""
 MISMATCH_US: Final = 180_000_000
-"""How long a marker may differ before it is reported. During a recovery it changes before the
-replicas do, and files that the kubelet mounts are up to two minutes old.
+"""How long the marker file may be missing, or name another cluster or an earlier recovery epoch,
+before that is reported. During a recovery the file changes before the replicas do, and files that
+the kubelet mounts are up to two minutes old.
 """
 
 
@@ -54,7 +57,9 @@ class MarkerWatch:
         """
         self._unreadable = ""
         self.is_known = marker is None
-        """Whether the marker was read, or none is configured."""
+        """Whether the first attempt to read the marker has ended, even with an error, or no marker
+        is configured.
+        """
         self.problem = ""
         """What is wrong with the marker and what to do, in one line; empty if nothing is wrong."""
 

@@ -15,10 +15,10 @@ from raftudp.server.runtime.log.telemetry import Telemetry
 
 INTERVAL_US: Final = 2_000_000
 SAMPLES: Final = 16
-"""The number of samples that are kept for each control group. They span 30 s."""
+"""The number of samples of `cpu.stat` that are kept for each control group. They span 30 s."""
 PERIODS_MINIMUM: Final = 20
-"""The number of throttled periods from which throttling is reported. Fewer are a short burst. A
-period usually lasts 0.1 s.
+"""The minimum number of CPU scheduler periods (usually 0.1 s each) in which a control group must
+have been throttled in the last 30 s for that to be reported. Fewer are a short burst.
 """
 PERCENT_MINIMUM: Final = 20
 LOG_INTERVAL_US: Final = 60_000_000
@@ -34,8 +34,8 @@ class CpuThrottling:
             self._samples = {file: deque(maxlen=SAMPLES) for file in _files(root) if file.exists()}
         self._next_sample_us = self._next_log_us = 0
         self.figures: dict[str, int] = {}
-        """The percentage of throttled periods, as a figure for a diagnosis. Empty unless the
-        process is throttled.
+        """The percentage of recent CPU scheduler periods with throttling, under the key
+        `THROTTLED_PERCENT`, for clients that ask for a diagnosis. Empty below `PERCENT_MINIMUM`.
         """
 
     def update(self, now_us: int) -> None:

@@ -34,13 +34,13 @@ class StatusSnapshot(NamedTuple):
     """The values of the gauges, by metric name without prefix."""
     counters: Mapping[str, int]
     durations: Mapping[str, Histogram]
-    """How long successful requests took, by kind."""
+    """The histograms of request durations, by kind: `write` or `read`."""
     received: Mapping[str, int]
-    """Received messages by type."""
+    """The number of received messages, by the metric label of their type."""
     sent: Mapping[str, int]
-    """Sent messages by type."""
+    """The number of sent messages, by the metric label of their type."""
     refused: Mapping[str, int]
-    """Refused datagrams and requests, by reason."""
+    """The number of refused datagrams and requests, by reason."""
     socket_errors: Mapping[str, int]
     peers: Mapping[str, Mapping[str, float]] = {}
     """Gauges by metric name without prefix, and then by the name of the peer."""
@@ -108,8 +108,8 @@ IN_SECONDS: Final = {
     "event_loop_iteration_longest_seconds": "longest_turn_us",
     "event_loop_iteration_longest_cpu_seconds": "longest_turn_processor_us",
 }
-"""Metrics in seconds, and the gauge in microseconds from which each is calculated. Both are
-served.
+"""The name of the gauge in microseconds from which each metric in seconds is calculated, by that
+metric's name. Both are served.
 """
 
 
@@ -121,7 +121,9 @@ _RELEASED_LABELS: Final = {
     "WatchRequest": "Watch",
     "WriteAnswer": "Written",
 }
-"""The labels of message classes that had another name when their metrics were released."""
+"""The metric labels of renamed message classes, by current class name. Each label keeps the name
+with which it was released.
+"""
 
 
 def message_label(kind: type) -> str:

@@ -6,8 +6,9 @@ from collections import deque
 from typing import Final
 
 SAMPLES: Final = 100
-"""The divisor that spaces the samples: a new one is taken after the age of the oldest sample
-divided by this number. So the samples stay few."""
+"""The resolution of the history's estimated age. The applied index is sampled whenever 1/`SAMPLES`
+of the oldest sample's age has passed, so that few samples are kept.
+"""
 
 
 class HistoryAge:

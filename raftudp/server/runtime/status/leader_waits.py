@@ -20,7 +20,9 @@ class LeaderWaits:
 
     def __init__(self) -> None:
         self._waiting_at: tuple[int, int] | None = None
-        """The term and the commit index, while this leader has uncommitted entries."""
+        """The term and the commit index at which this leader has been waiting for a commit since
+        `_waiting_since_us`. None if it has no uncommitted entries, or does not lead.
+        """
         self._waiting_since_us = 0
         self._lags: dict[str, Lag] = {}
 

@@ -23,14 +23,18 @@ INTERVAL_US: Final = 600_000_000
 WAITS_FOR_OTHERS: Final = "WaitsForOthers"
 MAY_HOLD_ONLY_COPY: Final = "MayHoldOnlyCopy"
 STOPPING: Final = frozenset({WAITS_FOR_OTHERS, MAY_HOLD_ONLY_COPY})
-"""Reasons of a pod that was told to stop. Their Events say how to end it now."""
+"""The `reason` values of the Events of a pod that was told to stop and still waits. These Events
+include the command that ends the pod at once.
+"""
 REASONS_OF_STATES: Final = {
     "quorum-lost": "QuorumLost",
     "total-loss": "TotalLoss",
     "peers-too-old": "PeersTooOld",
     "outdated": "Outdated",
 }
-"""States in which only an administrator can help, and the reasons of their Events."""
+"""The `reason` of the Kubernetes Event for each replica state that only an administrator can
+resolve, by state.
+"""
 MESSAGE_LENGTH_MAXIMUM: Final = 1_024
 """The length of the longest message of an Event, in characters. Kubernetes refuses longer messages.
 """

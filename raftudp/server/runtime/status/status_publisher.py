@@ -56,7 +56,9 @@ QUIET_ELECTION_US: Final = 1_000_000
 each election, also in a planned handover, and the election has log lines of its own.
 """
 DROPS_TOLD_US: Final = 10_000_000
-"""How long a diagnosis mentions a dropped request."""
+"""How long after a request was dropped because of overload the replica still reports that to
+clients that ask for a diagnosis.
+"""
 
 
 class StatusPublisher:
@@ -197,7 +199,7 @@ class StatusPublisher:
         return found
 
     def _figures(self, status: ServerStatus, now_us: int) -> dict[str, int]:
-        """The figures for clients that ask for a diagnosis."""
+        """Collect the measured values, by name, for clients that ask for a diagnosis."""
         replica, service = self._replica, self._replica.service
         self._longest_delay.note(self.delay_us, now_us)
         self._longest_iteration.note(self.iteration_us, now_us)
@@ -241,7 +243,7 @@ class StatusPublisher:
         }
 
     def _check_disk(self, now_us: int) -> dict[str, int]:
-        """Log a slow disk, and return the disk's figures."""
+        """Log a slow disk, and return the disk's write and wait times for a diagnosis."""
         if (disk := self._disk) is None:
             return {"disk_write_us": 0}
         slowest_us, wait_us = disk.slowest_write_us, disk.measure_wait_us(now_us)

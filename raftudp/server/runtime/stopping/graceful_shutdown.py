@@ -18,8 +18,9 @@ from raftudp.core.consensus.vocabulary import Role
 
 TRANSFER_INTERVAL_US: Final = 100_000
 ANNOUNCEMENT_US: Final = 100_000
-"""How long a replica that may end still sends clients to other replicas. Over UDP, they would learn
-of the end only by a timeout. A busy watch may be between two requests at any one moment.
+"""How long a stopping replica keeps running after it is allowed to end, to send its clients to
+other replicas. Over UDP, they would otherwise learn of the end only by a timeout. A single notice
+would miss a busy watch that is between two requests.
 """
 
 

@@ -26,13 +26,19 @@ from raftudp.system.network.addresses import Starter, start_thread
 TIMEOUT_S: Final = 3.0
 """The timeout for each step of a request to the API server."""
 ANSWER_TIMEOUT_US: Final = 5_000_000
-"""How long to wait for the first valid answer. After that, the stop is treated as a restart."""
+"""How long a replica that was told to stop waits for the first valid answer of the Kubernetes API
+server about its StatefulSet. After that, the stop is treated as a restart.
+"""
 ASK_INTERVAL_US: Final = 10_000_000
-"""How often to ask again during a stop, because the StatefulSet may change."""
+"""The interval at which a stopping replica reads its StatefulSet again, because it may change."""
 RETRY_US: Final = (500_000, 1_000_000, 2_000_000, 5_000_000, 10_000_000, 30_000_000)
-"""The pause after each consecutive failure. The last value is used for all further ones."""
+"""The pause after the first, second, and each further consecutive failure to read the StatefulSet.
+The last value is repeated.
+"""
 WATCH_RETRY_S: Final = (1.0, 2.0, 5.0, 15.0, 60.0)
-"""Like `RETRY_US`, for the watch of the StatefulSet, which runs as long as the replica."""
+"""The pause before the watch of the StatefulSet is restarted, indexed by the number of consecutive
+failures (0 after a normal end). The last value is repeated. The watch runs as long as the replica.
+"""
 ALL_STOP_SIGNAL: Final = signal.SIGUSR1
 """The signal that tells a replica that all replicas stop now, so that a handover would be useless.
 """
@@ -49,7 +55,7 @@ class Intent(NamedTuple):
     leaves: bool
     """Whether the replica leaves the cluster for good."""
     why: str
-    """The reason, as the log shows it."""
+    """The reason why the replica leaves or is expected back, as the log shows it."""
     waits: bool = True
     """Whether to wait until the others can continue, up to the stop timeout. False if all replicas
     stop, because no pod would come back to get the data.
@@ -222,7 +228,9 @@ class StopIntent:
         self._start = start
         self._began_us: int | None = None
         self._due_us = 0
-        """When to ask next. While a request is running: when it was started."""
+        """The time at which `ask` is called next. While a call is running, the time at which it
+        began.
+        """
         self._is_asking = False
         self._answers: deque[Intent | KubernetesError] = deque()
         """The results of `ask` that are not handled yet. The asking thread appends them."""

@@ -65,7 +65,9 @@ from raftudp.system.network.paths import WORTHWHILE_BYTES, PathChange, Paths
 from raftudp.system.network.udp import Datagram, Datagrams, SocketAddress, UdpSocket
 
 HEARD_WITHIN_US: Final = 5_000_000
-"""A diagnosis tells the size of datagrams only for peers that were heard within this time."""
+"""How recently a peer must have been heard for its path to count in the datagram size that a
+diagnosis reports.
+"""
 NOTE_INTERVAL_US: Final = 10_000
 """The length of the periods in which only the first message of a peer is recorded as a contact.
 Discovery messages, and messages from a new process or address, are always recorded."""
@@ -116,23 +118,30 @@ class DatagramTransport:
         self.cluster: Cluster | None = None
         """The cluster that is named in answers to clients. The event loop keeps it current."""
         self.received: Counter[type] = Counter()
-        """Received messages by class, since the start."""
+        """The number of messages received since the start, by class. Each datagram of a `Run`
+        counts.
+        """
         self.sent: Counter[type] = Counter()
-        """Sent messages by class, since the start."""
+        """The number of messages sent since the start, by class. Each datagram of a `Run` counts.
+        """
         self.refused: Counter[str] = Counter()
-        """Refused datagrams, by reason."""
+        """The number of refused datagrams, by reason."""
         self.figures: dict[str, int] = {}
-        """Measured values for clients that ask for a diagnosis. The event loop keeps them
-        current.
+        """The measured values, by name, for clients that ask for a diagnosis. The event loop keeps
+        them current.
         """
         self.timed_figures: Callable[[int], dict[str, int]] = lambda _: {}
-        """Returns further figures for a diagnosis, which depend on the time of the request."""
+        """A function that takes the time of a diagnosis request, and returns the measured values
+        that depend on that time, by name.
+        """
         self._unknown_key_us: int | None = None
-        """When the latest datagram with an unknown key arrived."""
+        """When the latest datagram that was encrypted with an unknown key arrived; None if none
+        has.
+        """
         self.duplicate_processes = DuplicateProcessWatch()
         self.for_earlier_instances = 0
         """The number of messages from other servers that do not know yet that this replica
-        restarted empty. They are a part of the refused ones.
+        restarted empty. They are also counted in `refused["misaddressed"]`.
         """
         self._fault: FormatFault | None = None
         self.without_address = 0

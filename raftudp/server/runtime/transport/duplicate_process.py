@@ -14,7 +14,9 @@ from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.limits import SENDING_PROCESSES_MAXIMUM
 
 OVERLAP_US: Final = 5_000_000
-"""The time within which the last messages of a process arrive after it has ended."""
+"""How long messages of an instance's old process may still arrive after its new process was first
+heard. A later message is taken to mean that both are running.
+"""
 
 
 class _Processes:

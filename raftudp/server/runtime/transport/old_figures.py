@@ -1,5 +1,7 @@
-"""Converts the figures of a diagnosis for clients up to 0.6.0. These clients accept only 16
-figures, so the feature levels are packed into one, and the loss rates into another."""
+"""Converts the figures (named measured values) of a diagnosis for clients up to 0.6.0. These
+clients accept only 16 figures, so the feature levels are packed into one, and the loss rates into
+another.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +16,9 @@ _LEVELS: Final = "levels"
 _BASE: Final = 1_000
 _LOSSES: Final = "follower_losses"
 _BITS: Final = 10
-"""The bits per follower in the packed figure. They hold its loss in thousandths, plus 1."""
+"""The number of bits for each follower in the packed value `follower_losses`. They hold the
+follower's message loss in thousandths, plus 1.
+"""
 
 
 def packed_figures(answer: DiagnosisAnswer) -> DiagnosisAnswer:

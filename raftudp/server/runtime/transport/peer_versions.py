@@ -26,17 +26,19 @@ from raftudp.formats.wire.replica_states import PEERS_TOO_OLD
 from raftudp.system.network.udp import SocketAddress
 
 ASK_INTERVAL_US: Final = 40_000
-"""The shortest time between two questions for a peer's version. The next heartbeat repeats a lost
-one.
+"""The shortest time between two requests for a peer's version. If one is lost, the peer's next
+heartbeat causes another.
 """
 WATCH_INTERVAL_US: Final = 500_000
-"""How often a process that is too old, or has not answered, is asked again."""
+"""The interval at which a peer's process is asked for its version again, if that version is too old
+or still unknown.
+"""
 WATCH_US: Final = 600_000_000
-"""How long a process that is not accepted is still asked for its version after it was last heard,
-unless another process replaces it.
+"""How long a peer's process whose version is too old or unknown is still asked for its version
+after it was last heard, unless another process replaces it.
 """
 RUNNING_US: Final = 3_000_000
-"""How long a process counts as running after it was last heard."""
+"""How long a peer's process counts as running after its last message."""
 PROCESSES_MAXIMUM: Final = 128
 """The most processes whose versions are remembered. A process that was forgotten is asked again."""
 HELD_MAXIMUM: Final = 8
@@ -63,9 +65,13 @@ class PeerVersions:
         self._parts = PartReceiver()
         self._numbers = count(1)
         self.accepted: Final[set[bytes]] = set()
-        """The processes whose version is recent enough, so that the core gets their messages."""
+        """The IDs of the peers' processes whose version is recent enough, so that the core gets
+        their messages.
+        """
         self.too_old: frozenset[str] = frozenset()
-        """The names of the running replicas whose messages are ignored."""
+        """The names of the running replicas whose messages are ignored because their version is too
+        old.
+        """
 
     def hold(
         self,
