@@ -68,14 +68,14 @@ class Flight:
         self._arrived_serial = 0
         """The highest serial number that is known to have arrived."""
         self.may_have_losses = False
-        """Whether a datagram in flight may have been overtaken. If not, `take_overtaken` has no
-        work.
+        """Whether a datagram may still be in flight although a later one has arrived. If False,
+        `take_overtaken` has no work.
         """
         self._quiet_since_us = 0
         """The latest time when a datagram was sent or acknowledged, or a timeout passed."""
         self._probe_key, self._probe_serial = -1, 0
-        """The key of the datagram that the latest timeout chose to resend, and its original serial
-        number.
+        """The key of the datagram that the latest timeout chose to resend (-1 before the first
+        timeout), and its original serial number.
         """
 
     def __bool__(self) -> bool:
@@ -167,7 +167,10 @@ class Flight:
         return min(self.overtaken_deadline_us(), self._quiet_since_us + self.path.timeout_us)
 
     def take_overtaken(self, now_us: int) -> list[range]:
-        """`take_lost` without timeouts, for a sender whose heartbeats are its probes."""
+        """Remove the datagrams that count as lost because later ones have arrived, and return their
+        keys. Unlike `take_lost`, this applies no timeout; it suits a sender whose heartbeats reveal
+        a loss at the end.
+        """
         lost = []
         while self._in_order and (run := self._in_order[0]).serial < self._arrived_serial:
             count = run.end - run.first

@@ -23,42 +23,50 @@ SMALLEST_WINDOW_DATAGRAMS: Final = 3
 BURST_DATAGRAMS: Final = 10
 """The number of datagrams that may leave at once after a pause (RFC 9002, section 7.7)."""
 BURST_DATAGRAMS_CONGESTED: Final = 2
-"""Like `BURST_DATAGRAMS`, after a queue has overflowed."""
+"""The number of datagrams that may leave at once after a pause, while the window is capped because
+of recent congestion.
+"""
 TIMER_US: Final = 1_000
 """The precision of the event loops' timers."""
 QUEUE_US_MINIMUM: Final = 1_500
-"""The queue that a sender aims for is a third of the round trip, but at least this long. A shorter
-one would run empty while the sender or the receiver is busy.
+"""The lower limit of the queueing delay that a sender aims for, which is usually a third of the
+round trip. A shorter queue would run empty while the sender or the receiver is busy.
 """
 QUEUE_US_MAXIMUM: Final = 50_000
 CYCLE_US_MINIMUM: Final = 10_000
-"""A cycle lasts one round trip, but at least this long, so that one pause of a process does not
-spoil all of its measurements.
+"""The minimum length of a measurement cycle, which otherwise lasts one round trip. It keeps one
+pause of a process from spoiling all measurements of a cycle.
 """
 DRAIN_ROUND_TRIPS: Final = 10
-"""The minimum number of round trips between two drains of a full path. The interval is at most
-twice as long.
+"""The period, in round trips, at which a sender with a full window lets the path's queue run empty,
+to measure the round trip without it. A round trip counts as at least `CYCLE_US_MINIMUM`, and the
+period is rounded up to a power of two of microseconds.
 """
 OVERFLOW_LOSS: Final = 0.15
 """The loss rate above which a queue counts as overflowing, even if the round trip does not show it.
 """
 FULL_QUEUE_US_MINIMUM: Final = 300
-"""The minimum queueing delay at which a loss counts as congestion. The delay must also be at least
-1/32 of the base round trip.
+"""The minimum queueing delay at which a loss counts as congestion, unless the loss rate stays above
+`OVERFLOW_LOSS`. The delay must also be at least 1/32 of the round trip without a queue.
 """
 CLEAN_CYCLES: Final = 3
-"""The number of cycles without loss after which a loss at a queue is not taken for random."""
+"""The number of consecutive measurement cycles without loss after which a loss with a long queueing
+delay is attributed to a competing stream. The window may then shrink below what the path has
+delivered.
+"""
 EXCUSED_CYCLES: Final = 8
-"""The number of cycles whose losses count as random after a loss without a queue."""
+"""The number of lossy measurement cycles that are not attributed to a competing stream (see
+`CLEAN_CYCLES`), after a loss without queueing delay has shown that the path loses at random.
+"""
 CEILING_FACTOR: Final = 0.7
 CEILING_DATAGRAMS_PER_CYCLE: Final = 0.3
 CEILING_DATAGRAMS_PER_CUBIC_S: Final = 0.4
-"""The growth of the window's ceiling after congestion, in datagrams per second cubed. The ceiling
+"""The growth of the window's upper limit after congestion, in datagrams per second cubed. The limit
 falls and rises about as the window of CUBIC does (RFC 9438, section 4).
 """
 SILENT_TIMEOUTS: Final = 3
-"""The length of a silence, in timeouts, after which heavy loss counts as persistent congestion (RFC
-9002, 7.6).
+"""The time without acknowledgements, in timeouts, after which heavy loss counts as persistent
+congestion (RFC 9002, 7.6).
 """
 LOSS_DATAGRAMS: Final = 512
 """The approximate number of datagrams over which `Path.loss` is averaged."""
@@ -68,7 +76,7 @@ LOSSY_DATAGRAMS_MINIMUM: Final = 64
 say too little about the loss.
 """
 FIRST_TIMEOUT_US: Final = 400_000
-"""The timeout while no round trip was measured."""
+"""The timeout for an acknowledgement until the first round trip is measured."""
 TIMEOUT_US_MINIMUM: Final = 10_000
 BACKOFF_US_MAXIMUM: Final = 1_000_000
 RTT_US_MAXIMUM: Final = 3_000_000
@@ -96,7 +104,9 @@ class Sent:
         self.in_flight_bytes = in_flight_bytes
         """The path's `delivered_bytes` and `in_flight_bytes` just after the run was sent."""
         self.measures_base = measures_base
-        """Whether the run's first datagram meets no queue of this sender."""
+        """Whether the round trip of this run measures the path without this sender's queue: its
+        first datagram left while nothing was in flight, or after the queue was drained.
+        """
 
     def split_off(self, size_bytes: int) -> Sent:
         """Remove `size_bytes` from the end of the run, and return them as a new run."""
@@ -156,7 +166,9 @@ class Path:
         """The smoothed round-trip time (RFC 9002, section 5.3); 0 until one was measured."""
         self._variation_us = self._latest_rtt_us = 0
         self._base_rtt_us = 0
-        """The round-trip time without a queue of this sender."""
+        """The round-trip time without the queueing delay that this sender causes; 0 until
+        measured.
+        """
         self._lowest_rtt_us = NEVER
         self.loss = 0.0
         """The share of the latest datagrams that counted as lost, from 0 to 1."""
@@ -164,7 +176,7 @@ class Path:
         self.arrived_count = self.lost_count = 0
         self.in_flight_bytes = 0
         self.delivered_bytes = 0
-        """All bytes that have arrived."""
+        """The total number of bytes that the receiver has acknowledged."""
         self._paced_us = 0.0
         """The time at which pacing allows the next datagram: all earlier datagrams would have left
         by then at an even rate.
@@ -187,22 +199,29 @@ class Path:
         the time of that congestion, and the number of cycles with a full window since then.
         """
         self._clean_cycles = 0
-        """The number of consecutive cycles with a full window and no loss."""
+        """The number of consecutive measurement cycles with a full window and no loss."""
         self._excused_cycles = 0
         self._run_bytes = 1
-        """The minimum that `room_bytes` returns when the window and the pace allow sending."""
+        """The minimum that `room_bytes` returns when the window and the pace allow sending, except
+        directly after a timeout.
+        """
         self._silent_since_us = 0
         """The time since which the sender has been waiting for an acknowledgement."""
         self._unanswered_bytes = 0
-        """The bytes in flight at the end of a long silence. Reset to 0 when the cycle ends."""
+        """The bytes that were still in flight when an acknowledgement ended a long silence
+        (`SILENT_TIMEOUTS`). The loss of more than half that amount means persistent congestion.
+        Reset to 0 when the measurement cycle ends.
+        """
         self._regained_bytes = 0
-        """The limit up to which acknowledged retransmissions raise `_pipe_bytes` in the cycle after
-        persistent congestion. It is 0 in all other cycles.
+        """The limit up to which acknowledged retransmissions raise the estimated bandwidth-delay
+        product (`_pipe_bytes`) in the measurement cycle after persistent congestion. It is 0 in all
+        other cycles.
         """
         self._drain_us = NEVER
         self._is_draining = False
-        """Whether the sender is emptying the path's queue, to measure the base round trip again.
-        For this one cycle, the window is half of `_pipe_bytes`.
+        """Whether the sender is emptying the path's queue, to measure `_base_rtt_us` again. For
+        this one measurement cycle, the window is half of the bandwidth-delay product
+        (`_pipe_bytes`).
         """
         self._measures_base = False
 
@@ -271,7 +290,9 @@ class Path:
 
     @property
     def idle_rtt_us(self) -> int:
-        """The round trip without this sender's queue and without single slow answers; or 0."""
+        """The round-trip time without this sender's queue and without single slow answers; 0 until
+        measured.
+        """
         return min(self._base_rtt_us, self.rtt_us)
 
     @property
@@ -537,15 +558,20 @@ class _Cycle:
     def __init__(self, began_us: int, first_pipe_bytes: int) -> None:
         self.began_us = began_us
         self.first_pipe_bytes = first_pipe_bytes
-        """The estimate of the pipe when the cycle began."""
+        """The estimated bandwidth-delay product (`Path._pipe_bytes`) when the cycle began."""
 
     pipe_bytes: int = 0
-    """The largest pipe that was measured."""
+    """The largest bandwidth-delay product (the bytes delivered in a round trip without a queue)
+    measured in this cycle. If the window was not the limit, the path's estimate replaces it when
+    the cycle ends.
+    """
     rtt_us: int = NEVER
-    """The shortest round trip. Unlike the average, it is not raised by pauses of a process."""
+    """The shortest round trip of this cycle; NEVER if none was measured. Unlike the average, it is
+    not raised by pauses of a process.
+    """
     loss_rtt_us: int = NEVER
-    """The shortest of the round trips that were last measured when a loss was detected in this
-    cycle. NEVER if nothing was lost.
+    """The shortest round-trip time at a loss in this cycle; NEVER if nothing was lost. Each loss
+    counts with the round trip that was measured last before its detection.
     """
     batch_bytes: int = 0
     """The most bytes that were acknowledged at one time."""

@@ -72,7 +72,9 @@ class Joiner:
         self.count = -(-total_bytes // piece_bytes)
         self.arrived = Ranges()
         self._data: dict[int, bytes] = {}
-        """The received data of each run, by the number of its first piece."""
+        """The received data, in stretches of consecutive pieces, by the number of the first
+        piece.
+        """
 
     def fits(self, numbers: range, size_bytes: int) -> bool:
         """Whether these pieces exist, and have this size together."""

@@ -58,7 +58,7 @@ class Ranges:
             return []
         bounds = self._bounds
         begin, end = bisect_left(bounds, numbers.start), bisect_right(bounds, numbers.stop)
-        # A place is odd if the integers just before it are members.
+        # A position in `bounds` is odd if the integers just before it are members.
         start = [numbers.start] if begin % 2 != is_member else []
         stop = [numbers.stop] if end % 2 != is_member else []
         changed = [*start, *bounds[begin:end], *stop]

@@ -1,6 +1,7 @@
-"""When an answer is late, and how many early repetitions a sender may make.
+"""Decides when an answer is late, and limits *early repetitions*: retransmissions that are sent
+before the timeout because the answer is late.
 
-README.md has the rule. This module has no clock and no I/O.
+raftudp/core/congestion/README.md has the rule. This module has no clock and no I/O.
 """
 
 from __future__ import annotations
@@ -17,17 +18,17 @@ FIRST_ROUND_TRIP_US: Final = 10_000
 CREDITS_MAXIMUM: Final = 10
 CREDITS_PER_ANSWER: Final = 1 / 96
 REFUND: Final = 1
-"""The number of credits refunded for an early repetition that seems to have helped, because the
-answer came a round trip after it. With a higher refund, pauses of the network alone would earn more
-and more repetitions.
+"""The number of credits returned to a `RepetitionBudget` for a retransmission that seems to have
+helped, because the answer came a round trip after it. With a higher refund, pauses of the network
+alone would earn more and more retransmissions.
 """
 CREDIT_US: Final = 15_000_000
-"""The time in which a sender earns one credit without any answers. That is 3% of what an idle watch
-sends.
+"""The time in which a sender earns one credit (the right to one retransmission before the timeout)
+without any answers. That rate is 3% of what an idle watch sends.
 """
 FEW_CREDITS: Final = 5
-"""The number of credits below which the wait before a repetition grows. So the last credits go to
-the answers that are most likely lost.
+"""The number of credits in a `RepetitionBudget` below which the wait before a retransmission grows.
+So the last credits go to the answers that are most likely lost.
 """
 QUIET_US: Final = 60_000_000
 """The time without an answer after which the measured round trips are dropped, because they may be
@@ -36,8 +37,8 @@ from an earlier overload.
 
 
 class RepetitionBudget:
-    """Limits the early repetitions of a sender. Each early repetition takes a credit. Credits come
-    with answers, and slowly with time.
+    """Limits how often a sender resends a message before its timeout. Each such retransmission
+    takes a credit. Credits come with answers, and slowly with time.
     """
 
     __slots__ = (

@@ -25,9 +25,9 @@ class Run(NamedTuple):
     """
 
     message: Any
-    """The first piece, but with the data of all. Its last field is `data`."""
+    """The message of the first piece, whose last field, `data`, holds the data of all pieces."""
     piece_bytes: int
-    """The size of each piece's data. The last one may have less, but not nothing."""
+    """The size of each piece's data. The last piece may be shorter, but not empty."""
 
 
 class Segments(NamedTuple):
@@ -118,7 +118,7 @@ def count_by_class(messages: Iterable[object], counts: Counter[type]) -> None:
 def split_segments(
     datagrams: Iterable[tuple[bytes | Segments, AddressT]],
 ) -> list[tuple[bytes, AddressT]]:
-    """Replace all segments by their datagrams. Empty ones are one empty datagram."""
+    """Split each `Segments` into its datagrams. One without data becomes one empty datagram."""
     singles: list[tuple[bytes, AddressT]] = []
     for content, address in datagrams:
         if isinstance(content, Segments):

@@ -13,8 +13,8 @@ from raftudp.core.congestion.path import QUEUE_US_MINIMUM, Path
 
 STARTING_MAXIMUM: Final = 4
 TURN_US: Final = 1_000_000
-"""The longest time for which a starting path may keep another path waiting. If a start takes that
-long, the receiver is gone, or the uplink is full.
+"""The longest time for which a path counts towards `STARTING_MAXIMUM` if another path is waiting to
+start. If a start takes that long, the receiver is gone, or the uplink is full.
 """
 
 
@@ -23,8 +23,8 @@ class SharedUplink:
 
     def __init__(self) -> None:
         self._starting: dict[Path, int] = {}
-        """The paths that are allowed to start, each with the time of its admission, earliest
-        first.
+        """The paths that may use their whole window but have not yet shown that it causes no queue.
+        Each value is the time of the path's admission; the earliest comes first.
         """
         self._started: set[Path] = set()
         self._least_rtt_us: dict[Path, int] = {}

@@ -24,17 +24,25 @@ class ElectionState:
     """The election timer, and what else every role needs for elections."""
 
     timeout_us: int = 0
-    """The current random timeout. A new one is chosen for each ballot and each change of role."""
+    """The current random election timeout. A new one is drawn for each pre-vote or election, and
+    when the server becomes a follower or grants a vote.
+    """
     deadline_us: int = NEVER
     """When a pre-vote begins, unless a leader is heard first. NEVER for a leader."""
     heard_from_leader_us: int = -NEVER
     """When the last message of the current term's leader arrived."""
     asked_for_pre_vote: tuple[int, int] = (0, 0)
-    """The term and the time of the latest request for a pre-vote. No rule depends on it."""
+    """The proposed term and the arrival time of the latest RequestPreVote from another server. It
+    is used only to label a planned handover in trace events.
+    """
     is_saving_vote: bool = False
-    """Term or vote are not durable yet. The election timer starts when they are."""
+    """Whether the term and vote are being written to the disk. The election timer of a server that
+    has voted restarts when they are durable.
+    """
     ballot: int = 0
-    """Counts the elections and pre-votes of this server."""
+    """The number of this server's latest attempt to collect pre-votes or votes. Each attempt raises
+    it by 1.
+    """
 
 
 @dataclass(slots=True)
@@ -42,13 +50,17 @@ class TimeoutState:
     """The measurements to which `timeouts` adapts."""
 
     first_term: Term = 0
-    """The term with which this process began."""
+    """The term at which this process resumed from disk or joined a new cluster; 0 if it joined as a
+    learner. Earlier terms do not count as failed elections.
+    """
     pre_votes: dict[int, tuple[int, int]] = field(default_factory=dict)
-    """The pre-votes since the last leader, by ballot: when each began, and how long its first
-    answer took (or 0).
+    """This server's latest pre-votes since it last knew a leader, by `ElectionState.ballot`. Each
+    value is the start time and the delay of the first answer (0 if none came), in microseconds.
     """
     longest_silence: tuple[int, int] = (0, 0)
-    """The longest recent wait for a quorum, also in earlier terms, and when it ended."""
+    """The longest recent time for which this server, as a leader in any term, heard from no quorum:
+    its duration and its end, in microseconds.
+    """
 
 
 @dataclass(slots=True)
@@ -56,14 +68,16 @@ class ReplicationState:
     """What a sender and a receiver of entries keep from one leader to the next."""
 
     round: int = 0
-    """Counts the steps in which this process sent something as a leader, in all of its terms."""
+    """The number of the latest round. A round consists of the messages that this process sends as a
+    leader in one step. The count continues across terms.
+    """
     body_bytes: dict[str, int] = field(default_factory=dict)
     """The size of the largest message that fits into one datagram, by the peer's name, from the
     latest `PathMeasured`.
     """
     reported_commit_index: Index = 0
-    """The highest index that a leader reported as committed. A server that has it knows the
-    members.
+    """The highest index that a leader reported as committed. Until this server's commit index
+    reaches it, the server's membership may be outdated.
     """
     reorder_buffer: ReorderBuffer = field(default_factory=ReorderBuffer)
     incoming_entries: IncomingEntries = field(default_factory=IncomingEntries)
@@ -96,9 +110,13 @@ class DiscoveryState:
     leader_seen: tuple[str, str] | None = None
     """Name and `host:port` of the leader, as reported by a member."""
     is_dismissed: bool = False
-    """A member reported that an administrator removed this name."""
+    """Whether the latest DiscoveryResponse said that an administrator removed this server's
+    name.
+    """
     empty_heard_us: dict[str, int] = field(default_factory=dict)
-    """When an empty server last sent a discovery message, by expected name."""
+    """When each configured peer that is empty (belongs to no cluster) last sent a discovery
+    message, by name.
+    """
     members_heard_us: dict[str, int] = field(default_factory=dict)
     """When a server of a cluster last sent a discovery message to this server while it had no
     leader, by name.
@@ -108,8 +126,8 @@ class DiscoveryState:
     the new one.
     """
     has_wrong_address: bool = False
-    """The membership has a wrong address for this server. It sends discovery messages until that is
-    corrected.
+    """Whether the membership has a wrong address for this server. The server sends discovery
+    messages until that is corrected.
     """
 
 
@@ -124,7 +142,9 @@ class QuorumLossState:
     reported_us: int = -NEVER
     """When a member last reported that the quorum is lost."""
     is_lost: bool = False
-    """The result of the check at the latest discovery message."""
+    """Whether too few members still had their data to form a quorum, as checked when this server
+    last sent discovery messages.
+    """
 
 
 @dataclass(slots=True)
@@ -148,9 +168,13 @@ class RollbackState:
     is_resumed: bool = False
     """Whether this process continues an instance from disk."""
     check: RollbackCheck | None = None
-    """The check in progress, if any. During it, this server neither starts elections nor votes."""
+    """The running check that this server's disk is not an old copy, or None. During the check, this
+    server neither starts elections nor votes.
+    """
     observed_states: dict[ServerId, ObservedState] = field(default_factory=dict)
-    """What this server observed of other members."""
+    """The highest term that this server has seen from each other member, with the member's vote and
+    acknowledged index in that term.
+    """
 
 
 @dataclass(slots=True)
@@ -158,11 +182,15 @@ class ShutdownState:
     """This server's own requests to leave the cluster or to stop."""
 
     is_leaving: bool = False
-    """This server is removed by scaling down, and asks the leader to remove it."""
+    """Whether this server is leaving for good, as in scaling down, and asks the leader to remove
+    it.
+    """
     leave_deadline_us: int = NEVER
     """When this server next asks the leader to remove it."""
     is_stopping: bool = False
-    """This server will stop and be restarted later, and asks for permission."""
+    """Whether this server was told to stop for a later restart, and so asks the leader for
+    permission.
+    """
     may_stop: bool = False
     """The leader of the current term gave permission to stop."""
     stop_deadline_us: int = NEVER
@@ -178,7 +206,9 @@ class LevelState:
     `TooOldPeersChanged`; a member is removed when a message from it is accepted.
     """
     too_old_reported: frozenset[str] = frozenset()
-    """The names in `too_old_peers` that this server has reported as a leader."""
+    """The names in `too_old_peers` for which this server, as a leader, has already added an
+    `OUTDATED` trace event.
+    """
     left_behind_in: Cluster | None = None
     """The cluster and recovery epoch in which a leader has reported a committed feature level that
     this version does not support. None if that has not happened.

@@ -24,7 +24,9 @@ class ServerConfiguration(NamedTuple):
     peers: tuple[tuple[str, str], ...]
     """Name and `host:port` of every expected replica, including this one."""
     body_bytes: int
-    """The largest encoded message that fits into a datagram to a peer, until `PathMeasured`."""
+    """The size of the largest encoded message that fits into a datagram. It applies to each peer
+    until a `PathMeasured` input gives that peer's own size.
+    """
     heartbeat_ms: int = HEARTBEAT_MS
     election_timeout_ms_minimum: int = ELECTION_TIMEOUT_MS_MINIMUM
     election_timeout_ms_maximum: int = ELECTION_TIMEOUT_MS_MAXIMUM
@@ -43,12 +45,12 @@ class ServerConfiguration(NamedTuple):
     `body_bytes` is larger, that limit applies.
     """
     floor: int = FLOOR
-    """The feature level to which a leader raises its log, unless `level` is lower. Only tests
-    change it.
+    """The minimum feature level: a leader raises its log to it without waiting for all members. If
+    `level` is lower, that applies instead. Only tests change it.
     """
     has_early_heartbeats: bool = True
-    """Whether a follower whose answer is late gets an early heartbeat. False for scripted scenarios
-    that list every message.
+    """Whether a follower whose answer is late gets an extra heartbeat before the regular one. False
+    for scripted scenarios that list every message.
     """
 
     @property

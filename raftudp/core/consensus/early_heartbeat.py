@@ -21,7 +21,9 @@ class EarlyHeartbeat:
     def __init__(self) -> None:
         self._budget = RepetitionBudget()
         self.round = 0
-        """The round whose answer is expected; 0 if there is none."""
+        """The number of the round (the leader's messages of one step) whose answer is expected; 0
+        if there is none.
+        """
         self.due_us = NEVER
         self._sent_us = self._repeated_round = 0
         self._has_entries = False

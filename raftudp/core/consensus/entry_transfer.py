@@ -64,7 +64,9 @@ class SentMessage:
         self.missing = self.count
         """The number of the message's datagrams that are not known to have arrived."""
         self.round = NEVER
-        """The round in which the message's last datagram was first sent."""
+        """The number of the leader's round in which the message's last datagram was first sent;
+        NEVER until then.
+        """
 
     @property
     def body_bytes(self) -> int:
@@ -94,8 +96,8 @@ class EntryTransfer:
 
     def __init__(self, path: Path) -> None:
         self.flight = Flight(path)
-        """The datagrams in flight: those with entries (`key_of`), and each watched round under its
-        negative number.
+        """The datagrams in flight. Those with entries have keys from `key_of`. Each round in
+        `_watched` counts as one more datagram, whose key is the negated round number.
         """
         self._messages: OrderedDict[Index, SentMessage] = OrderedDict()
         """The unacknowledged messages by `previous_log_index`, in the order of the log."""
@@ -110,8 +112,8 @@ class EntryTransfer:
         the loss of earlier messages.
         """
         self._overdue: dict[int, int] = {}
-        """The latest watched rounds that were counted as lost, and how many answers each lacks. If
-        the answers still come, the network has only reordered them.
+        """The number of missing answers, by round, for the latest rounds that were removed from
+        `_watched` as lost. If the answers still come, the network has only reordered them.
         """
         self._lone: SentMessage | None = None
         """A small message that is the only one under way. It is added to `_messages` and `flight`

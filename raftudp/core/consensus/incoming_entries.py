@@ -21,14 +21,16 @@ from raftudp.core.consensus.vocabulary import Entry, EntryKind, Index, Term
 from raftudp.limits import ENTRY_RUNS_MAXIMUM, REORDER_BYTES_MAXIMUM
 
 RECORD_BYTES: Final = 512
-"""The memory of an incomplete entry beside its data."""
+"""The estimated memory overhead of an incomplete entry, in addition to its data."""
 
 
 @dataclass(slots=True)
 class _Incomplete:
     joiner: Joiner
     latest: EntryPiece
-    """The piece of the latest round, which also has the latest commit index."""
+    """A received piece of this entry with the highest round number so far. The joined message takes
+    its round and commit index from this piece.
+    """
 
 
 @dataclass(slots=True)

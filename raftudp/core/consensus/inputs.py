@@ -44,9 +44,11 @@ class OpenRequested(NamedTuple):
 
     token: Hashable
     first_command: bytes = b""
-    """A command that is applied before any client is served."""
+    """An encoded command that is applied before any client is served; empty for none."""
     level: int = 0
-    """The feature level for a new cluster, if all members support it."""
+    """The feature level wanted for a new cluster. The cluster gets the highest level up to this one
+    that all members support, and at least `State.floor`.
+    """
 
 
 class CreateRequested(NamedTuple):
@@ -56,7 +58,9 @@ class CreateRequested(NamedTuple):
     cluster: Cluster
     membership: Membership
     campaigns: bool = False
-    """Start an election at once. A new cluster has no leader for which to wait."""
+    """Whether the server starts an election at once. A new cluster has no leader for which to
+    wait.
+    """
 
 
 class TransferRequested(NamedTuple):
@@ -75,8 +79,8 @@ class RecoverRequested(NamedTuple):
     token: Hashable
     cluster: Cluster
     first_command: bytes = b""
-    """A command that the server appends in the same step, as the new leader. By then the log has
-    at least the feature level `FLOOR`.
+    """An encoded command that the server appends in the same step, as the new leader; empty for
+    none. By then the log has at least the feature level `FLOOR`.
     """
 
 
@@ -156,7 +160,7 @@ class SnapshotProduced(NamedTuple):
     size_bytes: int
     """The number of bytes of the snapshot that are ready to send."""
     piece_bytes_maximum: int
-    """The maximum size of a piece, even if the path carries larger ones."""
+    """The maximum number of snapshot bytes in one datagram, even if the network allows more."""
     is_complete: bool
 
 

@@ -12,7 +12,9 @@ from raftudp.core.congestion.path import NEVER
 from raftudp.core.consensus.vocabulary import Index
 
 SAMPLES_MAXIMUM: Final = 1_024
-"""The most commit indexes that are remembered. With more, the latest ones share one time."""
+"""The most commit indexes that a `Lag` remembers. When it is full, a new index replaces the latest
+one and inherits its time.
+"""
 
 
 class Lag:
@@ -22,7 +24,9 @@ class Lag:
 
     def __init__(self) -> None:
         self._samples: deque[tuple[Index, int]] = deque()
-        """The commit indexes that the copy has not reached, and when each was first seen."""
+        """The commit indexes that the measured disk or log has not reached, oldest first, each with
+        the time at which it was first seen.
+        """
         self.since_us = NEVER
         """When the oldest missing entry was first seen committed. NEVER if none is missing."""
 

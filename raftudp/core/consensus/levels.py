@@ -15,7 +15,9 @@ from raftudp.core.consensus.vocabulary import ANY_INSTANCE, ServerId
 from raftudp.core.state_machines.numbers import can_replace
 
 FIRST_WAIT_US: Final = 2_000_000
-"""How long after its election the leader of a new cluster waits for members to say their levels."""
+"""How long after its election the leader of a new cluster waits for all members to report the
+feature levels that they support.
+"""
 
 
 def is_committed(state: State, level: int) -> bool:

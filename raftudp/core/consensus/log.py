@@ -72,12 +72,16 @@ class Log:
 
     def __init__(self) -> None:
         self.base: SnapshotHead = NOTHING
-        """The snapshot head before the first entry."""
+        """The description of the snapshot that ends just before the first entry. `NOTHING` if the
+        log begins at index 1.
+        """
         self._entries: list[Entry] = []
         self.last_index: Index = 0
-        """The index of the last entry, or of the base if there are no entries."""
+        """The index of the last entry; `base.index` if there are no entries."""
         self.last_term: Term = 0
-        """The term of the last entry, or of the base. 0 if there is neither."""
+        """The term of the last entry, or of the snapshot if there are no entries. 0 if there is
+        neither.
+        """
         self.membership = NOTHING.membership
         """The latest membership, committed or not. It is in force as soon as it is appended."""
         self.membership_index: Index = 0
@@ -85,8 +89,8 @@ class Log:
         self.membership_term: Term = 0
         """The term of the latest membership, or 0."""
         self._ends: list[int] = [0]
-        """The total size of all entries up to each one (`entry_bytes`). The first value is for the
-        base.
+        """Running totals of the entries' sizes (`entry_bytes`): a starting value, then one for each
+        entry. Only differences are meaningful, because compacted entries stay counted.
         """
         self.size_bytes = 0
         """The total size of the entries (`entry_bytes`)."""
@@ -96,7 +100,9 @@ class Log:
         self.level = 0
         """The feature level at the end of the log, committed or not."""
         self.skips: dict[Index, Index] = {}
-        """For each skipped command, the index of its SKIP entry, committed or not."""
+        """The index of each SKIP entry, committed or not, by the index of the command that it
+        skips.
+        """
         self._written: Index = 0
         self._cut: Index | None = None
 

@@ -37,7 +37,7 @@ class RequestPreVote(NamedTuple):
     term: Term
     """The term of the election that the sender wants to start."""
     ballot: int
-    """Identifies this attempt of the sender."""
+    """The number of this attempt of the sender to be elected. The answer repeats it."""
     last_log_index: Index
     last_log_term: Term
 
@@ -88,7 +88,9 @@ class DiscoveryMessage(NamedTuple):
     """The sender's `host:port`, in the form that others should resolve."""
     membership_position: MembershipPosition
     nonce: int = 0
-    """Identifies the sender's process, if its instance was restored from disk."""
+    """A random number while the restarted sender checks that its disk is not an old copy; otherwise
+    0. The answer repeats it, so that answers to an earlier process do not count.
+    """
 
 
 class DiscoveryResponse(NamedTuple):
@@ -100,7 +102,9 @@ class DiscoveryResponse(NamedTuple):
     leader_address: str
     """The leader's `host:port`. Empty if no leader is known."""
     is_dismissed: bool
-    """An administrator removed this name. It can't join until an administrator allows it."""
+    """Whether an administrator removed the receiver's name. The receiver then can't join until an
+    administrator allows it.
+    """
     is_quorum_lost: bool
     """Whether so many replicas lost their data that no quorum is left, as far as this
     server knows.
@@ -108,7 +112,9 @@ class DiscoveryResponse(NamedTuple):
     nonce: int = 0
     """The nonce of the DiscoveryMessage."""
     seen: ObservedState = NOTHING_SEEN
-    """What the answering server observed of the sender of the DiscoveryMessage."""
+    """The receiver's highest term, with its vote and acknowledged index, as the answering server
+    has seen them. A restarted receiver uses them to detect that its disk is an old copy.
+    """
 
 
 class Challenge(NamedTuple):
@@ -125,7 +131,9 @@ class ChallengeResponse(NamedTuple):
     """The sender's `host:port`."""
     membership_position: MembershipPosition
     wants_to_join: bool
-    """Whether the sender wants to become a member. False if the sender is about to stop."""
+    """Whether the sender wants to become a member. False if it is about to stop, or is a member
+    already.
+    """
 
 
 class Leave(NamedTuple):
@@ -145,8 +153,8 @@ class MayStop(NamedTuple):
     """Permission to stop. The leader of this term found a quorum without the receiver."""
 
     term: Term
-    """The permission is valid only in this term: another leader may have allowed other servers to
-    stop.
+    """The only term in which the permission is valid. Another leader may have allowed other servers
+    to stop.
     """
 
 

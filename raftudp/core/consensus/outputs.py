@@ -32,7 +32,9 @@ from raftudp.core.consensus.vocabulary import (
 
 
 class Refusal(IntEnum):
-    """Why a request was refused. Nothing was appended to the log, except for PENDING_LOST."""
+    """Why a request was refused. Nothing was appended to the log, except with PENDING_LOST, and
+    possibly with NOT_READY for `LevelRequested`, `MachineRequested` or `SkipRequested`.
+    """
 
     NOT_LEADER = 1
     NOT_OPEN = 2
@@ -50,7 +52,9 @@ class Refusal(IntEnum):
     """
     TOO_LARGE = 7
     NOT_READY = 8
-    """The new leader has not committed an entry of its own term yet."""
+    """The leader can't complete the request yet, for example because an entry of its own term, a
+    membership or a feature level is not committed.
+    """
     OVERLOADED = 9
     # 10 to 12 and 14 are refusals by the runtime (`formats.wire.client_messages.RefusalReason`).
     PENDING_LOST = 13
@@ -65,18 +69,24 @@ class Refusal(IntEnum):
     cluster.
     """
     OTHER_EPOCH = 19
-    """A recovery must have a higher epoch than the current one, and the same cluster ID."""
+    """The recovery names another cluster ID, or an epoch that is not higher than the current
+    one.
+    """
     QUORUM_LOST = 20
     """So many replicas lost their data that no quorum is left. Only a recovery helps."""
     # 21 and 22 are refusals by the runtime.
     NOT_SUPPORTED = 23
     """A member runs a version that does not support the feature level."""
     VERSION_UNKNOWN = 24
-    """A member has not told this leader yet which feature level it supports."""
+    """The version of a member is uncertain: it has not reported its feature level or state machine
+    to this leader, or is vacant, silent, behind or about to stop.
+    """
     NO_MACHINE = 25
     """The leader runs no state machine of a user."""
     OTHER_MACHINE = 26
-    """A member does not run the leader's state machine, or an earlier version of it."""
+    """A member runs no state machine, another one than the leader, or an earlier version than the
+    leader.
+    """
 
 
 @dataclass(slots=True)
@@ -86,7 +96,9 @@ class Proposal:
     token: Hashable
     refusal: Refusal | None
     index: Index = 0
-    """The index of the command's last entry, if it was accepted."""
+    """The log index of the last accepted command, or of the OPEN entry. 0 for a refusal and for
+    other requests.
+    """
     term: Term = 0
     member: str = ""
     """The name of the member that caused a refusal such as NOT_SUPPORTED, VERSION_UNKNOWN or
@@ -109,7 +121,9 @@ class PieceToSend(NamedTuple):
     message: InstallSnapshot
     """The message for the first piece, without data. The runtime adds the data of all pieces."""
     source: int
-    """The runtime's number of the snapshot."""
+    """The number of the snapshot from which the runtime takes the data
+    (`SnapshotProduced.snapshot`). The number in `message` can differ.
+    """
     piece_bytes: int
     pieces: int
 
@@ -151,9 +165,8 @@ class Outputs:
     snapshot.
     """
     wants_snapshot: bool = False
-    """A follower needs entries that are no longer in the log.
-
-    Produce a snapshot, unless there is one that reaches the first entry of the log.
+    """Whether the runtime must produce a snapshot. A follower needs entries that are no longer in
+    the log, and no known snapshot reaches the beginning of the log.
     """
     first_committed: Index = 0
     """The index of the first of `committed`."""
@@ -179,7 +192,9 @@ class FollowerStatus(NamedTuple):
     rtt_us: int | None
     """The round-trip time. None until the follower has answered."""
     last_heard_us: int | None
-    """The age of the latest round that the follower answered."""
+    """The time since the leader sent the latest message that the follower has answered. None until
+    the follower has answered.
+    """
     smoothed_rtt_us: int = 0
     """An average of the latest round trips; 0 until the follower has answered."""
     loss: float = 0.0
@@ -232,16 +247,20 @@ class ServerStatus(NamedTuple):
     cluster_seen: Cluster | None
     """The cluster of the member that answered a discovery message of this empty server."""
     leader_seen: tuple[str, str] | None
-    """Name and `host:port` of the leader, as a member told this server, which has none."""
+    """The name and `host:port` of the leader, as a member reported them in a DiscoveryResponse.
+    Reset to None when this server begins to follow a leader.
+    """
     long_round_trip: tuple[int, int] | None = None
-    """The round trip and the shortest election timeout in microseconds, if the round trip is too
-    long for it.
+    """The round-trip time and the shortest election timeout in microseconds, if the round trip
+    takes more than two thirds of that timeout; otherwise None.
     """
     level: int = 0
     """The feature level of the log, with the entries that are not committed yet."""
     too_old_members: tuple[str, ...] = ()
     """The names of the running members whose version is too old (`levels.too_old_members`)."""
     opened_at: Index = 0
-    """The index of the OPEN entry (`State.opened_at`). The store may not have applied it yet."""
+    """The index of the committed entry that opened this epoch for clients; 0 if there is none, or
+    if it came in a snapshot. The store may not have applied it yet.
+    """
     is_left_behind: bool = False
     """Whether the cluster has a feature level that this version does not support."""

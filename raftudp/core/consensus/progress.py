@@ -67,26 +67,38 @@ class Progress:
         until all of them have left.
         """
         self.level: int | None = None
-        """The highest feature level that the follower supports, as its latest answer says."""
+        """The highest feature level that the follower supports, as its latest answer says; None if
+        unknown.
+        """
         self.machine: int | None = None
-        """The number of the state machine that the follower runs, as its latest answer says; 0 for
-        none.
+        """The `machine_number` of the user's state machine that the follower runs; 0 if it runs
+        none. None until the follower has accepted a message.
         """
         self.is_outdated = False
-        """Whether the leader has reported that the follower lacks the log's feature level."""
+        """Whether the leader has already added the trace event that the follower lacks the log's
+        feature level.
+        """
         self.sent_commit_index: Index = 0
         """The commit index in the latest message to the follower."""
         self.notice_us: int | None = None
         """When the follower gets a message only to learn a higher commit index, if one is planned.
         """
         self.probe_sent = False
-        """In probe mode: a message was sent. Wait for its answer or the next heartbeat."""
+        """Whether the single message allowed in `Mode.PROBE` was sent. The next one waits for its
+        answer or for a heartbeat.
+        """
         self.acknowledged_round = 0
-        """The latest round that the follower answered."""
+        """The number of the latest round (the leader's messages of one step) that the follower
+        answered; 0 if there is none.
+        """
         self.last_heard_us: int | None = None
-        """When the latest round that the follower answered was *sent*."""
+        """When the leader *sent* the latest message that the follower answered; None before the
+        first answer.
+        """
         self.rtt_us: int | None = None
-        """How long the follower took to answer `acknowledged_round`, or to give a sign of life."""
+        """The time from sending `acknowledged_round` to the follower's first response, which need
+        not have waited for its disk. None before any response.
+        """
         self.delay_us = 0
         """How long the follower's answers take at present, including its disk. The leader adds this
         time to its timeouts for the follower.
@@ -97,7 +109,9 @@ class Progress:
         then.
         """
         self.matched_round = 0
-        """The latest round that was sent when `match_index` last increased."""
+        """The leader's round number when `match_index` last increased. Only the rejection of a
+        later round can show that the follower lost entries.
+        """
         self.has_lost_data = False
         """Whether the follower lost entries that it had acknowledged. If so, its answers don't
         count any more.
@@ -115,10 +129,9 @@ class Progress:
         """In replicate mode: the messages that are not acknowledged yet."""
         self.early = EarlyHeartbeat()
         self.rewound_at_round = next_round
-        """The first round whose rejections count.
+        """The number of the first round of messages whose rejections count.
 
-        Rejections of earlier rounds answer messages from before the last rewind, or from before
-        this leadership.
+        Earlier rounds were sent before `next_index` last moved back, or before this leadership.
         """
 
     def can_read(self, level: int) -> bool:

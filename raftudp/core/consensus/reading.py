@@ -17,8 +17,8 @@ from raftudp.core.consensus.state import NEVER, State
 from raftudp.core.consensus.vocabulary import ServerId
 
 ROUND_WAIT_US: Final = 3_000
-"""How long reads wait for a round that went only to the fastest quorum. After that, all followers
-are asked.
+"""How long reads wait for the leadership to be confirmed when only the fastest followers were
+asked. After that, all followers are asked.
 """
 
 

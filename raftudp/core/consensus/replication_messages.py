@@ -16,8 +16,8 @@ class AppendEntries(NamedTuple):
 
     term: Term
     round: int
-    """Numbers the event-loop iterations in which the leader sent something. An answer to a round
-    confirms reads and shows that the follower was alive after it.
+    """The serial number of the step in which the leader sent this message. The answer repeats it,
+    and so confirms earlier reads and shows that the follower was alive after that step.
     """
     previous_log_index: Index
     previous_log_term: Term
@@ -37,18 +37,20 @@ class AppendEntriesResponse(NamedTuple):
     match_index: Index
     """In an acceptance: the last index that the message verified. The log may be longer."""
     rejected_index: Index
-    """In a rejection: the `previous_log_index` at which the logs did not match."""
+    """In a rejection: the `previous_log_index` at which the logs did not match. 0 if the answer
+    only shows that the follower is alive (`sign_of_life`).
+    """
     hint_index: Index
-    """In a rejection: the highest index whose term is not above the requested one (optimisation in
-    section 5.3).
+    """In a rejection: the follower's highest index up to `rejected_index` whose term is not above
+    the request's `previous_log_term`. The logs may agree there (Raft paper, section 5.3).
     """
     hint_term: Term
     """In a rejection: the term at `hint_index`."""
     level: int = 0
     """If `round` is not 0: the highest feature level that the follower supports."""
     machine: int = 0
-    """In an acceptance: the number of the state machine that the follower runs
-    (`raftudp.core.state_machines.numbers`).
+    """In an acceptance: the number that identifies the user's state machine on the follower
+    (`raftudp.core.state_machines.numbers`); 0 if it runs none.
     """
 
 
@@ -101,7 +103,7 @@ class EntryPiecesReceived(NamedTuple):
 
     term: Term
     round: int
-    """The round of the piece that it answers."""
+    """The `round` of the EntryPiece that this message answers."""
     previous_log_index: Index
     piece_bytes: int
     runs: tuple[int, ...]
@@ -133,7 +135,7 @@ class PiecesReceived(NamedTuple):
 
     term: Term
     round: int
-    """The latest round of the pieces that it answers."""
+    """The highest `round` of this snapshot's InstallSnapshot messages that arrived in this term."""
     snapshot: int
     received_below: int
     """All pieces below this number have arrived."""

@@ -21,8 +21,8 @@ from raftudp.core.consensus.vocabulary import (
 )
 
 ROUNDS_KEPT = 32_768
-"""The number of recent rounds whose sending time a leader keeps. They cover seconds under the
-highest load.
+"""The number of recent rounds (steps in which messages were sent) whose sending time and commit
+index a leader keeps. They cover seconds under the highest load.
 """
 
 
@@ -31,12 +31,14 @@ class Candidacy:
     """The attempt of a pre-candidate or candidate to be elected."""
 
     votes_granted: set[ServerId] = field(default_factory=set)
-    """The members of the latest membership that granted their vote: a pre-vote since
-    `first_ballot`, or a vote in this term.
+    """The members, including this server, whose pre-vote or vote is counted in the current
+    attempt.
     """
     votes_answered: set[ServerId] = field(default_factory=set)
     resend_deadline_us: int = NEVER
-    """When the request goes to the members that have not answered."""
+    """When the request for a pre-vote or vote is next sent to the members that have not
+    answered.
+    """
     first_ballot: int = 0
     """The ballot number of this server's first pre-vote since it last became a pre-candidate.
     Answers to earlier ballots are ignored.
@@ -44,8 +46,9 @@ class Candidacy:
     voted_us: int = 0
     """When this server last voted for itself."""
     votes_of_term: set[ServerId] = field(default_factory=set)
-    """The votes that this pre-candidate had as a candidate of this term, when it timed out.
-    Otherwise empty.
+    """The members that had voted for this server when its election in this term timed out. A late
+    vote can still complete the quorum. Empty unless the server went from candidate back to
+    pre-candidate.
     """
 
 
@@ -59,19 +62,22 @@ class Leadership:
     that are catching up.
     """
     first_index_of_term: Index
-    """The index of this leader's NOOP, or of the entry after it that raises the level to the floor.
-    Earlier entries are committed only together with it.
+    """The index of the last entry that this leader appended at its election: its NOOP, or the LEVEL
+    entry after it. Earlier entries are committed only together with this one.
     """
     persisted_index: Index = 0
-    """The leader counts itself only up to this index, which its storage reported as durable. It
-    begins at 0, because a report from an earlier term may be about entries that were replaced.
+    """The last index that the leader's storage reported as durable. The leader counts itself for a
+    commit only up to here. It begins at 0, because a report from an earlier term may be about
+    entries that were replaced.
     """
     disk_lag: Lag = field(default_factory=Lag)
     """How long `persisted_index` has been below a commit index. The followers can commit entries
     without the leader's disk.
     """
     may_commit: bool = False
-    """Whether a server acknowledged new entries since the commit index was calculated."""
+    """Whether the commit index must be calculated again, because a server has stored more entries
+    or the membership has changed.
+    """
     uncommitted_bytes: int = 0
     rounds_sent_us: deque[int] = field(default_factory=lambda: deque(maxlen=ROUNDS_KEPT))
     """When the latest rounds were sent. The last entry is for `ReplicationState.round`."""
@@ -87,19 +93,23 @@ class Leadership:
     # The beginning and the end of the leadership
     elected_us: int
     quorum_heard_us: int
-    """When a quorum was last heard from, as computed at the latest heartbeat. Pauses of the process
-    move it.
+    """When a quorum was last heard from, as computed at the latest heartbeat. A pause of this
+    process is added, so that it does not count as silence.
     """
     transfer: LeadershipTransfer | None = None
     disk_transfer_us: int = -NEVER
-    """When this leader last began a transfer because of `disk_lag`."""
+    """When this leader last began a leadership transfer because its own disk was behind."""
 
     # Reads
     unindexed_reads: list[Hashable] = field(default_factory=list)
-    """Reads that arrived before this leader committed an entry of its own term."""
+    """The tokens of the reads that have no read index yet. They get one at the end of the step,
+    once this leader has committed an entry of its own term.
+    """
     waiting_reads: deque[WaitingRead] = field(default_factory=deque)
     read_deadline_us: int = NEVER
-    """When reads that still wait get a round to all followers, after one to a quorum."""
+    """When all followers are asked to confirm the leadership for waiting reads, if only the fastest
+    ones were asked so far; otherwise NEVER.
+    """
 
     # Membership changes
     newcomers: dict[str, Newcomer] = field(default_factory=dict)
@@ -109,13 +119,17 @@ class Leadership:
     membership_tokens: list[Hashable] = field(default_factory=list)
     """Requests that are answered when the latest membership is committed."""
     unconfirmed_answers: list[UnconfirmedAnswer] = field(default_factory=list)
-    """The answers to administrators that wait for a quorum, in order of their rounds."""
+    """The answers to membership requests that need no change, oldest first. Each waits until a
+    quorum confirms that this server still leads.
+    """
 
     # Permission to stop
     stopping: dict[ServerId, int] = field(default_factory=dict)
     """Members that asked for permission to stop, and when."""
     released: dict[ServerId, int] = field(default_factory=dict)
-    """Members that got permission to stop, and when. The leader does not count on them any more."""
+    """The members that got permission to stop, and when. The leader does not count on such a member
+    until it has restarted, or still answers long afterwards.
+    """
 
 
 class WaitingRead(NamedTuple):
@@ -157,16 +171,19 @@ class Newcomer:
     answered_after_us: int = 0
     """How long the answer to the latest challenge took."""
     delay_us: int = 0
-    """The shorter of the last two values of `answered_after_us`. One late answer may have been held
-    somewhere.
+    """The newcomer's usual response time, which extends the leader's timeouts for it. It is the
+    shorter of the last two values of `answered_after_us`, because one late answer may have been
+    held somewhere.
     """
     proved_us: int = -NEVER
-    """When the latest challenge that the newcomer answered was sent."""
+    """The latest time at which the newcomer is known to have been running: when the latest
+    challenge that it answered was first sent.
+    """
     first_proved_us: int = NEVER
     """When the first challenge that the newcomer answered was sent."""
     caught_up_us: int = NEVER
-    """Since when the newcomer has all committed entries. It is challenged once more after this
-    time.
+    """When the newcomer first had all committed entries; NEVER until then. It must answer one more
+    challenge after this time.
     """
     is_duplicate_reported: bool = False
     """Whether it was already reported that two servers use the newcomer's name."""

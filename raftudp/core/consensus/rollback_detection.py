@@ -20,7 +20,8 @@ from raftudp.core.consensus.vocabulary import NOTHING_SEEN, ObservedState, Serve
 from raftudp.limits import MEMBERS_MAXIMUM
 
 WITHHOLD_ELECTION_TIMEOUTS = 10
-"""The number of election timeouts for which a requested vote is withheld if too few members answer.
+"""The most election timeouts for which a restarted server withholds a requested vote, while too few
+members have answered its check that its disk is not an old copy.
 """
 
 # ---- the observing server

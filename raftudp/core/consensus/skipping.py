@@ -20,8 +20,9 @@ class Applicable(NamedTuple):
 
     entries: Sequence[Entry] = ()
     is_skipped: bool = False
-    """The first entry is a skipped command, and the last one its SKIP entry. They must be applied
-    without a step in between, so that no snapshot and no reported commit index ends among them.
+    """Whether the first of `entries` is a skipped command, and the last one its SKIP entry. They
+    must then be applied without a step in between, so that no snapshot and no reported commit index
+    ends among them.
     """
 
 

@@ -39,10 +39,12 @@ class Cut(NamedTuple):
     """How a snapshot is cut into pieces for one follower."""
 
     source: int
-    """The runtime's number of the snapshot."""
+    """The number under which the runtime keeps the snapshot's data
+    (`SnapshotProduced.snapshot`).
+    """
     snapshot: int
-    """The snapshot's number in the messages. Another size needs a higher one, because the follower
-    must not mix the pieces.
+    """The snapshot's number in InstallSnapshot messages. A change of `piece_bytes` needs a higher
+    number, because the follower must not mix pieces of different sizes.
     """
     piece_bytes: int
     may_grow: bool
@@ -75,7 +77,9 @@ class SnapshotTransfer:
         """The follower has all pieces below this number."""
         self._pieces = PieceProgress(0)
         self._answered_round = 0
-        """The latest round in all answers."""
+        """The highest `round` in the follower's reports so far. Only a report with a higher one is
+        known to be newer than all of them.
+        """
         self._is_to_probe = False
         """Whether to resend one piece only to make the follower report what it has. A heartbeat
         sets this flag if nothing is in flight, lost or newly acknowledged.
@@ -159,7 +163,9 @@ class IncomingSnapshot:
         self.index = index
         self.received_below = 0
         self.round = 0
-        """The latest round that brought a piece in the current term, or 0."""
+        """The highest `round` of this snapshot's messages that arrived in the current term, or
+        0.
+        """
         self._arrived = Ranges()
         self._runs: deque[list[int]] = deque(maxlen=SNAPSHOT_RUNS_MAXIMUM)
         """The latest ranges of consecutive pieces that arrived, each as [first number, exclusive

@@ -39,12 +39,14 @@ from raftudp.core.consensus.vocabulary import (
 )
 
 NONCE_BITS = 62
-"""The size of the random numbers that identify a question."""
+"""The number of random bits in the nonce of a Challenge or a DiscoveryMessage."""
 RELEASE_ELECTION_TIMEOUTS = 4
-"""The number of election timeouts within which a server with permission is expected to stop."""
+"""The number of election timeouts within which a server is expected to stop after it got permission
+to. If it still answers later, the leader counts on it again.
+"""
 HEALTHY_DISK_LAG_US = 5_000_000
-"""The longest lag of its own disk with which a leader counts itself as healthy. Under steady
-writes, a disk whose syncs take 2 s is up to 4 s behind.
+"""About how long a leader's disk may lack a committed entry while the leader still counts itself as
+healthy. Under steady writes, a disk whose syncs take 2 s is up to 4 s behind.
 """
 
 
@@ -56,7 +58,9 @@ class State:
     current_term: Term = 0
     """currentTerm: the latest term that this server has seen."""
     voted_for: ServerId | None = None
-    """votedFor: who got its vote in that term. Set at most once in a term."""
+    """votedFor: the candidate that got this server's vote in `current_term`, or None. Set at most
+    once in a term.
+    """
     log: Log = field(default_factory=Log)
     """log[]: the entries."""
 
@@ -68,8 +72,8 @@ class State:
 
     # Figure 2: volatile state on leaders
     leadership: Leadership | None = None
-    """nextIndex[] and matchIndex[] are `next_index` and `match_index` of each follower in
-    `leadership.progress`. None unless the role is LEADER.
+    """The state that only a leader has; None in other roles. The paper's nextIndex[] and
+    matchIndex[] are `next_index` and `match_index` of each follower in `leadership.progress`.
     """
 
     # The role (figure 4)
@@ -87,15 +91,19 @@ class State:
     cluster: Cluster | None = None
     """The cluster of this instance. None if and only if the role is EMPTY."""
     was_member: bool = False
-    """Whether any membership in the log, committed or not, contained this instance."""
+    """Whether any membership that was ever in the log, committed or not, contained this
+    instance.
+    """
     is_open: bool = False
-    """Whether a committed OPEN entry names this epoch."""
+    """Whether the cluster accepts clients: an OPEN entry for this recovery epoch is committed."""
     opened_at: Index = 0
     """The index of this epoch's committed OPEN entry. 0 if there is none, or if it came in a
     snapshot.
     """
     joined_members: set[ServerId] = field(default_factory=set)
-    """Members that have shown that they joined this cluster."""
+    """The members from which a message of this cluster and epoch has arrived. The first membership
+    need not be forwarded to them.
+    """
     instance_ended: bool = False
     """This instance has ended. No more steps are allowed."""
 

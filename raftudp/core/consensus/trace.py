@@ -23,7 +23,7 @@ class Action(StrEnum):
     """What happened. The values are the names of log events, so they must not change."""
 
     BIND = "Bind"
-    """An empty server joined a new cluster with its first membership."""
+    """An empty server joined a cluster: with the first membership, or as a learner."""
     RESUME = "Resume"
     """An instance was restored from disk after a restart."""
     DISCOVERY_ANSWERED = "GreetingAnswered"
@@ -43,9 +43,11 @@ class Action(StrEnum):
     MOVED = "Moved"
     """A member reported another address than the membership has. `detail` is the new address."""
     READDRESS = "Readdress"
-    """The leader changes the address in the membership."""
+    """The leader appended a membership with a member's new address."""
     OUTDATED = "OutdatedVersion"
-    """A follower runs a version that does not support the log's feature level. It gets no data."""
+    """The server `other` runs a version that is too old, or that does not support the log's feature
+    level. It gets no data.
+    """
     EVICT = "Evict"
     """A follower lost entries that it had acknowledged."""
     OVER = "Over"
@@ -75,7 +77,9 @@ class Action(StrEnum):
     QUORUM_UNHEARD = "QuorumUnheard"
     """A leader stepped down, because no quorum answered in time (dissertation, section 6.2)."""
     MEMBERSHIP = "Membership"
-    """A membership was committed. `detail` says if a newer one is already known."""
+    """A membership was committed. `detail` is "past" if the log has a newer one, or if this server
+    is still catching up.
+    """
     OPEN = "Open"
     """The cluster accepts clients."""
     SKIP = "CommandSkipped"

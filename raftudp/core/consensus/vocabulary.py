@@ -20,7 +20,7 @@ FIRST_TERM: Final[Term] = 1
 FIRST_EPOCH: Final = 1
 """The recovery epoch of a new cluster. Each recovery starts a higher one."""
 ANY_INSTANCE: Final[InstanceId] = bytes(IDENTIFIER_BYTES)
-"""Means "any instance": the message is for the server that has this name now."""
+"""The instance ID that addresses a message to whichever instance runs under the receiver's name."""
 
 
 class ServerId(NamedTuple):
@@ -101,13 +101,15 @@ class Member(NamedTuple):
 
     name: str
     address: str
-    """The member's `host:port`. The name is stored, not the resolved IP address."""
+    """The member's `host:port`. A host name is stored as it is, without resolving it."""
     instance_id: InstanceId | None
-    """The ID of the member's instance. None if the member is vacant: no running instance is a
-    member under this name.
+    """The ID of the member's instance. None if the member is vacant: its old instance was removed,
+    and no new one has joined yet.
     """
     vacated: InstanceId | None = None
-    """The instance that was removed last by a VACATE. It can never be this member again."""
+    """The ID of the instance that was last removed from this member, or None. Only a recovery from
+    that instance can make it a member again.
+    """
 
     @property
     def incarnation(self) -> InstanceId | None:
@@ -216,14 +218,16 @@ class SnapshotHead(NamedTuple):
     membership_index: Index
     membership_term: Term
     opened: Cluster | None
-    """The epoch opened by the latest OPEN entry up to `index`."""
+    """The cluster and recovery epoch that the latest OPEN entry up to `index` opened for clients;
+    None if there is no such entry.
+    """
     level: int = 0
     """The feature level of the log at `index`."""
 
 
 NO_MEMBERSHIP: Final = Membership(())
 NOTHING: Final = SnapshotHead(0, 0, NO_MEMBERSHIP, 0, 0, None)
-"""The base of a log that begins with entry 1."""
+"""The snapshot head that stands for no snapshot: `Log.base` of a log that begins with entry 1."""
 
 
 class ObservedState(NamedTuple):

@@ -73,7 +73,7 @@ class PutWithTtl(NamedTuple):
     """
     token_minimum: int | None
     """The lowest fencing token to put in front of the value; None if the value gets no token. The
-    leader raises it to its time of day, so that tokens rise even if data was lost.
+    leader raises this minimum to the time of day, so that tokens rise even if data was lost.
     """
 
 
@@ -119,13 +119,15 @@ class CompareMachines(NamedTuple):
     """Compare the user's own state machines of all replicas. A leader appends it, in no session."""
 
     compared_at: int
-    """The log index of the comparison before; 0 if there is none."""
+    """The log index of the previous `CompareMachines` command; 0 if there is none."""
     digest: bytes
-    """The digest that the leader computed at `compared_at`. Empty if it did not execute all
-    commands.
+    """The digest of the state machine's results that the leader computed at `compared_at`. Empty if
+    it has no comparable one, for example because it did not execute all commands.
     """
     with_state: bool
-    """Whether the next digest includes the state, and not only the results."""
+    """Whether the digest that replicas compute at this command includes the saved state, and not
+    only the results of commands.
+    """
 
 
 class RestoreMachine(NamedTuple):
@@ -133,7 +135,9 @@ class RestoreMachine(NamedTuple):
 
     name: str
     number: int
-    """The position of the piece. 0 drops the pieces before."""
+    """The position of this piece in the saved state, from 0. Piece 0 discards all pieces received
+    earlier.
+    """
     version: int
     """The version that saved the state, in the last piece; 0 in all other pieces."""
     expected: bytes
@@ -141,8 +145,8 @@ class RestoreMachine(NamedTuple):
     that of a new machine.
     """
     data: bytes
-    """The bytes of the piece. The last piece ends with the SHA-256 of all of them, so that two
-    restores can't be mixed.
+    """This piece of the saved state. The last piece ends with the SHA-256 of the whole state, so
+    that two restores can't be mixed.
     """
 
 
@@ -234,7 +238,9 @@ class Command(NamedTuple):
     appends by itself.
     """
     first_incomplete: int
-    """The client has the results of all lower sequences, so the store may drop them."""
+    """The lowest sequence number whose result the client may still need. The store may drop the
+    results below it.
+    """
     operation: Operation
 
 
@@ -247,9 +253,13 @@ class Outcome(IntEnum):
 
     DONE = 0
     ABSENT = 1
-    """A Delete found no such key. It still counts as successful."""
+    """A Delete found no such key, which still counts as successful. For a command of a restore,
+    that restore is not pending.
+    """
     DIFFERENT = 2
-    """A command with an expectation found something else. Nothing was changed."""
+    """A condition of the command, such as an expected value or revision, was not met. Nothing was
+    changed.
+    """
     SESSION_EXPIRED = 3
     """No such session. The command was not applied now, but an earlier copy of it may have been."""
     SEQUENCE_FORGOTTEN = 4
@@ -257,7 +267,10 @@ class Outcome(IntEnum):
     TOO_MANY_OUTSTANDING = 5
     """The sequence is too far above `first_incomplete`. The command was not applied."""
     INVALID = 6
-    """The entry's bytes are not a valid command at the log's feature level. Nothing was applied."""
+    """The entry is not a valid command at the log's feature level, and nothing was applied.
+    UseMachine and CompareMachines get this outcome although they are applied, because no client
+    waits for them.
+    """
     ANSWERED = 7
     """A Call or RestoreMachine was executed. The answer of the user's state machine is stored under
     the command's log index (`Sessions.call_results`).

@@ -24,7 +24,9 @@ class LoginRecord:
     is odd while the password is in use.
     """
     signed_out: tuple[int, ...] = ()
-    """The latest sessions that were ended, sorted. A session's ID is its end time."""
+    """The IDs of the latest browser sessions that have signed out, sorted. A session's ID is the
+    time at which it expires.
+    """
 
     def counter(self, passwords: Collection[str]) -> int:
         """The highest counter of these password IDs."""

@@ -11,5 +11,7 @@ class MachineSlice(NamedTuple):
 
     name: str
     version: int
-    """The version that the cluster uses. 0: a piece of a backup that is being restored."""
+    """The version of the state machine that the cluster uses. 0 means that `data` belongs to a
+    backup that is being restored, not to the present state.
+    """
     data: bytes

@@ -34,7 +34,9 @@ class StoredSession:
     def __init__(self, opened_at: int, freeze: int) -> None:
         self.opened_at = opened_at
         self.first_incomplete = 1
-        """The client has the results of all lower sequences, and they were dropped here."""
+        """The lowest sequence number whose result the client may still need. The results below it
+        were dropped.
+        """
         self.results: dict[int, int] = {}
         """Results by sequence. All are less than SESSION_OUTSTANDING_MAXIMUM above
         `first_incomplete`.

@@ -23,7 +23,7 @@ from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import CALL_RESULT_BYTES_MAXIMUM
 
 _LARGEST_RESULT: Final = bytes(1 + CALL_RESULT_BYTES_MAXIMUM)
-"""A call result of the maximum size, including the status byte."""
+"""The largest result that a session can store for a `Call`, including the status byte."""
 
 
 class SkipCheck(ReplicatedState):

@@ -40,7 +40,9 @@ class FrozenSession(NamedTuple):
     opened_at: int
     first_incomplete: int
     results: tuple[int, ...]
-    """Sequence, outcome and revision of each result, one after the other, in order of sequence."""
+    """The stored results as a flat tuple, with three integers for each command: its sequence
+    number, `Outcome` and log index. They are ordered by sequence number.
+    """
 
 
 class SessionsSlice(NamedTuple):

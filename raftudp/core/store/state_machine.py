@@ -91,7 +91,7 @@ _FOR_MACHINES: Final = (Call, RestoreMachine)
 AppliedWrite: TypeAlias = tuple[CommandKey, int, Receipt | None]
 """A command with the outcome DONE, the revision after it, and its receipt if it has one."""
 APPLIER: Final = None if native.WriteApplier is None else native.WriteApplier(Receipt, Failure.NONE)
-"""Applies small writes. None if the native module is not active."""
+"""The native module's fast path for applying small writes. None if that module is not active."""
 assert not int(Outcome.DONE), "so the native module stores a result as its shifted revision"
 
 
@@ -115,29 +115,40 @@ class ReplicatedState:
         """
         self.last_applied = 0
         self.is_applying = False
-        """Whether the next command has begun, and has not ended."""
+        """Whether the command after `last_applied` is being applied in steps, and has not
+        finished.
+        """
         self.level = 0
         """The feature level of the entries that were applied."""
         self._decode = decode
         self.store = KeyValueStore(history_limits)
-        """The keys. Others only read them. `swap` and a restore replace this object."""
+        """The key-value store, which callers must only read. `swap` and a restore replace the
+        object.
+        """
         self.keyspace = KeyspaceExecutor(self.store)
         self._sessions = Sessions()
         self.own_machine = OwnMachine(machine)
         """The user's own state machine."""
         self.restore: PendingRestore | None = None
-        """The restore that has begun, until its switch."""
+        """The restore that has begun and has not replaced the data yet; None if there is none."""
         self.kept_changes: KeptChanges | None = None
-        """The last changes before the latest switch, if this process has applied that switch and it
-        kept prefixes.
+        """The last changes of keys before the latest restore replaced the data, for watches of the
+        prefixes that it kept. None if it kept no prefixes, began on an empty store with reads
+        refused, or was not applied by this process.
         """
         self.switched_at = 0
-        """The log index of the latest switch that this object has applied; 0 if there is none."""
+        """The log index of the latest `SwitchRestore` with which this object replaced its data by a
+        backup; 0 if there is none.
+        """
         self.dropped: Final = DroppedData()
-        """The replaced stores and abandoned blocks of restores. The caller frees them in steps."""
+        """The stores that restores have replaced, and the data of abandoned restores. The caller
+        frees them in steps.
+        """
         self._parts = CommandParts()
         self._skipped = 0
-        """The index of a skipped command, until its SKIP entry is applied."""
+        """The log index of the command that is being skipped, until its SKIP entry is applied;
+        otherwise 0.
+        """
 
     @contextmanager
     def skipping_next(self) -> Iterator[None]:

@@ -12,7 +12,8 @@ from typing import Final, TypeAlias, TypeVar
 T = TypeVar("T")
 
 Stepwise: TypeAlias = Generator[int, None, T]
-"""Work that can be interrupted. It yields the amount of each step, and returns its result.
+"""A generator for work that can be interrupted. It yields the units of work of each step, and
+returns the result.
 
 The store may change between two steps of a read. No step is larger than `limits.STEP_WORK_MAXIMUM`.
 """

@@ -17,12 +17,16 @@ from raftudp.core.store.keys.records import index_of
 from raftudp.core.store.work import PASSED_PER_KEY, STEP_WORK, work_of
 
 CHANGE_OVERHEAD_BYTES: Final = 128
-"""The memory of a change besides its key and record: two objects, references and the index."""
+"""The estimated memory of a change in the history, besides its key and record: two object headers,
+references, and an entry in the index by key.
+"""
 UNSORTED_MAXIMUM: Final = 256
-"""The most changes of a block that are searched one by one, without the index."""
+"""The most changes in a `Block` of the history that are searched one by one. With more, the block's
+keys are sorted and searched by bisection.
+"""
 DROPPED_BLOCKS_MAXIMUM: Final = 2
-"""The most old blocks that are dropped for each new block. So the surplus after a very large
-command is freed gradually.
+"""The most old blocks of changes that a `ChangeLog` drops each time it completes a new one. So the
+surplus after a very large command is freed gradually.
 """
 _FIRST: Final = attrgetter("first")
 _LAST_REVISION: Final = attrgetter("last_revision")
@@ -58,17 +62,17 @@ class Block:
         self, first: int, keys: Sequence[bytes], records: Sequence[bytes], previous: Sequence[bytes]
     ) -> None:
         self.first = first
-        """The position of the block's first change. Positions count all changes since the log
-        began.
+        """The position of the block's first change. Positions count all changes that were ever
+        added to the `ChangeLog`, from 0.
         """
         self.keys, self.records = keys, records
         self.previous: Sequence[bytes] | None = previous
-        """The record of each key before its change; empty if it was absent. None once they are
-        dropped.
+        """The record of each key before its change; an empty record means that the key was absent.
+        None after these records were dropped to save memory.
         """
         self.ranges: tuple[int, ...] = ()
-        """The numbers of the block's entries that stand for a whole range of keys. Every search
-        returns these entries.
+        """The positions in `keys` of the entries that stand for a whole deleted range. A search
+        returns them whichever keys it asks for.
         """
         self.last_revision = self.size_bytes = self.previous_bytes = 0
         """The block's last revision, its memory without previous records, and the size of those
@@ -76,7 +80,7 @@ class Block:
         """
         self._sorted_keys: tuple[bytes, ...] = ()
         self._order: Sequence[int] = ()
-        """The index: for each of the sorted keys, the number of its entry."""
+        """The position in `keys` of each key of `_sorted_keys`."""
 
     def search(self, first: int, start: bytes, end: bytes) -> tuple[list[int], int]:
         """Find the entries, from number `first` on, whose keys are in [start, end) or that stand
@@ -110,9 +114,11 @@ class FoundChanges(NamedTuple):
 
     block: Block
     entries: list[int]
-    """The numbers of the block's entries that were found, in order. There may be none."""
+    """The positions in `block.keys` of the changes that were found, in order. There may be none."""
     position: int
-    """Where the search continues."""
+    """The position in the `ChangeLog` at which the search continues: the first one after
+    `block`.
+    """
     work: int
 
 
@@ -126,24 +132,30 @@ class ChangeLog:
         self.block_changes, self.block_bytes = block_changes, block_bytes
         """The number of changes and the size in bytes, either of which completes a block."""
         self.begins_after = begins_after
-        """The revision after which this log has all changes."""
+        """The log index after which this `ChangeLog` has all changes."""
         self.blocks: Final[list[Block]] = []
         """The complete blocks, oldest first."""
         self.size_bytes = 0
-        """The memory of the complete blocks, without previous records."""
+        """The memory of the changes in `blocks`, without the records that they replaced."""
         self.previous_bytes = 0
-        """The size of the previous records in the complete blocks."""
+        """The size of the replaced or deleted records that `blocks` still keeps."""
         self._without_previous = 0
-        """The number of oldest blocks whose previous records were dropped."""
+        """The number of blocks at the start of `blocks` whose replaced records (`Block.previous`)
+        were dropped.
+        """
         self._begin_block(0)
 
     def _begin_block(self, first: int) -> None:
         self.keys: list[bytes] = []
-        """The keys in the open block. Use `add`. The native module appends to it directly."""
+        """The keys of the latest changes, which are not in `blocks` yet. Python code must use
+        `add`; the native module appends directly.
+        """
         self.records: list[bytes] = []
         self.previous: list[bytes] = []
         self.open_bytes = 0
-        """The total size of `keys`, `records` and `previous` in the open block."""
+        """The total size of `keys`, `records` and `previous`: the changes that are not in `blocks`
+        yet.
+        """
         self._open = Block(first, self.keys, self.records, self.previous)
 
     # ---- recording

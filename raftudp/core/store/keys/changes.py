@@ -28,11 +28,17 @@ class Place(NamedTuple):
     """A position between two changes in the history of keys. It is the same on all replicas."""
 
     after: int
-    """The last revision whose changes are all before this place."""
+    """The last revision whose changes are all before this position. Inside the store it is given as
+    a log index.
+    """
     entries: int = 0
-    """The number of entries of the next revision that are before this place."""
+    """The number of history entries of the next revision that are before this position. An entry is
+    the change of one key, or the deletion of a large range.
+    """
     key: bytes | None = None
-    """The last key before this place, if the place is inside the entry of a deleted range."""
+    """The last key before this position, if the position is inside the deletion of a large range;
+    otherwise None.
+    """
 
 
 class Loss(IntEnum):

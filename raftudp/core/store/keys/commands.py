@@ -29,13 +29,15 @@ class Failure(IntEnum):
     for example because its value is not a decimal integer.
     """
     NOT_ENABLED = 8
-    """Only for reads: the log does not have the feature level yet."""
+    """A read needs a feature level that the log does not have yet."""
     FORGOTTEN = 9
     """The command was executed, but this replica does not have its result, for example because it
     has loaded a later snapshot. For a watch, the requested changes are no longer in the history.
     """
     TOO_LARGE = 10
-    """A transaction would stop the replicas for too long."""
+    """A transaction compares too many keys or copies too many bytes of kept values. It would block
+    the replicas for too long.
+    """
     LEASE_FORBIDDEN = 11
     """A lease has a key that is not `within` the prefixes of the command."""
 
@@ -128,8 +130,9 @@ class Txn(NamedTuple):
     success: "tuple[Step | Txn, ...]" = ()
     failure: "tuple[Step | Txn, ...]" = ()
     within: Prefixes | None = None
-    """The prefixes to which the keys of `leases` are restricted. The transaction fails if such a
-    key has none of them. Only the outermost transaction can have prefixes.
+    """The key prefixes that the sender may write; None for no check. The transaction fails if a
+    lease named by one of its puts has a key outside them. Only the outermost transaction can have
+    prefixes.
     """
 
     @property
@@ -194,9 +197,10 @@ class Increment(NamedTuple):
     key: bytes
     by: int
     lease: int = 0
-    """A random lease ID, for feature level 9. There, an absent key gets this lease in place of its
-    own time to live, other keys get no expiry, and the command fails for a key with its own time to
-    live.
+    """A random lease ID if the counter should expire after `ttl_ms`; otherwise 0.
+
+    The lease is created only at feature level 9, and only for an absent key. At that level an
+    existing key gets no new expiry, and the command fails for a key with its own time to live.
     """
     ttl_ms: int = 0
     """The time to live that the key gets if it has no expiry yet, as for the window of a rate limit
@@ -223,7 +227,9 @@ class RevokeLease(NamedTuple):
 
     lease: int
     within: Prefixes | None = None
-    """The prefixes to which the lease's keys are restricted, as in `Txn.within`."""
+    """The key prefixes that the sender may write; None for no check. The command fails if the lease
+    has a key outside them.
+    """
 
     @property
     def leases(self) -> list[int]:
@@ -274,8 +280,9 @@ class AdvanceEpoch(NamedTuple):
     minimum: int
     epoch: int
     confirmed: int | None = None
-    """The log index up to which the survivor knew its entries to be committed. Later ones may have
-    the revisions of lost writes. So their keys get the revision of this command.
+    """The log index up to which the surviving replica knew its entries to be committed. Later
+    entries may have the revisions of lost writes, so their keys get the revision of this command.
+    With None, no key changes.
     """
 
 
@@ -357,10 +364,13 @@ class Declaration(NamedTuple):
     level: int
     """The feature level that the command needs. 0 if it needs no check."""
     fields: tuple[FieldKind, ...]
-    """The kind of each field. Limits, rights, the audit log and the data limit follow from these.
+    """The kind of each field of the command, in order. The checks of sizes, rights and the data
+    limit use the kinds, and so does the audit log.
     """
     for_applications: bool = False
-    """Whether the application key may send the command, for the keys that it may use."""
+    """Whether a client that authenticates with the application key may send the command, for the
+    store's keys that it may use.
+    """
 
 
 DECLARATIONS: Final[dict[type[Any], Declaration]] = {
@@ -395,7 +405,7 @@ DECLARATIONS: Final[dict[type[Any], Declaration]] = {
     Tick: Declaration(29, LASTING_TIMES, ("unsigned",)),
     LogRenewal: Declaration(30, LASTING_TIMES, ("lease",)),
 }
-"""One row for each command of `WithReceipt`."""
+"""The `Declaration` of each command class in `WithReceipt`."""
 
 
 def declared_fields(operation: tuple[Any, ...], *kinds: FieldKind) -> list[Any]:
@@ -415,10 +425,14 @@ class Receipt(NamedTuple):
     succeeded: tuple[bool, ...] = ()
     """Whether the comparisons held, for the transaction and each nested one that was executed."""
     changes: tuple[int, ...] = ()
-    """The number of entries that the command had added to the history after each step."""
+    """The running count of the entries that a transaction has added to the history of changes,
+    after each executed step. It tells which changes a read in the transaction sees.
+    """
     numbers: tuple[int, ...] = ()
-    """The number of keys that each step deleted. For a KeepLease, the time to live. For an
-    Increment, see `counters.to_receipt`.
+    """The numeric results. A transaction has the number of keys that each step deleted. Other
+    commands have one number: the deleted keys for DeletePrefix, the time to live in milliseconds
+    for the renewal or end of a lease, the new value for Increment (`counters.to_receipt`), and
+    otherwise 0.
     """
 
     def ranges_of(self, txn: Txn) -> list[tuple[GetRange, int]]:

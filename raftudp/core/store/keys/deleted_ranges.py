@@ -24,11 +24,15 @@ class DeletedRange:
         records must not be read.
         """
         self.name = b""
-        """The record of the range's entry in the history."""
+        """The key under which `ChangeHistory` keeps this range: the record of its deletion, which
+        encodes the log index and the bounds.
+        """
         self.size_bytes = 0
-        """The size of the keys and records that were visited so far."""
+        """The size of the keys and records that `Leftovers.visit` has counted so far. Once the
+        values are dropped, only the keys count.
+        """
         self.keys_bytes = 0
-        """Like `size_bytes`, for the keys alone."""
+        """The size of the keys that `Leftovers.visit` has counted so far."""
         self.visited_blocks = 0
 
 

@@ -26,8 +26,8 @@ from raftudp.limits import (
 )
 
 REVISION_BYTES_MAXIMUM: Final = 4 * WATCH_ANSWER_BYTES
-"""The size limit of one revision's events. `read_revisions` returns a larger revision only if it
-has no more changes than a transaction.
+"""The size limit of one revision's events. `read_revisions` stops with ChangesMissing if more
+events follow after this size and more than `TRANSACTION_KEYS_MAXIMUM` events.
 """
 
 
@@ -117,9 +117,9 @@ class _Events:
         self._room = bytes_maximum
         self.events: list[StoredEvent] = []
         self.position = history.changes.end
-        """Where the latest step of the search began."""
+        """The position in the `ChangeLog` at which the latest step of the search began."""
         self._latest = -1
-        """The position of the latest event."""
+        """The position in the `ChangeLog` of the last of `events`; -1 if there is none."""
 
     def read(self, place: Place, end: int) -> Stepwise[Place | None]:
         """Collect events up to a position. If the answer is full before, returns the place after

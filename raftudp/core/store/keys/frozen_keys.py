@@ -40,7 +40,9 @@ class FrozenKeys:
         self._read_up_to: bytes | None = None
         self._is_read = False
         self._slices: deque[RecordsSlice] = deque()
-        """The rest of the latest page. With large values, a page has many slices."""
+        """The slices that were taken from the store but not yet returned by `read`. With large
+        values, one batch of keys gives many slices.
+        """
 
     @property
     def saved_count(self) -> int:

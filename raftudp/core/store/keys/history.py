@@ -31,8 +31,9 @@ RANGE_KEY: Final = ABOVE_ALL_KEYS
 _DELETED: Final = 1 << (8 * REVISION_BYTES - 1)
 """The bit that is set in the revision of a record to mark a deletion. Revisions are smaller."""
 _RANGE_HEAD: Final = struct.Struct(">QIH")
-"""The record of a range has the revision, the number of the entry in this revision, and the length
-of the first key. The first key and the end follow.
+"""The header of the history's record for a deleted range: the log index with the bit `_DELETED`,
+the entry's position among those of that index, and the length of the first key. The first key and
+the range's end follow.
 """
 _BLOCKS_MINIMUM: Final = 16
 """The minimum number of blocks into which the memory for changes is divided. A small history has
@@ -96,7 +97,7 @@ class ChangeHistory:
         """
         self._old_values_bytes_maximum = 2 * fifth
         self._ranges: OrderedDict[bytes, DeletedRange] = OrderedDict()
-        """The deleted ranges that are still kept, oldest first, by the record of their entry."""
+        """The large deleted ranges that are still kept, oldest first, by `DeletedRange.name`."""
         self._ranges_bytes = 0
         """The memory of the ranges in `_ranges` that `count_range` has counted."""
         self._range_deleted_at = 0

@@ -11,7 +11,7 @@ Interval: TypeAlias = tuple[bytes, bytes]
 ABOVE_ALL_KEYS: Final = b"\xff" * (KEY_BYTES_MAXIMUM + 1)
 ALL: Final[Interval] = (b"", ABOVE_ALL_KEYS)
 NO_END: Final = b"\0"
-"""The end of one of etcd's ranges that means all keys from the first one on."""
+"""The special range end with which etcd's API asks for all keys from the start key on."""
 
 
 def prefix_end(prefix: bytes) -> bytes:

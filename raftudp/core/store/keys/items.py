@@ -13,7 +13,9 @@ class KeyNumbers:
     """
 
     _numbers: tuple[int, ...] = ()
-    """The create revision, the version and the lease. Most keys need none: see `records`."""
+    """The create revision, the version and the lease ID. Empty stands for a key that was written
+    once and has no lease.
+    """
 
     @property
     def create_revision(self) -> int:

@@ -52,11 +52,13 @@ class KeyValueStore:
         self.history = ChangeHistory(history_limits)
         """The latest changes. Each change of a key is recorded there, in order."""
         self.ttls = TimesToLive(self.clock)
-        """The keys that have a time to live. An ordinary change ends it."""
+        """The times to live of the keys that have their own, without a lease. An ordinary write or
+        a deletion of a key ends its time to live.
+        """
         self.leases: Final = Leases(self.records, self.clock)
         self.counts_versions = False
-        """Whether writes record versions and create revisions. False only while entries of the
-        first levels are applied: their records are short.
+        """Whether writes record versions and create revisions. False below feature level 5, where a
+        record has only the log index and the value.
         """
         self.has_windows = False
         """Whether a counter can have its own time to live (`TimeToLive.is_window`). False below
@@ -66,8 +68,8 @@ class KeyValueStore:
         self.changed_at = 0
         """The log index of the current revision. No key has changed since."""
         self.long_heads_bytes = 0
-        """The total number of bytes by which the headers of all long records exceed those of short
-        records. `size_bytes` subtracts it.
+        """The total size of the extra header fields (revisions, version and lease) in the records
+        that have them. `size_bytes` subtracts it.
         """
         self._history_limits = history_limits
         self._single_deletions = history_limits.single_deletions

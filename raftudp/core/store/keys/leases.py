@@ -17,9 +17,9 @@ from raftudp.limits import LEASE_ID_BYTES
 FIND_WORK: Final = BLOCK_KEYS_MAXIMUM // PASSED_PER_KEY
 """The units of work to find the next key of a lease in the index."""
 INDEX_BLOCK_KEYS: Final = 84
-"""The most keys in a block of the index of leases. The end of a lease searches a block of the
-index. With the usual blocks, that would take longer than to create the lease, and expiry would fall
-behind. A dict with 128 slots holds 84 keys.
+"""The most keys in each of the dicts that make up `Leases.index`. Ending a lease scans such a dict.
+With `BLOCK_KEYS_MAXIMUM` keys, that would take longer than to create the lease, and expiry would
+fall behind. A dict with 128 slots holds 84 keys.
 """
 _STALE_PER_STEP: Final = 256
 
@@ -47,7 +47,9 @@ class Leases:
         self.times: Final = TimesToLive(clock)
         """The time to live of each lease, by `lease_name`."""
         self.index: Final = OrderedRecords(INDEX_BLOCK_KEYS)
-        """The index of leased keys. Each entry is the name of a lease, followed by a key."""
+        """An ordered set for finding the keys of a lease. Each entry is the encoded lease ID
+        (`lease_name`) followed by a key, and has an empty value.
+        """
 
     def get(self, lease: int) -> TimeToLive | None:
         """The time to live of a lease, or None if there is no such lease."""

@@ -12,12 +12,14 @@ from dataclasses import dataclass
 from typing import Final
 
 LONG_TTL_MS: Final = 300_000
-"""The threshold above which a time to live is *long*. Only long ones use the clock."""
+"""The threshold above which a time to live is *long*. Only long ones use the `LogClock`, so that
+their elapsed time survives a change of leader.
+"""
 TICK_US_MAXIMUM: Final = 10_000_000
-"""The most that one tick advances the clock."""
+"""The most that one `Tick` command advances the `LogClock`."""
 UNCERTAIN_US: Final = 2 * TICK_US_MAXIMUM
-"""The margin that is subtracted from the time that has passed. The first two ticks after an entry
-may include time from before its commit.
+"""The safety margin that is subtracted from an elapsed time on the `LogClock`. The first two `Tick`
+commands after an entry may include time from before its commit.
 """
 
 
@@ -27,8 +29,8 @@ class LogClock:
 
     reading_us: int = 0
     recovered_us: int = 0
-    """The reading at the latest quorum recovery. That may have lost renewals, so no earlier time
-    counts.
+    """The value of `reading_us` at the latest recovery from a lost quorum. The recovery may have
+    lost renewals, so earlier time does not count towards any time to live.
     """
 
     def passed_us(self, began_us: int) -> int:

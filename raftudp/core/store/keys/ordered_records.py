@@ -19,8 +19,8 @@ from raftudp.core.store.untracked import untracked
 from raftudp.core.store.work import PASSED_PER_KEY
 
 BLOCK_KEYS_MAXIMUM: Final = 682
-"""The most keys in a block. A dict with 1,024 slots holds this many keys before it grows. Half of
-them fit exactly into 512 slots.
+"""The most keys in each of the dicts (*blocks*) that make up an `OrderedRecords`. A dict with 1,024
+slots holds this many keys before it grows. Half of them fit exactly into 512 slots.
 """
 
 
@@ -31,18 +31,20 @@ class OrderedRecords:
 
     def __init__(self, block_keys: int = BLOCK_KEYS_MAXIMUM) -> None:
         self.block_keys: Final = min(block_keys, BLOCK_KEYS_MAXIMUM)
-        """The most keys in a block."""
+        """The most keys in one dict of `blocks`. A larger one is split."""
         self.blocks: list[dict[bytes, bytes]] = [untracked({})]
-        """The blocks of records, in key order. Keys inside a block are not sorted. A block is empty
-        only if it is the only one.
+        """The dicts from key to record, each for one range of keys, in the order of the ranges.
+        Keys inside a dict are not sorted. A dict is empty only if it is the only one.
         """
         self.lower_bounds: list[bytes] = [b""]
-        """The lowest key that belongs into each block. A key is in the last block whose entry is
-        not above it.
+        """The lowest key that belongs into each dict of `blocks`. A key is in the last dict whose
+        bound is not above it.
         """
         self.key_count = 0
         self.size_bytes = 0
-        """The total size of all keys and records."""
+        """The total size of all keys and records. It includes those removed by `cut`, until the
+        caller subtracts them.
+        """
 
     def __len__(self) -> int:
         return self.key_count

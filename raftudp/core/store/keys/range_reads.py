@@ -28,7 +28,7 @@ ITEM_OVERHEAD_BYTES: Final = 24
 WINDOW_KEYS: Final = 512
 """The approximate number of keys that one step of a range read takes."""
 SEEK_WORK: Final = BLOCK_KEYS_MAXIMUM // (2 * PASSED_PER_KEY)
-"""The units of work to find the beginning of a range among the keys of a block."""
+"""The units of work to find the first key of a range in an `OrderedRecords`."""
 
 
 class KeyWindow(NamedTuple):

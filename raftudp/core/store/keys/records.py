@@ -15,15 +15,17 @@ from typing import Final, NamedTuple
 from raftudp.limits import REVISION_BYTES, VALUE_BYTES_MAXIMUM
 
 LONG_FLAG: Final = 0x40
-"""The bit in a record's first byte that marks a long record. The history of changes uses the bit
-above it.
+"""The bit in a record's first byte that marks a *long* record: one whose header also has revisions,
+version and lease. The history of changes uses the bit above it for deletions.
 """
 _LONG_HEAD: Final = struct.Struct(">QQQQq")
 _NUMBER: Final = struct.Struct(">Q")
 _created_and_version: Final = struct.Struct(">16xQQ").unpack_from
 LONG_HEAD_BYTES: Final = _LONG_HEAD.size
 NUMBERS: Final = struct.Struct(">QQq")
-"""The end of a long head: create revision, version and lease."""
+"""The layout of the last three fields in the header of a long record: create revision, version and
+lease ID.
+"""
 NUMBERS_AT: Final = LONG_HEAD_BYTES - NUMBERS.size
 _CHECKED: Final = struct.Struct(">IIQQQq")
 _LONG_BIT: Final = LONG_FLAG << 8 * (REVISION_BYTES - 1)
@@ -32,7 +34,7 @@ _VERSION_AT: Final = NUMBERS_AT + REVISION_BYTES
 _LEASE_AT: Final = _VERSION_AT + REVISION_BYTES
 _NO_LEASE: Final = bytes(LONG_HEAD_BYTES - _LEASE_AT)
 _SHORT_NUMBERS: Final = _NUMBER.pack(1) + _NO_LEASE
-"""The version and the lease that a short record stands for."""
+"""The encoded version (1) and lease ID (0) of a record whose header has only the log index."""
 
 
 class KeyValue(NamedTuple):

@@ -17,8 +17,8 @@ from raftudp.core.store.keys.records import index_of, revision_of
 from raftudp.limits import ADVANCES_KEPT, REVISION_MINIMUM_MAXIMUM
 
 STEP: Final = 1 << 20
-"""The minimum by which a recovery or another advance raises the revisions, also if the leader's
-clock is wrong.
+"""The minimum by which revisions jump when their offset is raised, as at a recovery, even if the
+leader's clock is wrong.
 """
 ETCD_LEAD: Final = 1 << 32
 """The minimum by which revisions continue above a restored snapshot of etcd, even if the leader's
@@ -36,18 +36,23 @@ class Revisions(NamedTuple):
     """How log indexes become revisions, and which revisions can't be read any more."""
 
     epoch: int = 1
-    """The recovery epoch for which the offset is high enough."""
+    """The latest recovery epoch for which `offset` was raised; 1 before the first recovery."""
     offset: int = 0
     before_advance: int = 0
-    """The highest revision from before the latest advance, which is the jump of the revisions at a
-    recovery or a restore.
+    """The revision just below the first one after the latest recovery, restore or other jump of the
+    revisions; 0 if there was none.
     """
     compacted: int = 0
-    """Clients have given up the revisions below this one."""
+    """The revision below which reads and new watches are refused. A `Compact`, a recovery or a
+    restore raises it; until then it is 0.
+    """
     since: int = 0
-    """The log index of the entry that raised the log to level 6; 0 before."""
+    """The log index of the entry that raised the log to feature level 6, from which on all commands
+    use revisions in place of log indexes; 0 below that level.
+    """
     advances: tuple[tuple[int, int], ...] = ()
-    """The log index and the new offset of the latest advances, oldest first. Empty below level 6.
+    """The latest jumps of the revisions at recoveries and restores, as (log index, new offset),
+    oldest first. Empty below feature level 6.
     """
     restored: int = 0
     """The revision of a restored etcd snapshot whose keys equal this cluster's keys at the revision

@@ -21,7 +21,10 @@ class TtlsSlice(NamedTuple):
     """The latest fencing token. The same in each slice."""
     keys: Sequence[bytes]
     records: Sequence[bytes]
-    """The log index of the latest renewal and the time to live in milliseconds, 8 bytes each."""
+    """The encoded `TimeToLive` of each key: the log index of the latest renewal and the time to
+    live in milliseconds, 8 bytes each. From feature level 10 on, `began_us` and `is_window` may
+    follow.
+    """
 
 
 class LeasesSlice(NamedTuple):

@@ -24,9 +24,9 @@ _WHOLE: Final = struct.Struct(">QQQ?")
 PLAIN_TTL_BYTES: Final = _PLAIN.size
 WHOLE_TTL_BYTES: Final = _WHOLE.size
 _WINDOW_IN_BACKUP: Final = 1
-"""The `renewed_at` that stands for `TimeToLive.is_window` in a backup. Backups have only plain
-records, so that old clients can read them. No renewal has this index, because a log begins with its
-members.
+"""The `renewed_at` that stands for `TimeToLive.is_window` in a backup. Backups store only
+`renewed_at` and `ttl_ms`, so that old clients can read them. No renewal has this index, because
+entry 1 of a log is its first membership.
 """
 
 
@@ -37,7 +37,9 @@ class TimeToLive(NamedTuple):
     """The log index of the latest renewal, or of the write."""
     ttl_ms: int
     began_us: int = 0
-    """The reading of the log's clock at `renewed_at`, if the time to live is long; otherwise 0."""
+    """The `LogClock.reading_us` at the entry `renewed_at`, if `ttl_ms` is above `LONG_TTL_MS`;
+    otherwise 0.
+    """
     is_window: bool = False
     """Whether an `Increment` has set this time to live, as for the window of a rate limit. A write
     that keeps such a time to live does not restart it.
@@ -64,7 +66,9 @@ class TimesToLive:
         self.latest_token = 0
         """The highest fencing token that was given out. It never decreases."""
         self._renewed: dict[bytes, None] = {}
-        """Keys that were written or renewed since `take_renewed`."""
+        """An ordered set of the keys whose time to live began or was renewed since the last
+        `take_renewed`.
+        """
         self._frozen: FrozenKeys | None = None
 
     def __len__(self) -> int:

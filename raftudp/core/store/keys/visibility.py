@@ -41,7 +41,7 @@ class View:
         return self.between(prefix, prefix_end(prefix))
 
     def between(self, start: bytes, end: bytes) -> list[Interval]:
-        """The intervals of the keys from `start` up to before `end`, in order. None is empty."""
+        """The non-empty intervals of the visible keys from `start` up to before `end`, in order."""
         parts = []
         for first_hidden, first_shown in self._gaps:
             parts.append((start, min(end, first_hidden)))
@@ -50,11 +50,15 @@ class View:
 
 
 ALL_KEYS: Final = View()
-"""The view for a client with the cluster key."""
+"""The view that hides no keys, for a client with the cluster key."""
 APPLICATION_KEYS: Final = View(SYSTEM_PREFIX)
-"""The view for a client with the application key, and for the administrator's token."""
+"""The view that hides the keys below `SYSTEM_PREFIX`, for a client with the application key and for
+the administrator's token.
+"""
 USER_KEYS: Final = View(RESERVED_PREFIX)
-"""The view for etcd's API, and for all other tokens. Only these keys can have a lease."""
+"""The view that hides all keys below `raftudp/`, for etcd's API and for all access tokens but the
+administrator's. Only the keys in this view can have a lease.
+"""
 
 
 def view_of(*, is_application: bool) -> View:

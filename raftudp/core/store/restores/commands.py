@@ -14,11 +14,17 @@ class Source(IntEnum):
     """Where a backup is from. That decides which revisions its keys get."""
 
     SAME_CLUSTER = 0
-    """Keys that don't change keep their present revision. The others get that of the switch."""
+    """The backup is from this cluster. Keys that don't change keep their present revision. The
+    others get the revision of the `SwitchRestore`.
+    """
     OTHER_CLUSTER = 1
-    """Revisions advance, and all keys get that of the switch."""
+    """The backup is from another raftudp cluster. Revisions jump ahead, and all restored keys get
+    the revision of the `SwitchRestore`.
+    """
     ETCD = 2
-    """Revisions advance, and all keys keep the one that they had in etcd."""
+    """The backup is a snapshot of etcd. Revisions jump ahead, and each restored key keeps the
+    revision that it had in etcd.
+    """
 
 
 class LeaseRule(IntEnum):
@@ -27,13 +33,15 @@ class LeaseRule(IntEnum):
     BACKUP = 0
     """The leases of the backup, with all their keys."""
     LIVE = 1
-    """The living leases with their present keys, and the other ones of the backup."""
+    """The cluster's present leases with their present keys, and those leases of the backup that the
+    cluster does not have.
+    """
     NONE = 2
-    """Only the living leases, with their present keys."""
+    """No leases of the backup: only the cluster's present leases, with their present keys."""
 
 
 class Keeping(NamedTuple):
-    """Which of the users' keys and leases outlast the switch. `kept_keys` has the rules."""
+    """Which of the users' present keys and leases a restore keeps. `kept_keys` has the rules."""
 
     leases: LeaseRule = LeaseRule.BACKUP
     prefixes: tuple[bytes, ...] = ()
@@ -66,10 +74,14 @@ class BeginRestore(NamedTuple):
     expects_empty: bool
     """Begin only if the restore would replace no data. Reads are then refused too."""
     machine: str = ""
-    """The class of the user's own state machine. Empty: the machine stays as it is."""
+    """The class name of the user's state machine whose state the backup has. If empty, the restore
+    leaves the state machine as it is.
+    """
     machine_version: int = 0
     revision: int = 0
-    """The revision of the backup. A recovery that has lost the switch needs it too."""
+    """The revision of the backup. Later revisions must be above it, also after a recovery that may
+    have lost the `SwitchRestore`.
+    """
     epoch: int = 1
     """The recovery epoch of the backup."""
     keeping: Keeping = NOTHING_KEPT
@@ -86,8 +98,8 @@ class BeginRestore(NamedTuple):
 
 
 PLACEHOLDER: Final = BeginRestore(1, "a backup", Source.OTHER_CLUSTER, 0, 0, expects_empty=True)
-"""The `BeginRestore` that a leader appends before it opens a cluster for a restore. The real Begin
-replaces it.
+"""The `BeginRestore` that a leader appends before it opens a cluster for a restore, so that reads
+and writes of data are refused. The client's own `BeginRestore` replaces it.
 """
 
 
@@ -124,11 +136,13 @@ class SwitchRestore(NamedTuple):
 
     restore_id: int
     blocks: int
-    """The number of blocks that were sent."""
+    """The number of `RestoreBlock` commands that make up the restore."""
     latest_token: int
     """The latest fencing token of the backup."""
     clock_revision: int = 0
-    """The revision for the time of day. The leader sets it to `revision_by_clock`."""
+    """A revision derived from the time of day, which the leader fills in (`revision_by_clock`). If
+    the restore makes revisions jump ahead, they continue above it.
+    """
 
 
 class CancelRestore(NamedTuple):

@@ -15,13 +15,15 @@ from raftudp.core.store.keys.visibility import USER_KEYS
 from raftudp.limits import MIB
 
 KEPT_CHANGES_BYTES: Final = 4 * MIB
-"""The size of the history that is kept across a switch. Watches catch up while a restore refuses
-writes, so they need only the last changes.
+"""The approximate size of the latest changes that stay readable after a restore has replaced the
+data. Watches catch up while a restore refuses writes, so they need only the last changes.
 """
 
 
 class KeptChanges:
-    """The last changes before the switch at `index`. They are not part of the replicated state."""
+    """The last changes of keys before a restore replaced the data at the log index `index`. They
+    are not part of the replicated state.
+    """
 
     def __init__(self, replaced: KeyValueStore, prefixes: Iterable[bytes], index: int) -> None:
         self.index: Final = index

@@ -21,14 +21,16 @@ from raftudp.limits import (
 )
 
 OPEN_PREFIXES: Final = (LOCK_PREFIX, ACCESS_PREFIX, *PROCESS_RECORD_PREFIXES)
-"""The prefixes of the keys that are not data. They can be written during a restore, and the switch
-keeps them.
+"""The key prefixes of locks, access records and process records. These keys are not data: they can
+be written during a restore, and the restore keeps them.
 """
 _DATA_KEYS: Final = View(*OPEN_PREFIXES)
 
 
 def is_kept(key: bytes, source: Source, *, has_ttl: bool) -> bool:
-    """Whether a present key of raftudp outlasts the switch. etcd has none, so then all stay."""
+    """Whether a restore keeps a present key below `raftudp/`. A snapshot of etcd has no such keys,
+    so its restore keeps them all.
+    """
     return key.startswith(RESERVED_PREFIX if has_ttl or source is Source.ETCD else OPEN_PREFIXES)
 
 

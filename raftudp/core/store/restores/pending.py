@@ -43,19 +43,25 @@ class PendingRestore:
         Readers must not take the empty store for the truth.
         """
         self.revoked: Final = dict.fromkeys(revoked)
-        """The keys of the tokens that were revoked meanwhile. The switch does not restore them."""
+        """An ordered set of the keys of the access tokens that were revoked during the restore.
+        Their records are not taken from the backup.
+        """
         self._revoked_bytes = sum(map(len, self.revoked))
         self.blocks: dict[int, RestoreBlock] = {}
-        """The blocks that have arrived, by number, in the order of the log."""
+        """The parts of the backup that have arrived, by `RestoreBlock.number`, in the order of the
+        log.
+        """
         self.keys = 0
         """The number of keys that have arrived."""
         self.memory_bytes = 0
-        """What the blocks that have arrived count for the data limit."""
+        """The memory that the keys and leases received so far count towards the data limit."""
         self.highest_revision = 0
         self._with_leases: set[bytes] = set()
         """The first key of each slice in which a key has a lease."""
         self.new_store: KeyValueStore | None = None
-        """What the switch has built so far. It is freed with the blocks if a snapshot arrives."""
+        """The store that `SwitchRestore` is building from the backup; otherwise None. It is kept
+        here so that it can be freed in steps if a snapshot interrupts that command.
+        """
 
     def add(self, block: RestoreBlock) -> None:
         """Keep a block with a new number."""

@@ -8,8 +8,8 @@ from typing import Final
 from raftudp.core.store.commands import UseMachine
 
 BYTES_MINIMUM: Final = 1 << 20
-"""The minimum capacity of a journal. The state is saved again when the commands are larger than
-this, and larger than the state.
+"""The minimum capacity of a `MachineJournal`. The user's state machine is saved again when the
+commands since the last save exceed both this size and that of the saved state.
 """
 COMMAND_OVERHEAD_BYTES: Final = 64
 

@@ -36,7 +36,9 @@ class OwnMachine:
     def __init__(self, runner: MachineRunner | None) -> None:
         self._runner = runner
         self.in_use: UseMachine | None = None
-        """The machine that the log uses, and the version that is in force."""
+        """The class name and version of the user's state machine that the log has put in force;
+        None before the first `UseMachine`.
+        """
         self._pieces: list[bytes] = []
         """The saved state, while it is being loaded."""
         self._restored: list[bytes] = []
@@ -56,12 +58,13 @@ class OwnMachine:
         self.size_bytes = 0
         """The size of the state when it was saved or loaded last."""
         self.compared = (0, b"")
-        """The log index of the latest comparison, and the digest there. The digest is empty if this
-        replica did not execute all commands since the one before.
+        """The log index of the latest `CompareMachines`, and the digest that this replica computed
+        there. The digest is empty if the replica did not execute all commands since the previous
+        comparison, or could not save a state that was to be included.
         """
         self.differs_at = 0
-        """The latest comparison at which this machine differed from that of the leader; 0 if there
-        is none.
+        """The log index of the latest `CompareMachines` at which this replica's digest was found to
+        differ from the leader's; 0 if there is none.
         """
         self._results = hashlib.sha256()
         self._has_all_results = False

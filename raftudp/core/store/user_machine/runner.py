@@ -28,10 +28,14 @@ from raftudp.limits import (
 )
 
 CHANGE_VERSION: Final = "use_version"
-"""The optional method of machines that can also execute the commands of earlier versions."""
+"""The name of the optional method that tells a user's state machine which version is in force. A
+class needs it to execute the commands of its earlier versions.
+"""
 
 WRONG_RESULT: Final = "returned"
-"""The first word of the exception's text if a method returned something other than valid bytes."""
+"""The first word of the error message if `apply` or `read` of a user's state machine returned
+something other than bytes, or too many bytes.
+"""
 
 
 class MachineOutOfMemory(MachineError):
