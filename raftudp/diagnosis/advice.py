@@ -14,7 +14,7 @@ from raftudp.diagnosis.places import Places, Prompt
 from raftudp.formats.wire import replica_states
 
 RUN_AGAIN = "Run the same command again."
-"""Ends an error's text if the command continues where it stopped."""
+"""The last sentence of an error message if repeating the command continues its work."""
 
 
 def _start(it: Subject) -> CommandLine:
@@ -935,11 +935,12 @@ HINTS = {
     "quorum-lost": "has data",
     "total-loss": "is empty",
 }
-"""The usual hint for each state."""
+"""The default text that `status` prints after a server's name, by the state of the server."""
 HINT_NO_RECOVERY = "is empty, and waits until the cluster is recovered"
 HINT_NO_LEADER = "is empty, and waits for a leader to send it the data"
 HINT_APPLYING = "is a member, and applies what was committed while it was away"
-"""The hint for a member that restarted with its disk, or has just received the data that it lacked.
+"""The text in `status` for a member that is applying its log, because it restarted with its disk or
+has just received the data that it lacked.
 """
 HINT_REMOVED = "was removed, and can't join again before 'member add {name}'"
 HINT_TWICE = "runs twice, at {member} and at {other}: stop one of them"
@@ -955,8 +956,8 @@ HINT_UNREACHED = "does not answer this client at {address}, but is heard by {oth
 HINT_GONE = "is stopped. Its data was in memory, and is lost"
 HINT_NO_POD = "has no pod, because the StatefulSet was scaled down"
 HINT_NO_MEMBER = "is not a member of the cluster: it has left, or has not joined yet"
-"""The hint for a silent server that is not a member, and so need not answer. After a scale-down on
-Kubernetes its name can't be resolved any more.
+"""The text in `status` for a server that does not answer, and need not because it is not a member.
+After a scale-down on Kubernetes its name can't be resolved any more.
 """
 
 # -- what a replica says about itself -------------------------------------------------------------
@@ -1072,7 +1073,7 @@ ERRORS = {
         "The usual causes are overload and a slow disk. " + _ASK_WHY,
     ),
 }
-"""The default advice for a failed request, by the best condition that a server reported."""
+"""The default advice for a failed request, by the healthiest condition that any server reported."""
 ERROR_LEADER_SILENT = Case(
     "leader-unreachable",
     "{leader.name} leads according to {servers}, but did not answer this client at"

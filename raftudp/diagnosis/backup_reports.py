@@ -30,7 +30,7 @@ class BackupReport(NamedTuple):
     has_succeeded: bool = False
     """Whether any run of the backup job has succeeded."""
     age_s: int = 0
-    """Seconds since the last successful run, or else since the first run."""
+    """Seconds since the backup job last succeeded, or since its first run if it never has."""
     has_failed: bool = False
     """Whether the last run of the backup job has failed."""
     overdue_s: int = 0

@@ -34,7 +34,7 @@ class RefusedFile(NamedTuple):
     """A file that a running gateway can't use. Version 0.6.0 ignores these reports."""
 
     file: str
-    """The kind of file, as the label of the metric names it, such as `users_file`."""
+    """The kind of file, such as `users_file`, spelled as in the gateway's metric labels."""
     error: str
     server: str
 

@@ -39,9 +39,9 @@ class SeenServer(NamedTuple):
     report: ServerReport
     ip: str = ""
     unresolved: str = ""
-    """Why the name has no IP address."""
+    """Why the server's host name can't be resolved. Empty if it was resolved."""
     is_closed: bool = False
-    """Whether a datagram to its port was refused."""
+    """Whether a datagram to the server's UDP port was refused, as if nothing listened there."""
 
     @property
     def may_be_service(self) -> bool:

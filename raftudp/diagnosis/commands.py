@@ -27,7 +27,7 @@ class Subject(NamedTuple):
 
     site: Site
     servers: Sequence[str] = ()
-    """The servers that the advice is about."""
+    """The names of the servers that the advice is about, such as those to start or to give up."""
     survivor: str | None = None
     cluster_id: bytes | None = None
 
@@ -36,9 +36,9 @@ NO_SITE: Final = Site((), NOWHERE)
 INIT: Final = "init"
 """The command that creates a cluster in the shell of `raftudp up`, also after a total loss."""
 NEW_MARKER: Final = "marker"
-"""The marker file of a new cluster, if no path is known."""
+"""The path of the marker file in an advised `raftudp init` command, if no path is known."""
 NEW_BACKUP: Final = "backup"
-"""The file of a backup that is to be made."""
+"""The default name of the output file in an advised `raftudp backup` command."""
 UNKNOWN_NAME: Final = "NAME"
 UNKNOWN_FILE: Final = "FILE"
 UNKNOWN_BACKUP: Final = "BACKUP"
@@ -54,7 +54,7 @@ class CommandLine(str):
     """A command to copy. It keeps its parts, so that its text is never parsed."""
 
     program = ""
-    """The program to run, such as `kubectl`. It is empty for a command of the shell."""
+    """The program to run, such as `kubectl`. Empty for a command of the raftudp shell."""
     arguments = ""
     note = ""
     """A sentence that says what to write in place of the command's placeholders."""
@@ -77,7 +77,7 @@ class Remedy(NamedTuple):
     """A command, and what it is for."""
 
     text: str
-    """What the command does, without a full stop."""
+    """The words that introduce the command, such as "To start it", without the final colon."""
     command: str
     note: str = ""
     needs_terminal: bool = False

@@ -46,12 +46,14 @@ def places_of(
 
 
 def _absolute(path: str | None) -> str | None:
-    """The path of a file as it works in every directory."""
+    """Make a file's path absolute. None and the location of a ConfigMap are returned unchanged."""
     return path if path is None or path.startswith(CONFIG_MAP) else absolute_path(path)
 
 
 def programs_directory() -> str | None:
-    """The directory of `raftudp` in a virtual environment. A new terminal does not search it."""
+    """Return the directory of the `raftudp` program in the current virtual environment, or None if
+    there is none. A new terminal does not have that directory in its PATH.
+    """
     directory = Path(sys.prefix) / "bin"
     is_environment = sys.prefix != sys.base_prefix
     return str(directory) if is_environment and (directory / "raftudp").exists() else None

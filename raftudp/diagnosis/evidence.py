@@ -25,25 +25,28 @@ if TYPE_CHECKING:  # these imports would delay the first error of a client
 UNHEARD_US: Final = 2_000_000
 """Time without a message after which a server counts as cut off, stopped or overloaded."""
 JUST_HEARD_US: Final = 300_000
-"""The shortest default wait for a status. A server heard within this time ran during that wait."""
+"""The time within which another server must have heard from a server for it to count as running.
+
+This is the shortest default wait for a status answer, so that server ran during the wait.
+"""
 RECENT_REFUSAL_US: Final = 30_000_000
 THROTTLED_PERCENT: Final = "cpu_throttled_percent"
-"""The figure for the percentage of recent scheduling periods in which a replica was throttled. A
-replica reports it only while its CPU limit holds it back.
+"""The name of the `DiagnosisAnswer` value for the percentage of recent scheduling periods in which
+a replica's CPU limit throttled it. Small percentages are not reported.
 """
 
 
 class LocalProcesses(NamedTuple):
-    """What the program that started the servers knows about them, by name."""
+    """What `raftudp up` knows about the processes of its servers, which are given by name."""
 
     stopped: Sequence[str]
     has_disks: bool
     failures: Mapping[str, str] = {}
     """How each failed process ended, by the name of its server."""
     misconfigured: Sequence[str] = ()
-    """The servers that would fail again with the same settings."""
+    """The names of the servers that failed because of their settings, and so would fail again."""
     set_aside: Sequence[str] = ()
-    """Folders with data that no replica uses any more."""
+    """The paths of the folders into which replicas moved data that they no longer use."""
     paused: Sequence[str] = ()
     cut_off: Sequence[str] = ()
 
@@ -58,15 +61,17 @@ class OwnState(NamedTuple):
     is_marker_known: bool
     marker_problem: str
     heard: Collection[str]
-    """The other servers from which a message arrived lately."""
+    """The names of the other servers from which a message arrived within `LEADER_MISSED_US`."""
     is_new: bool
     """Whether the replica has run too briefly to know which servers are silent."""
     has_waited: bool
     """Whether the replica has had no leader for longer than an election normally takes."""
     unused_marker: str = ""
-    """The path of a marker file beside the key file, which the replica was not given."""
+    """The path of a marker file that lies beside the key file but was not given to the replica.
+    Empty if there is none.
+    """
     disk_write_us: int = 0
-    """Duration of the replica's latest disk write."""
+    """Duration of the replica's latest disk write, or 0 if it has no disk."""
 
 
 @dataclass(frozen=True)
@@ -76,17 +81,21 @@ class Evidence:
     reports: Sequence[ServerReport]
     places: Places = NOWHERE
     diagnoses: Mapping[str, DiagnosisAnswer] = field(default_factory=dict)
-    """The diagnosis of each server, by address. `histories` and `listening` use the same keys."""
+    """Each server's answer to the diagnosis request, by the server's address. `histories` and
+    `listening` use the same keys.
+    """
     histories: Mapping[str, HistoryAnswer] = field(default_factory=dict)
     listening: Mapping[str, bool] = field(default_factory=dict)
-    """Whether a process has the port of a silent server, where that is known."""
+    """Whether a process listens on the port of each server that did not answer, by address. A
+    server is omitted if that is not known.
+    """
     marker: MarkerContent | None = None
     marker_problem: str = ""
-    """Why the marker file can't be read."""
+    """Why the marker file can't be read. Empty if there was no error."""
     unused_marker: str = ""
     """The path of a marker file that was found nearby but not used, if no marker was read."""
     used_cluster: bytes | None = None
-    """The ID of the cluster that this client used before."""
+    """The ID of the cluster that this client used before, or None if it has used none."""
     processes: LocalProcesses | None = None
     pods: Mapping[str, StuckPod] = field(default_factory=dict)
     without_pod: Sequence[str] = ()
@@ -102,12 +111,12 @@ class Evidence:
     certificates: Sequence[CertificateReport] = ()
     """The gateways' certificates that have expired, or soon will."""
     refused_files: Sequence[RefusedFile] = ()
-    """The files that gateways can't use. Replicas report their refused files as figures."""
+    """The gateways' reports on files that they can't use. Replicas report theirs in `diagnoses`."""
     backups: Sequence[BackupReport] = ()
     status_wait_us: int = JUST_HEARD_US
-    """How long the silent servers were waited for."""
+    """How long the client waited for the status of the servers that did not answer."""
     is_beside_up: bool = False
-    """Whether a `raftudp up` in another terminal starts the servers."""
+    """Whether the servers are run by a `raftudp up` in another terminal."""
 
     @cached_property
     def answers(self) -> dict[str, StatusAnswer]:
@@ -208,7 +217,7 @@ class Evidence:
 
     @cached_property
     def silent(self) -> list[str]:
-        """The servers without an answer."""
+        """The names of the servers that did not answer, including members that were not asked."""
         return [name for name in self.addresses if name not in self.answers]
 
     @cached_property
@@ -272,13 +281,13 @@ class Evidence:
         return name in self.unreached or self.listening.get(self.addresses[name])
 
     def figure(self, figure: str) -> dict[str, int]:
-        """One figure of each server that reports it, by name."""
+        """Return the value named `figure` in each diagnosis answer that has it, by server name."""
         told = ((self.names[at], answer.figures) for at, answer in self.diagnoses.items())
         return {name: one.value for name, figures in told for one in figures if one.name == figure}
 
     def followers_in(self, figure: str) -> list[str]:
-        """Return the names of the followers whose bits are set in the leader's figure of this
-        name.
+        """Return the names of the followers whose bits are set in the bit mask named `figure` in
+        the leader's diagnosis answer.
         """
         if (leader := self.leader) is None:
             return []

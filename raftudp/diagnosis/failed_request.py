@@ -37,13 +37,17 @@ _REASONS: Final = {
 }
 """The value of `NoAnswer.reason` for each condition of the cluster."""
 _BEGIN_ANEW: Final = " If the cluster was replaced by a new one, create a new client"
-"""The advice after a cluster ID mismatch. It is not part of the finding, because a shell switches
-to the new cluster by itself.
+"""The sentence added to a client's error message after a cluster ID mismatch. It is not part of the
+`Finding`, because a shell switches to the new cluster by itself.
 """
 NO_KEY: Final = ", and no key was given"
-"""Added to an error if the client has no key, because most servers don't answer such a client."""
+"""The clause added to a "no answer" error if the client has no cluster key, because servers with a
+key ignore such a client.
+"""
 LEADER_MISSED_US: Final = 5_000_000
-"""Time without a leader after which an election counts as blocked. It usually takes a second."""
+"""Time without a leader after which an election, which usually takes a second, counts as blocked. A
+replica also counts a peer as silent after this time without a message.
+"""
 NOT_ANSWERED: Final = "DNS did not answer"
 
 
@@ -78,7 +82,7 @@ class Contact(Protocol):
 
 
 class FailedRequest(NamedTuple):
-    """The refusals and the silence that a request met."""
+    """What a client knows when a request fails: which servers it asked, and what they answered."""
 
     asked: Sequence[Contact]
     answered: Sequence[Contact]
@@ -87,20 +91,22 @@ class FailedRequest(NamedTuple):
     some of them.
     """
     cluster: Cluster | None
-    """The cluster that the client has used before."""
+    """The ID and recovery epoch of the cluster that the client has used, or None if it has used
+    none.
+    """
     unresolved: Mapping[str, str]
-    """Why names can't be resolved, by address."""
+    """Maps each server address whose host name can't be resolved to the reason."""
     has_key: bool
     places: Places
     is_directed: bool
     """Whether the request was addressed to one particular server, and not to the whole cluster."""
     leaderless_us: int = 0
-    """For how long during this request all servers with data have reported that none leads."""
+    """How long, during this request, the servers that know no leader have all been reporting so."""
     is_in_pod: bool = False
 
     @property
     def best(self) -> Contact | None:
-        """The server with the best answer."""
+        """The server that reported the healthiest condition, or None if no server answered."""
         return max(self.answered, key=lambda server: server.condition.value, default=None)
 
     @property
@@ -110,7 +116,7 @@ class FailedRequest(NamedTuple):
 
     @property
     def condition(self) -> Condition:
-        """The condition of the cluster, by the best answer."""
+        """The condition of the cluster: the healthiest one that any server reported."""
         condition = Condition.SILENT if self.best is None else self.best.condition
         if condition is Condition.NO_LEADER and not self.holding:
             return Condition.EMPTY  # they lost their data after they had reported no leader

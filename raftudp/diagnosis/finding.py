@@ -15,23 +15,27 @@ class Finding(NamedTuple):
     """What is wrong with a cluster, and what to do."""
 
     cause: str
-    """The name of the cause, from raftudp/docs/reference/causes.md."""
+    """The name of the cause, from raftudp/docs/reference/causes.md. Empty for a note or an
+    objection that has no cause of its own.
+    """
     problem: str
     step: str = ""
-    """What to know and to do before the command."""
+    """The explanation and advice that are shown between the problem and the command. May be empty.
+    """
     remedy: Remedy | None = None
     servers: tuple[str, ...] = ()
     """The servers that the problem is about."""
     survivor: str | None = None
-    """The server from which a recovery would continue."""
+    """The name of the server whose data a recovery would use, or None if that does not apply."""
     is_urgent: bool = False
     """Whether `status` shows this finding. `why` shows every finding."""
     footnote: str = ""
-    """Text that follows the command, for people only. It may have a command that gives up silent
-    servers.
+    """Text that is shown after the advised command. It may offer an alternative, such as giving up
+    the servers that don't answer, which programs don't get in `command`.
     """
     advises_recovery: bool = False
-    """Whether the command or the footnote begins a recovery. `why` then suggests a backup."""
+    """Whether the command or the footnote proposes `recover`. `why` then suggests a backup first.
+    """
 
     def then(self, other: Finding | None) -> Finding:
         """Return this finding with the text of `other` appended to its next step.
@@ -82,8 +86,8 @@ class Case(NamedTuple):
     """A row of the table in `advice`. The texts are templates for `str.format`."""
 
     cause: str
-    """The name of the cause. It is empty for a row that only continues another one, or only objects
-    to a plan.
+    """The name of the cause, from raftudp/docs/reference/causes.md. Empty if the text is only a
+    note, is appended to another finding, or says why a command refuses to act.
     """
     problem: str
     step: str = ""

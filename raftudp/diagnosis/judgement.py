@@ -65,8 +65,8 @@ SLOW_DISK_US: Final = 250_000
 LONG_WAIT_US: Final = 500_000
 """Queueing time of requests above which a replica counts as overloaded."""
 LONG_PAUSE_US: Final = 1_000_000
-"""Length above which a pause of a replica is reported. A single such pause delays requests, whether
-or not it causes an election.
+"""Duration of one event-loop iteration above which a replica is reported as overloaded or
+suspended. A single such pause delays requests, whether or not it causes an election.
 """
 SLOW_US: Final = 200_000
 """Round-trip time to the leader above which a follower counts as slow, because it delays writes."""
@@ -74,10 +74,10 @@ LAG_ENTRIES: Final = 1_000
 """Number of missing log entries above which a follower counts as behind."""
 MANY_ELECTIONS: Final = 3
 CALM_US: Final = 60_000_000
-"""Time with one leader after which earlier elections are no longer reported."""
+"""Time since the latest election after which frequent elections are no longer reported."""
 CLOCKS_APART_US: Final = 1_000_000
-"""Smallest difference between two servers' clocks that is reported. All servers are asked at once,
-and must answer in less than this time.
+"""Smallest difference between two servers' clocks that is reported. A smaller one could come from
+the servers answering at different moments, although all are asked at once.
 """
 
 
@@ -105,7 +105,9 @@ def judge(
 
 
 def side_notes(evidence: Evidence) -> list[Finding]:
-    """What an administrator should know, although it is no failure and has no cause."""
+    """Return the notes that are not failures: message loss, an unfinished upgrade, and clocks that
+    differ.
+    """
     lossy = evidence.followers_in(FOLLOWERS_LOSSY)  # an older leader does not name these followers
     notes = [
         advice.LOSSY_PATH.found(percent=percent).then(
@@ -150,12 +152,12 @@ def _objection(evidence: Evidence, plan: plans.RepairPlan) -> Finding | None:
 
 
 def _majority_of(members: int) -> int:
-    """How many of these members are a majority."""
+    """Return the size of the smallest majority in a cluster of `members` servers."""
     return members // 2 + 1
 
 
 def tolerated_failures(members: int) -> int:
-    """How many of these members can fail without stopping the cluster."""
+    """Return the number of failures that a cluster of `members` servers tolerates."""
     return members - _majority_of(members)
 
 
@@ -648,7 +650,9 @@ def _full_store(evidence: Evidence, leader: str) -> Finding | None:
 
 
 def is_full(used: int, maximum: int, *, has_refused: bool) -> bool:
-    """Whether a leader with these figures has a full store."""
+    """Whether a store that uses `used` of `maximum` bytes counts as full. `has_refused` says
+    whether the leader has refused a write for lack of room.
+    """
     # One very large write can be refused although most of the store is free.
     return maximum > 0 and used * 100 >= maximum * (50 if has_refused else 99)
 
@@ -711,7 +715,9 @@ def _frequent_elections(evidence: Evidence, leader: str) -> Finding | None:
 
 
 def _timeouts(minimum_us: int) -> str:
-    """A value for --election-timeout-ms, rounded up to half a second."""
+    """Return a range for --election-timeout-ms: from `minimum_us`, rounded up to a multiple of half
+    a second, to twice that.
+    """
     ms = 500 * -(-minimum_us // 500_000)
     return f"{ms}-{2 * ms}"
 
@@ -904,7 +910,9 @@ def _start_by_hand(evidence: Evidence, silent: Sequence[str], stopped: list[str]
 
 
 def _reason_for_silence(evidence: Evidence) -> Finding | None:
-    """What the servers that answer know about the others."""
+    """Return the finding if a server reports a likely reason why others are not heard: a name that
+    it can't resolve, or datagrams with an unknown key.
+    """
     for address, told in evidence.diagnoses.items():
         if told.unresolved and not _pod_explains(evidence, told.unresolved.partition(".")[0]):
             name = evidence.names[address]

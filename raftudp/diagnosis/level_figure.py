@@ -1,4 +1,4 @@
-"""What a replica tells about feature levels, as figures of a diagnosis."""
+"""The feature levels that a replica reports as named values (figures) in a `DiagnosisAnswer`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How a server without a cluster reports the user's own state machine that it would run."""
+"""How an empty server reports which user-defined state machine it is configured to run."""
 
 from __future__ import annotations
 

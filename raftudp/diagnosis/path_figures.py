@@ -1,4 +1,6 @@
-"""What a replica tells about its paths to the other replicas, as figures of a diagnosis."""
+"""The measurements of the network paths to other replicas, which a replica reports as named values
+(figures) in a `DiagnosisAnswer`.
+"""
 
 from __future__ import annotations
 
@@ -13,19 +15,26 @@ if TYPE_CHECKING:
 
 ROUND_TRIP: Final = "round_trip_us"
 ELECTION_TIMEOUT: Final = "election_timeout_us"
-"""The figure for the election timeout. Like `ROUND_TRIP`, it is reported only if the round trip is
-too long.
+"""The name of the `DiagnosisAnswer` value for the election timeout. Like `ROUND_TRIP`, it is
+reported only if the round trip to the other members is too long for that timeout.
 """
 DATAGRAM_BYTES: Final = "datagram_bytes"
-"""The figure for the datagram size on the narrowest path to another replica."""
+"""The name of the `DiagnosisAnswer` value for the smallest datagram size limit among a replica's
+network paths to the other replicas.
+"""
 LAG_BYTES: Final = "lag_bytes"
-"""The figure for the bytes that the slowest follower lacks, if above `LAG_BYTES_MAXIMUM`."""
+"""The name of the `DiagnosisAnswer` value for the bytes of log that a leader's slowest follower
+lacks. It is reported only above `LAG_BYTES_MAXIMUM`.
+"""
 LAG_BYTES_MAXIMUM: Final = 8 * MIB
 LOSSES: Final = tuple(f"loss:{place}" for place in range(6))
-"""The figures for the message loss to each of the first six followers, in thousandths."""
+"""The names of the `DiagnosisAnswer` values for the message loss between a leader and each of its
+first six followers, in thousandths.
+"""
 LASTING_LOSS: Final = "lasting_loss_percent"
-"""The figure for the loss in percent on a leader's worst path, reported while the leader logs that
-path as lossy. `LOSSES` also rise during a stop.
+"""The name of the `DiagnosisAnswer` value for the message loss in percent on a leader's worst
+network path. It is reported only while the leader logs that path as lossy, whereas the values of
+`LOSSES` also rise while a follower is stopped.
 """
 
 

@@ -1,10 +1,14 @@
-"""Where the user types, and where the files of a cluster are. Every client loads this."""
+"""Where the user types commands, and where the files of a cluster are. Every client imports this
+module.
+"""
 
 from enum import Enum
 from typing import Final, NamedTuple
 
 CLIENT_POD: Final = "c1"
-"""The pod that the manifests create for clients. It is named only where it is known to exist."""
+"""The name of the pod that the Kubernetes manifests create for clients. Advised commands use it
+only where it is known to exist.
+"""
 
 
 class Prompt(Enum):
@@ -17,27 +21,34 @@ class Prompt(Enum):
 
 
 class Places(NamedTuple):
-    """The paths of a cluster's files, for commands. None if unknown."""
+    """What advised commands depend on: the paths of a cluster's files (None if unknown), and where
+    the user types.
+    """
 
     marker: str | None = None
     key_file: str | None = None
     known_in_pod: tuple[tuple[str, str], ...] | None = None
-    """Only on Kubernetes: the servers in the settings of `pod`. Commands run in that pod, whose
-    settings also have the key file and the marker file.
+    """The name and address of each server in the settings of the Kubernetes pod `pod`, or None if
+    advised commands don't use `kubectl exec`. Those settings also have the key file and the marker
+    file.
     """
     namespace: str | None = None
-    """Only on Kubernetes: the namespace of the cluster."""
+    """The Kubernetes namespace for advised `kubectl` commands, or None if none is known."""
     pod: str = CLIENT_POD
-    """Only on Kubernetes: the pod in which commands run."""
+    """The name of the Kubernetes pod in which advised commands run, if `known_in_pod` is set."""
     prompt: Prompt = Prompt.TERMINAL
     programs: str | None = None
-    """The directory of `raftudp`, if a new terminal does not find the program."""
+    """The directory of the `raftudp` program, for commands to run in a new terminal whose PATH
+    lacks it. If None, commands use the bare name.
+    """
     servers_option: str = ""
     """The value of a shell's --servers option. Empty under `raftudp up`, whose cluster is found
     without it.
     """
     is_found_up: bool = False
-    """Whether a client has found a `raftudp up`, so that its user chose no address and no key."""
+    """Whether the client found a running `raftudp up` by itself, so that its user gave no address
+    and no key.
+    """
 
 
 NOWHERE: Final = Places()

@@ -22,7 +22,7 @@ class ServerReport(NamedTuple):
     """
 
     server: str
-    """`host:port`: the address that was used."""
+    """The address at which the server was asked, as `host:port`."""
     name: str | None
     """The server's name, or None if it is not known."""
     answer: StatusAnswer | None
@@ -55,9 +55,11 @@ class Explanation(NamedTuple):
     """Why a cluster does not work, or that it does."""
 
     cause: str
-    """The most likely cause. Its names are in raftudp/docs/reference/causes.md."""
+    """The name of the most likely cause, from raftudp/docs/reference/causes.md, or "none" if
+    nothing is wrong.
+    """
     text: str
-    """The cause as a sentence."""
+    """The description of the problem and of the next step, without the command."""
     servers: tuple[ServerExplanation, ...]
     command: str | None
-    """The next command to run, if one helps."""
+    """The next command to run, or None if no command helps."""

@@ -1,4 +1,4 @@
-"""What a replica tells about a restore that has begun and not ended."""
+"""The report on an unfinished restore that a replica includes in its `DiagnosisAnswer`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,9 @@ if TYPE_CHECKING:
     from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 
 _FILE: Final = "restore:"
-"""Prefix of the figure whose name has the backup file, and whose value is the percentage done."""
+"""The prefix of a name in `DiagnosisAnswer.figures`. The rest of the name is the backup file, and
+the value is the percentage restored.
+"""
 _FLAGS: Final = "restore"
 _INTERRUPTED: Final = 1
 _CLOSED: Final = 2
@@ -22,11 +24,13 @@ class RestoreReport(NamedTuple):
 
     file: str
     percent: int
-    """How much of the backup the replica has."""
+    """The percentage of the backup's keys that the replica has received."""
     is_interrupted: bool
-    """Whether the `restore` command has ended, or is blocked."""
+    """Whether the `raftudp restore` process has ended without finishing, or is blocked."""
     is_closed: bool
-    """Whether reads are refused too, because the cluster had no data before."""
+    """Whether reads are refused as well as writes, because the cluster had no data before the
+    restore.
+    """
     is_placeholder: bool = False
     """Whether `raftudp restore` has only created the cluster so far, so that the options of the
     restore are not known.

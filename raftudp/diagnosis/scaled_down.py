@@ -1,4 +1,4 @@
-"""On Kubernetes: silent servers for which the StatefulSet has no pod any more."""
+"""Accounts for servers that don't answer because their Kubernetes StatefulSet was scaled down."""
 
 from __future__ import annotations
 

@@ -29,7 +29,9 @@ def explanation_of(evidence: Evidence, found: Finding) -> Explanation:
 
 
 def hint_of(answer: StatusAnswer, found: Finding, *, has_leader: bool = True) -> str | None:
-    """For `status`: the meaning of a server's state, unless an urgent finding explains it."""
+    """Return the text with which `status` explains a server's state. Returns None if the state
+    needs no explanation, or if the urgent finding `found` gives it.
+    """
     is_member = answer.membership.is_filled_by(ServerId(answer.name, answer.instance_id))
     if answer.is_dismissed:
         return advice.HINT_REMOVED.format(name=answer.name)

@@ -21,9 +21,9 @@ class StoppedMachine(NamedTuple):
     """
 
     name: str
-    """The name of the class."""
+    """The name of the state machine's class."""
     stopped_at: int
-    """The log index of the command."""
+    """The log index of the command that raised MemoryError."""
 
     def figures(self) -> dict[str, int]:
         """Encode the class name and the log index as figures of a diagnosis."""

@@ -25,7 +25,7 @@ def stopped_rollout(answers: Collection[StatusAnswer]) -> Finding | None:
 
 
 def left_behind(evidence: Evidence) -> list[str]:
-    """The servers that don't support the level of the most recent log."""
+    """Return the servers that don't support the feature level of the most recent log."""
     levels, supported = evidence.figure(LOG_LEVEL), evidence.figure(SUPPORTED_LEVEL)
     level = max((levels.get(answer.name, 0) for answer in evidence.newest), default=0)
     return [
@@ -54,7 +54,9 @@ def _leads_without_old_ones(answer: StatusAnswer) -> bool:
 
 
 def ignored_members(leader: StatusAnswer, unheard: Collection[StatusAnswer]) -> Finding | None:
-    """The finding about members that are too old for the log."""
+    """Return the finding about members in `unheard` that the leader ignores because their version
+    is too old, or None if there are none.
+    """
     # With a disk such a replica says that it is ready, as long as it hears the leader.
     names = sorted(answer.name for answer in unheard if is_too_old(answer.version))
     if not names or not _leads_without_old_ones(leader):

@@ -1,4 +1,4 @@
-"""The figures of a diagnosis that say what a replica is waiting for."""
+"""The named values (figures) in a `DiagnosisAnswer` that say what a replica is waiting for."""
 
 from __future__ import annotations
 
@@ -6,29 +6,31 @@ from collections.abc import Collection, Iterable
 from typing import Final
 
 DISK_WAIT: Final = "disk_wait_us"
-"""The name of the figure for the age of a replica's oldest unfinished disk write, in
-microseconds.
-"""
-COMMIT_WAIT: Final = "commit_wait_us"
-"""The name of the figure for how long a leader has had uncommitted entries without committing any,
+"""The name of the `DiagnosisAnswer` value for the age of a replica's oldest unfinished disk write,
 in microseconds.
 """
+COMMIT_WAIT: Final = "commit_wait_us"
+"""The name of the `DiagnosisAnswer` value for how long a leader has had uncommitted entries without
+committing any, in microseconds.
+"""
 WAIT_US_MINIMUM: Final = 1_000_000
-"""The shortest disk wait or commit wait that a replica reports."""
+"""The shortest wait for a disk write or for a commit that a replica reports in its diagnosis."""
 FOLLOWERS_BEHIND: Final = "followers_behind"
-"""The name of the figure for the followers that answer, but have lacked a committed entry for
-`BEHIND_US`.
+"""The name of the `DiagnosisAnswer` value with a bit for each follower that answers, but has lacked
+a committed entry for `BEHIND_US`.
 """
 BEHIND_US: Final = 2_000_000
 FOLLOWERS_LOSSY: Final = "followers_lossy"
-"""The figure for the followers whose network paths the leader has logged as lossy."""
+"""The name of the `DiagnosisAnswer` value with a bit for each follower whose network path the
+leader has logged as lossy.
+"""
 
 
 def followers_figure(
     figure: str, followers: Iterable[str], chosen: Collection[str]
 ) -> dict[str, int]:
-    """A set of followers as a figure, with one bit for each follower in the leader's status. An
-    empty set gives no figure.
+    """Return `{figure: mask}`, where bit N of the mask is set if the Nth of `followers` is in
+    `chosen`. The dict is empty if no bit is set.
     """
     bits = sum(1 << place for place, name in enumerate(followers) if name in chosen)
     return {figure: bits} if bits else {}

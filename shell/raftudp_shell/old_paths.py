@@ -31,7 +31,9 @@ _SAME_NAMES: Final = {
         display editing_mode editor history history_search keyboard suggestions terminal
     """,
 }
-"""The modules that moved and kept their names, by their old and new package."""
+"""Maps the old and new package prefix to the space-separated names of the modules that moved
+between those packages without being renamed.
+"""
 _PATHS: Final = {
     **{
         old + name: new + name

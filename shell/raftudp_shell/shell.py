@@ -615,7 +615,9 @@ class Shell(cmd.Cmd):
         """
         names = (name.removeprefix("do_") for name in self.get_names() if name.startswith("do_"))
         self._added = [name for name in names if self._is_added(name)]
-        """The commands that have a method, and no row in the table."""
+        """The names of the commands that a subclass adds as `do_*` methods, and that are not in the
+        command table.
+        """
         for name in self._added:
             add_command(self._tree, name, inspect.getdoc(getattr(self, f"do_{name}")) or "")
 

@@ -17,7 +17,7 @@ from raftudp_shell.parsing.words import Word, Words, quoted, split
 
 YES: Final = "--yes"
 LEADER: Final = "leader"
-"""In place of the name of a server, this word means the current leader."""
+"""The word that the user can type in place of a server's name to mean the current leader."""
 OPTIONS_END: Final = "--"
 """The word that ends the options. Later words are arguments, even if they look like options."""
 _WRITE_OPTIONS_END: Final = f"write '{OPTIONS_END}' before it"
@@ -34,9 +34,11 @@ class WrongUsage(Exception):
         self.words = words
         self.values = values
         self.as_json = False
-        """Whether the line has `--json`."""
+        """Whether the invalid line has `--json`, so that the error is also printed as JSON."""
         self.surplus = 0
-        """The number of extra words after a value."""
+        """The number of excess arguments given to a command that takes a value, usually because a
+        value with spaces was not quoted. It is 0 for other errors.
+        """
 
 
 class ArgumentKind(Enum):
@@ -46,7 +48,7 @@ class ArgumentKind(Enum):
     KEY = "key"
     VALUE = "value"
     PART = "part"
-    """A part of a transaction."""
+    """One condition or change of `submit transaction`, such as "write KEY VALUE"."""
     TOPIC = "topic"
     FILE = "file"
     LOCK = "lock"
@@ -81,15 +83,19 @@ class CommandOption(NamedTuple):
     """The option's name with its hyphens, such as `--yes`."""
     help: str
     value: str | None = None
-    """The name of the option's value, in capital letters. None if it has no value."""
+    """The placeholder for the option's value in help, such as `FILE`. None if it takes no value."""
     replaces: str | None = None
-    """The name of the argument that this option replaces."""
+    """The name of the positional argument that is omitted if this option is given, as `VALUE` is
+    with `--file`. None if there is no such argument.
+    """
     is_in_usage: bool = True
-    """Whether the list of all commands shows the option. The command's own help always does."""
+    """Whether the command's usage line shows the option. Its detailed help lists all options."""
     is_repeated: bool = False
     """Whether the option can be given several times. The values are then joined by commas."""
     argument_name: str | None = None
-    """What the command's only argument is called with this option."""
+    """The name of the command's only argument in error messages if this option is given, such as
+    `PREFIX` for `del --prefix`. None keeps the usual name.
+    """
 
     @property
     def keyword(self) -> str:
@@ -107,7 +113,9 @@ HELP: Final = CommandOption("--help", "explain the command")
 JSON: Final = CommandOption("--json", "print the result as JSON")
 ESCAPES: Final = CommandOption("--escapes", r"read \n, \t and \x00 in keys and values")
 COMMON_OPTIONS: Final = (HELP, JSON, ESCAPES)
-"""The options of every command. They can't be abbreviated, so that a new one changes nothing."""
+"""The options that every command accepts. They can't be abbreviated, so that adding one does not
+change the meaning of an existing abbreviation.
+"""
 
 
 class ShellCommand(NamedTuple):
@@ -125,23 +133,31 @@ class ShellCommand(NamedTuple):
     reason for the wait, because silent servers are expected.
     """
     is_endless: bool = False
-    """Whether the command runs until it is interrupted, unless it gets --count. The interruption is
-    not a failure.
+    """Whether the command runs until it is interrupted, so that Ctrl-C is not a failure. This does
+    not apply if --count is given.
     """
     has_low_priority: bool = False
-    """Whether an ambiguous abbreviation means the other command: `sta` is `status`, not `start`."""
+    """Whether other commands take precedence over this one if an abbreviation is ambiguous. For
+    example, `sta` means `status`, because `start` has low priority.
+    """
     is_in_overview: bool = True
-    """Whether the overview has a line for the command. Otherwise it is only named."""
+    """Whether `help` without arguments describes the command in a line of its own."""
     alias_of: tuple[str, ...] = ()
-    """The words of the full command, if this is a shorter name for it."""
+    """The words of the command for which this one is an alias, such as `("submit", "read")` for
+    `get`. Empty if it is not an alias.
+    """
     other_names: tuple[str, ...] = ()
     """The command's other names, which help shows: `get` for `submit read`, and `submit read` for
     `get`.
     """
     is_added: bool = False
-    """Whether the command has only a `do_*` method, which parses the rest of the line itself."""
+    """Whether a subclass of `Shell` added the command as a `do_*` method. Such a command has no
+    grammar: the method parses the rest of the line itself.
+    """
     example: str = ""
-    """The example of a subcommand. In `help`, it replaces the one in the method's docstring."""
+    """The example line that `help` shows for this subcommand. If empty, `help` shows the example in
+    the docstring of the `do_*` method.
+    """
 
     @property
     def description(self) -> str:
@@ -152,7 +168,7 @@ class ShellCommand(NamedTuple):
 
     @property
     def full_words(self) -> tuple[str, ...]:
-        """The command's name in JSON."""
+        """The command's words with any alias resolved, as JSON output names the command."""
         return self.alias_of or self.words
 
     @property
@@ -180,13 +196,17 @@ class Node:
         self.docstring = ""
         self.children: dict[str, Node] = {}
         self.unlisted: dict[str, Node] = {}
-        """Commands that have help, but are not listed, completed or abbreviated."""
+        """The child nodes, by word, of commands that can be run and have help, but are not listed,
+        completed or abbreviated.
+        """
         self.elsewhere: dict[str, str] = {}
         """Commands that are not available in this shell. Maps each name to the end of the error
         message, which says where to run the command.
         """
         self.synonyms: dict[str, str] = {}
-        """Words that are accepted in place of a child's name. They can't be abbreviated."""
+        """Maps each alternative word to the name of the child that it means, such as `read` to
+        `get`. These words can't be abbreviated.
+        """
 
     @property
     def is_added(self) -> bool:
@@ -199,15 +219,19 @@ class Node:
 
 
 class LinePosition(NamedTuple):
-    """The result of following some words in the tree."""
+    """The parser's state after some words of a line: the node reached in the command tree, and the
+    arguments and options so far.
+    """
 
     node: Node
     values: tuple[str, ...]
-    """The arguments given."""
+    """The positional arguments that the line has so far."""
     options: Mapping[str, str] = NO_OPTIONS
-    """The options given, by keyword. An option without a value has its name as value."""
+    """The values of the options in the line so far, by `CommandOption.keyword`. A flag has its own
+    name as its value, as in `{"yes": "--yes"}`.
+    """
     pending: CommandOption | None = None
-    """The option whose value is missing, if it is the last word."""
+    """The option that is the last word of the line and still needs its value, or None."""
 
     @property
     def argument(self) -> Argument | None:
@@ -245,7 +269,9 @@ class CommandCall(NamedTuple):
 
 
 class HelpWanted(NamedTuple):
-    """A `?` at this position, after the first letters of a word."""
+    """A request for help by `?`: its position in the command, and the letters typed directly before
+    it, if any.
+    """
 
     position: LinePosition
     letters: str

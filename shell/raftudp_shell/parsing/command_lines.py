@@ -10,8 +10,9 @@ from raftudp.limits import MIB
 from raftudp_shell.parsing.words import Words, open_quote
 
 CHARACTERS_MAXIMUM: Final = 16 * MIB
-"""Maximum length of a command. A longer command must have an unclosed quote: the largest value is
-much shorter, even with each byte as an escape sequence.
+"""Length of a multi-line command above which no further lines are read for it. Its closing quote is
+assumed to be missing, because the largest value is much shorter, even with each byte as an escape
+sequence.
 """
 _REMARK: Final = "#"
 
@@ -21,12 +22,14 @@ class InputLine(NamedTuple):
 
     text: str
     place: str = ""
-    """The position of the command as errors name it, such as `line 3`."""
+    """The position of the command as errors name it, such as `line 3`. Empty if they name none."""
     is_from_script: bool = False
     words: Words | None = None
-    """The arguments of the program, which the user's own shell has split."""
+    """The command's words if it was given as program arguments, which a shell such as bash has
+    already split. None if `text` has to be split.
+    """
     problem: str = ""
-    """Why the line can't be decoded."""
+    """Why the bytes of the line can't be decoded as text. Empty if there is no error to report."""
 
 
 END_OF_INPUT: Final = InputLine("EOF")
@@ -49,9 +52,11 @@ class CommandLines:
         self._texts: list[str] = []
         self._length = 0
         self._cause = ""
-        """Why a line can't be decoded."""
+        """The error for the command's first line that can't be decoded as text. Empty if all can.
+        """
         self._quote = ""
-        """The quote that is open at the end."""
+        """The quote character that is still unclosed after the last line added, or an empty string.
+        """
         self.add(first)
 
     @property
@@ -81,7 +86,7 @@ class CommandLines:
 
 
 def is_remark(text: str) -> bool:
-    """Whether a line is not a command, but a remark."""
+    """Whether a line is a comment, which begins with `#`."""
     return text.lstrip().startswith(_REMARK)
 
 

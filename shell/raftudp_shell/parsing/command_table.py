@@ -126,7 +126,9 @@ FAULTS: Final = (
     _fault("heal", "connect servers again; without NAME, all", ends=True),
     _FORGET,
 )
-"""The commands that cause or end failures. `help` names them in a line of their own."""
+"""The commands of `raftudp up` that inject failures into servers or end them. `help` names them in
+a line of their own.
+"""
 _LOCAL: Final = (*FAULTS, _RECOVER, _INIT)
 """The commands that exist only in the shell of `raftudp up`."""
 _READ = ShellCommand(
@@ -439,7 +441,9 @@ _ALIASES: Final = {
     "ls": _LIST,
     "quit": _EXIT,
 }
-"""Names that users of other databases and shells expect. `help` shows the first one."""
+"""Maps each short name that users of other databases and shells expect to its command. If a command
+has several, its line in `help` begins with the first.
+"""
 _SYNONYMS: Final = {"read": "get", "write": "put", "delete": "del", "list": "ls"}
 """Maps subcommands of `submit` to the equivalent short commands, so that `read` alone means
 `get`.
@@ -500,6 +504,8 @@ def command_tree(*, with_start: bool) -> Node:
 
 
 def add_command(root: Node, name: str, docstring: str) -> None:
-    """Let help, completion and abbreviations know a `do_*` method that has no row."""
+    """Add a `do_*` method that is not in the command table to the tree, so that help, completion
+    and abbreviations include it.
+    """
     node = root.children[name] = Node((name,))
     node.command = ShellCommand((name,), (), docstring.partition("\n")[0], is_added=True)

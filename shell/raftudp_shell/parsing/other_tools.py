@@ -70,9 +70,12 @@ _OURS: Final = {
     "raftudp --version": "version",
     "raftudp access": "user, auth, acl",
 }
-"""Maps each of our commands to its equivalents in other tools. An equivalent matches a line that
-begins with its first word, and has its other words anywhere. The first match counts. `{NAME}`
-stands for the line's argument, if there is one.
+"""Maps each raftudp command to its comma-separated equivalents in other tools, for "Did you mean"
+errors.
+
+An equivalent matches a line that begins with its first word, and has its other words anywhere. The
+first match counts. In a key, `|` separates alternatives, and a name in braces is replaced by the
+line's argument if it has exactly one.
 """
 
 

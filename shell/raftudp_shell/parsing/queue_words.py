@@ -12,7 +12,9 @@ from raftudp_shell.parsing.texts import bytes_of, text_of, typed_keys
 RETRY: Final = "retry"
 ALL: Final = "all"
 QUEUE_KEY: Final = re.compile(rb"(?s)(.+?/)(waiting|running|failed|why-failed|claims|idle)/")
-"""The beginning of a queue's key: its prefix, and one of its folders."""
+"""Matches the beginning of a key of a job queue. Group 1 is the queue's prefix, and group 2 the
+folder below it, such as `waiting`.
+"""
 _RETRY_WORDS: Final = (RETRY, "requeue")
 _SHOW_WORDS: Final = ("show", "list", "ls", "status", "info", "failed", "failures")
 _USAGE: Final = "Usage: queue [PREFIX], or queue PREFIX retry ID...|all"
@@ -25,7 +27,7 @@ class QueueRequest(NamedTuple):
     """The queue's prefix, which ends with `/`. None stands for all queues."""
     retries: bool = False
     jobs: tuple[str, ...] = ()
-    """The other words: IDs, or `all`."""
+    """The words other than the prefix and the action: IDs of jobs, or `all`."""
 
     def line(self, *words: bytes) -> str:
         """A command for this queue, ready to copy."""

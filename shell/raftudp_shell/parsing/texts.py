@@ -9,7 +9,7 @@ from typing import Final
 from raftudp_shell.parsing.words import quoted
 
 VALUE_CHARACTERS_SHOWN: Final = 300
-"""Number of characters of a value that tables show. `get` and `--json` show the whole value."""
+"""Maximum number of a value's characters in a table. `get` and `--json` show the whole value."""
 _ESCAPE_SEQUENCE: Final = rb"(?s)\\(?:x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|(.?))"
 _CHARACTERS: Final = {
     b"n": b"\n",

@@ -36,7 +36,7 @@ class Word(NamedTuple):
     """One word of a line."""
 
     text: str
-    """What the word means: without its quotes."""
+    """The word's text after its quoting and escaping are removed."""
     raw: str
     """The word as it was typed."""
     start: int

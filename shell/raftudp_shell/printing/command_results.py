@@ -38,8 +38,9 @@ class Unwrapped(str):
 
 
 TextPart: TypeAlias = "str | Unwrapped | bytes | RenderableType"
-"""Sentences, a line, a value that is printed byte for byte, or a table. Control characters in
-sentences and lines are made visible when they are printed.
+"""One piece of a command's text output: sentences that may be wrapped (`str`), a line that is not
+(`Unwrapped`), a raw value (`bytes`), or a table. Control characters in the first two are printed as
+escape sequences.
 """
 
 
@@ -53,7 +54,9 @@ class CommandResult(NamedTuple):
     error: str | None = None
     """An error message, printed on standard error in place of the text, also with `--json`."""
     reports: Sequence[ServerReport] = ()
-    """What the servers answered. It shows whether another cluster has replaced this one."""
+    """The status reports that the command got from the servers, if any. The shell checks them to
+    detect that another cluster has replaced the one that it was using.
+    """
     ends_shell: bool = False
     hint: str | None = None
     """Advice that is printed last, on standard error. It is left out with `--json`."""
@@ -69,7 +72,7 @@ class TableLayout(NamedTuple):
     wrapped, so that `grep` finds them.
     """
     head: Callable[[str], str] = str
-    """Highlights a heading."""
+    """The function that returns a heading with its highlighting. The default adds none."""
 
 
 class LongResult(NamedTuple):
@@ -82,7 +85,9 @@ class LongResult(NamedTuple):
     json_texts: Iterable[str]
     is_paged: bool = True
     is_raw: bool = False
-    """Whether a pipe gets the exact bytes of the texts, in every locale."""
+    """Whether `texts` yields unescaped data. A pipe then gets its exact bytes in every locale, and
+    a terminal gets control characters as escape sequences.
+    """
 
 
 class FailedCommand(NamedTuple):
@@ -91,12 +96,13 @@ class FailedCommand(NamedTuple):
     message: str
     status: ExitStatus
     words: tuple[str, ...] = ()
-    """The command's full name, if known."""
+    """The words of the command's full name, such as `("submit", "read")`. Empty if not known."""
     values: tuple[str, ...] = ()
     """The arguments as typed. There may be too few or too many."""
     request_id: str | None = None
     as_json: bool = False
-    """Whether a line that can't be parsed has `--json`."""
+    """Whether to print the error as JSON, because the line that could not be parsed has `--json`.
+    """
 
     @property
     def outcome(self) -> str:

@@ -9,8 +9,8 @@ from typing import Final
 from raftudp_shell.parsing.texts import text_of
 
 DEPTH_MAXIMUM: Final = 20
-"""The deepest nesting that is indented. Deeper values stay as they are, because their lines would
-be mostly spaces.
+"""The deepest nesting of a JSON value that is indented. A deeper value is printed unchanged,
+because its lines would be mostly spaces.
 """
 _INDENT: Final = "  "
 _TOKEN: Final = r'"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}\[\],:]|[^\s{}\[\],:"]+'  # noqa: S105  # of JSON

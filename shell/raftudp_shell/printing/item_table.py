@@ -16,7 +16,7 @@ ROWS_PER_PAGE: Final = 10_000
 _GAP: Final = "  "
 
 ItemRow: TypeAlias = tuple[str, str, str]
-"""The cells of one row. The last one is a number."""
+"""The three cells of a table row, such as key, value and revision. The last is right-aligned."""
 
 
 def table_texts(head: ItemRow, rows: Iterable[ItemRow], layout: TableLayout) -> Iterator[str]:

@@ -23,8 +23,8 @@ NARROW_COLUMNS: Final = 72
 """Terminal width below which the table leaves out some columns."""
 SERVED: Final = frozenset({"reads_served", "writes_served"})
 SAME_TIME_S: Final = 2.0
-"""Largest difference in seconds at which two reported times count as the same time of an event. The
-computed time varies a little with each report.
+"""Difference in seconds below which two reports with the same text count as the same occurrence of
+an event. The time computed from each report varies a little.
 """
 EVENTS_KEPT: Final = 100
 _EVENTS: Final[Mapping[str, str]] = {
@@ -45,7 +45,9 @@ _EVENTS: Final[Mapping[str, str]] = {
     Action.QUORUM_NOT_LOST: "the quorum is no longer lost",
     Action.ADOPT_EPOCH: "the cluster is recovered with the data of {server}",
 }
-"""The text of each event about an election, a failure or a recovery. Other events are not shown."""
+"""Maps the action of a server's event to its text template in `status --live`. Reported events with
+other actions are not shown.
+"""
 
 
 class Line(NamedTuple):
@@ -53,7 +55,7 @@ class Line(NamedTuple):
 
     text: str
     style: str = ""
-    """The line's colour or weight, as a parameter of the ANSI escape sequence SGR."""
+    """The line's colour or weight as an ANSI SGR parameter, such as `RED`. Empty for plain text."""
 
 
 class LiveView:
@@ -64,15 +66,18 @@ class LiveView:
     def __init__(self) -> None:
         self._evidence = Evidence(())
         self._served: dict[str, tuple[int, float]] = {}
-        """Each server's number of executed operations and the time of that report, by name."""
+        """Maps each server's name to its latest count of served reads and writes, and the Unix time
+        of that report.
+        """
         self._rates: dict[str, float] = {}
         self._states: dict[str, str | None] = {}
         """The latest state of each server by name; None if the server did not answer."""
         self._events: dict[str, float] = {}
-        """The time of each event, by its text."""
+        """Maps the text of each event to the Unix time of its latest occurrence."""
         self._follows: dict[tuple[str, int], dict[str, float]] = {}
-        """The times at which servers began to follow a leader, by leader and term, and then by the
-        text of the event. Most follow at the election, but a server that restarts does so later.
+        """Maps a leader's name and term to the "follows" events for that leader, each as text and
+        Unix time. The earliest is shown if the leader does not report its own election; a server
+        that restarts follows later.
         """
         self._now_s = 0.0
 
@@ -83,7 +88,7 @@ class LiveView:
         histories: Mapping[str, HistoryAnswer],
         now_s: float,
     ) -> None:
-        """Take the latest answers, by the address of the server. `now_s` is a time of day."""
+        """Record the latest answers. The mappings are by server address; `now_s` is Unix time."""
         self._evidence, self._now_s = Evidence(reports, diagnoses=diagnoses), now_s
         self._rates.clear()
         for report in reports:
@@ -141,7 +146,7 @@ class LiveView:
         return sorted(found.items(), key=lambda event: event[1], reverse=True)
 
     def _compare(self, name: str, answer: StatusAnswer | None) -> None:
-        """Note what has changed since the last answer."""
+        """Record an event if a server has stopped answering, answers again, or has become ready."""
         is_new = name not in self._states
         before, state = self._states.get(name), None if answer is None else answer.state
         self._states[name] = state

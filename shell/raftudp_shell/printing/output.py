@@ -84,11 +84,13 @@ class Output:
     def __init__(self, *, as_json: bool = False) -> None:
         self._as_json = as_json
         self._release_terminal: Callable[[], AbstractContextManager[None]] | None = None
-        """Restores the terminal's usual settings in a block. It is None while paging is off."""
+        """A function that returns a context manager, which restores the terminal's normal settings
+        while the pager runs. None while paging is off.
+        """
         self._results = _Stream(sys.stdout)
         self.results_file: Callable[[], IO[str]] = lambda: self._results.file
-        """Returns the file for results. A program can replace the `stdout` of its shell at any
-        time.
+        """The function that returns the file to which results are printed. It is called each time,
+        because a program can replace the `stdout` of its `Shell`.
         """
         self._messages = _Stream(sys.stderr)
         self._waiting: _Spinner | None = None
@@ -131,7 +133,7 @@ class Output:
 
     @contextmanager
     def as_json(self, wanted: bool) -> Iterator[None]:
-        """In this block, print results as JSON, if that is `wanted` or the program's option."""
+        """Print results as JSON in this block if `wanted` is true or the program has `--json`."""
         before = self._as_json
         self._as_json = before or wanted
         try:

@@ -18,7 +18,9 @@ from raftudp_shell.parsing.texts import visible
 OVERVIEW_WIDTH_MINIMUM = 60
 """Terminal width below which tables of servers have fewer columns."""
 _UNLIMITED_WIDTH = 100_000
-"""The width of a console on a pipe. No line is wrapped there, so that `grep` finds it."""
+"""The console width in columns if the output is not a terminal and COLUMNS is unset. It is so large
+that lines are not wrapped, and `grep` finds them whole.
+"""
 _TRAILING_SPACES = re.compile(r" (?: |\x1b\[[\d;]*m)*$", re.MULTILINE)
 """Matches the spaces at the end of a line, and the escape sequences for styles among them."""
 _COMMAND = re.compile(

@@ -1,5 +1,5 @@
-"""The keys that raftudp itself uses. A command for many keys reaches them only if the user's prefix
-begins with theirs.
+"""Hides and protects the keys that raftudp itself uses. A command for many keys includes them only
+if the user's prefix begins with their reserved prefix.
 """
 
 from __future__ import annotations

@@ -21,7 +21,7 @@ contents come back afterwards.
 _END: Final = "\x1b[?25h\x1b[?1049l"
 _HOME, _END_OF_LINE, _END_OF_SCREEN = "\x1b[H", "\x1b[K", "\x1b[J"
 _KEY_BYTES: Final = 64
-"""Bytes per read from the keyboard: more than a key sends, or a user types at a time."""
+"""Maximum number of bytes per read from the keyboard, which is enough for several keystrokes."""
 
 
 class Screen:

@@ -51,7 +51,7 @@ reading_options = together(
     ),
     option("--json", "as_json", is_flag=True, help=JSON_HELP),
 )
-"""The options for the source of commands and the form of answers."""
+"""The click decorator that adds the options --encoding, -c and --json."""
 
 
 def client_addresses(text: str) -> dict[str, str | None]:

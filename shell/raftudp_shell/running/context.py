@@ -45,32 +45,42 @@ class CommandContext(NamedTuple):
     """The manager of the replicas' processes under `raftudp up`; None elsewhere."""
     places: Places = NOWHERE
     say: Callable[[str], None] = _say_nothing
-    """Prints a note before the result."""
+    """The function that prints a note on standard error at once, before the command's result."""
     ask: Callable[[str], str] | None = None
-    """Asks the user a question. None if there is no terminal."""
+    """The function that asks the user a question and returns the answer. None if no question can be
+    asked, as in a script or with `--json`.
+    """
     read_input: ReadInput | None = None
-    """Reads a value from standard input. None if standard input has the commands."""
+    """The function that returns standard input as a binary stream, for the file name `-`. None if
+    standard input is not available, because commands are read from it.
+    """
     show: Callable[[CommandResult | LongResult], None] = _say_nothing
-    """Prints a result while the command continues."""
+    """The function with which a command prints a result before it returns."""
     take_screen: Callable[[], AbstractContextManager[Screen]] | None = None
-    """Takes over the terminal in a block. None if there is no terminal."""
+    """A function that returns a context manager, which provides the whole terminal as a `Screen`.
+    None without a terminal, or with `--json`.
+    """
     width: Callable[[], int] = lambda: PIPE_WIDTH
-    """The number of columns for tables."""
+    """The function that returns the width of the output in characters, for laying out tables."""
     is_terminal: bool = False
     """Whether results are printed at a terminal."""
     timeout_s: float = TIMEOUT_S
-    """How long to wait for each answer."""
+    """How long a command waits for each answer from the cluster, in seconds (--timeout)."""
     program: Sequence[str] = ()
-    """The words `raftudp` and its connection options, if the command was given as arguments of that
-    program. Otherwise it is empty.
+    """The program name and connection options to put before a suggested command, if the user ran
+    `raftudp COMMAND`. Empty if commands are suggested as they are typed at the prompt.
     """
     words: tuple[str, ...] = ()
     """The name of the running command as the user chose it: `get` or `submit read`."""
     controls: Controls | None = None
-    """The fault controls under `raftudp up`; None elsewhere. The live page uses the same object."""
+    """The object that kills, pauses and cuts off servers under `raftudp up`; None elsewhere. The
+    live web page of `raftudp up` uses the same object.
+    """
 
     def with_client(self, client: Client) -> CommandContext:
-        """The context for a program's own client. It knows nothing of an earlier cluster."""
+        """Return a copy of this context that uses `client`, with that client's settings and without
+        the server names learned so far.
+        """
         servers = Servers(client, {}, None)
         places, timeout_s = settings_of(client)
         if self.places.prompt is Prompt.SHELL:

@@ -18,7 +18,9 @@ from raftudp.system.marker.search import markers_nearby
 from raftudp_shell.running.context import CommandContext
 
 LOSS_TIMEOUT_S = 5.0
-"""How long the shell waits until the replicas have detected a lost quorum."""
+"""How long the shell waits for the replicas to detect a lost quorum after it has started servers
+empty, so that it can show the right advice.
+"""
 PAUSE_S = 0.1
 
 

@@ -1,7 +1,8 @@
 """Compares the keys of an import with the cluster, and finds those that must be written.
 
-Imported keys stay, so one with a lease or a time to live is written also if its value is equal.
-Locks and sign-ins keep their time: they must end.
+Imported keys never expire, so a key with a lease or a time to live is written even if its value is
+unchanged. Locks and sign-ins with unchanged values keep their time to live, because they must
+expire.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ _Batch: TypeAlias = list[tuple[bytes, bytes, int, Item | None]]
 
 @dataclass(slots=True)
 class SomeKeys:
-    """A count of keys, with the first keys as examples."""
+    """A count of keys, with the first key as an example."""
 
     count: int = 0
     first: bytes = b""
@@ -58,13 +59,17 @@ class ImportPlan:
     def __init__(self, client: Client, staged: StagedKeys) -> None:
         self._client, self._staged = client, staged
         self.keys = 0
-        """The number of keys in the file that are not left out."""
+        """The number of keys in the file, including unchanged ones. Locks and system keys count
+        only with --system.
+        """
         self.left_out = 0
         self.added, self.changed = ChangeCount("add"), ChangeCount("change")
         self.expiring = SomeKeys()
-        """The keys that lose a lease or a time to live."""
+        """The count, with an example, of the keys whose lease or time to live the import removes.
+        """
         self.locks = SomeKeys()
-        """The locks that are written."""
+        """The count, with an example, of the lock keys that the import writes. They won't expire.
+        """
         self.emptied = SomeKeys()
         self.added_bytes = self.freed_bytes = 0
         """The bytes that the import adds and frees, as the leader counts them for its data limit.

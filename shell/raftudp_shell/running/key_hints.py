@@ -10,7 +10,9 @@ from raftudp_shell.printing.reserved_keys import is_protected
 from raftudp_shell.running.context import CommandContext
 
 HINT_TIMEOUT_S = 2.0
-"""Timeout of the request for a hint. The hint is left out if the cluster is slower."""
+"""Timeout of the request that checks whether keys exist below a prefix, in order to suggest the
+command for that prefix. After a timeout, nothing is suggested.
+"""
 
 
 def looks_like_folder(key: bytes) -> bool:

@@ -20,16 +20,16 @@ from raftudp_shell.running.context import CommandContext
 
 _UNITS_S: Final = (("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1))
 MARGIN_NOTE: Final = "the cluster adds 20% to 'put --ttl', because clocks differ"
-"""The note that explains the margin of a time to live. Without it, 1h12m after `--ttl 1h` looks
-wrong. Leases and counters have no such margin.
+"""The note with which `get --ttl` explains why the time left can exceed the requested time to live,
+such as 1h12m after `--ttl 1h`. Leases and counters get no such extra time.
 """
 _STAYS: Final = (
     "The key had a lease or a time to live, and now never expires. To prevent that, use"
     " 'put --keep-lease --must-exist'."
 )
 EXPIRY_HINT_TIMEOUT_S: Final = 0.3
-"""Timeout of the request in `expiry_hint`. The hint delays a write, so it is left out if the
-cluster is slower.
+"""Timeout of the request before a write that checks whether the write will remove a key's expiry.
+It is short because it delays the write; after a timeout, no warning is shown.
 """
 
 

@@ -43,7 +43,9 @@ Its module may have two more functions. `failed_fields` returns the JSON fields 
 the call changes nothing. The default is `status`.
 """
 CommandCode: TypeAlias = CommandFunction | Mapping[str, CommandFunction]
-"""The code of a command: one function, or a function for each subcommand."""
+"""The implementation of a command: one function, or a mapping from each subcommand's name to its
+function. The key "" stands for the command without a subcommand.
+"""
 
 
 class Runner:
@@ -53,25 +55,29 @@ class Runner:
         self.context = context
         self.output = output
         self.wanted_client: Callable[[], Client | None] = lambda: self.context.client
-        """Returns the shell's current client. A program can replace the `client` of its shell at
-        any time.
+        """The function that returns the current `Shell.client`. It is called before each command,
+        because a program can replace that attribute, or set it to None.
         """
         self.status = ExitStatus.DONE
         """The highest exit status of the commands so far."""
         self.was_interrupted = False
-        """Whether Ctrl-C interrupted the latest command."""
+        """Whether Ctrl-C, SIGTERM or SIGHUP interrupted the latest command."""
         self.is_ended = False
-        """Whether the interruption was a signal which ends the program."""
+        """Whether SIGTERM or SIGHUP interrupted the latest command, so that the shell must end."""
         self.line = InputLine("")
-        """The line that the shell's loop has read."""
+        """The input line that is being run. Outside of `reading`, it is an empty line."""
         self._typed: dict[tuple[str | None, str | None], str] = {}
         """Maps the name and argument text of the running command to the line as the user typed it,
         so that advice can quote that line.
         """
         self._has_begun = False
-        """Whether the running line may have changed something."""
+        """Whether the current line has got past parsing. An interruption before that is known to
+        have changed nothing, unless the command is a subclass's own method.
+        """
         self._epoch: int | None = None
-        """The latest known recovery epoch."""
+        """The cluster's recovery epoch after the previous command, kept to tell the user once about
+        a recovery. None if there is none to compare with.
+        """
 
     @contextmanager
     def reading(self, line: InputLine) -> Iterator[None]:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 TIMEOUT_S = 1.0
 KEYS_MAXIMUM = 50
-"""The greatest number of keys and folders to choose from."""
+"""Maximum number of keys and folders that Tab completion offers, and that it reads per request."""
 
 
 class Lookups:

@@ -1,4 +1,4 @@
-"""Shows and makes the changes of `import` one by one."""
+"""Summarises changes to many keys for a confirmation, and makes the changes of `import`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from raftudp_shell.running.context import CommandContext
 from raftudp_shell.running.servers import NO_REQUEST_ID
 
 TELL_CHANGES: Final = 20_000
-"""Changes between two lines of progress."""
+"""The number of keys that `import` writes between two progress messages."""
 
 
 def summary(head: str, changes: Iterable[ConditionalChange]) -> str:

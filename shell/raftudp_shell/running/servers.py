@@ -28,7 +28,9 @@ member. Their error messages already begin with the server's name.
 NO_LEADER = "there is no leader now; 'why' shows the reason"
 POLL_INTERVAL_S = 0.05
 NO_REQUEST_ID = ""
-"""The request ID in the error about a request that was accepted but has no visible effect yet."""
+"""The empty request ID for an `OutcomeUnknown` that the shell raises itself, when an accepted
+request shows no effect yet, or only some of many changes were made.
+"""
 
 
 def require_answers(reports: tuple[ServerReport, ...]) -> tuple[ServerReport, ...]:
@@ -67,7 +69,7 @@ def _members(reports: Iterable[ServerReport]) -> set[str]:
 
 
 class CurrentLeader(NamedTuple):
-    """The JSON fields of `leader`."""
+    """The name, address and term of the leader. They are also the JSON fields of `leader`."""
 
     name: str
     address: str
@@ -121,10 +123,14 @@ class Servers:
         self._processes = processes
         self._addresses = dict(named)
         self._unnamed: set[str] = set()
-        """Addresses of silent servers without a known name. `status` shows the address instead."""
+        """The addresses of the servers that did not answer and whose names are not known. `status`
+        shows such an address in place of a name, and commands accept it as one.
+        """
 
     def ask(self) -> tuple[ServerReport, ...]:
-        """The status of each server, by name, or by address if no name is known."""
+        """Ask all servers for their status, and return the reports sorted by name. A server whose
+        name is not known gets its address as its name.
+        """
         reports = tuple(self._client.status())
         for report in reports:
             self._learn(report)

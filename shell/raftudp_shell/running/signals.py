@@ -17,7 +17,9 @@ from raftudp.common.stop_signals import StopSignals
 
 _SIGNALS = (signal.SIGTERM, signal.SIGHUP)
 _WAKE_SIGNAL = signal.SIGURG
-"""The signal that wakes the main thread. Nothing else sends it to these programs."""
+"""The signal that interrupts a blocking call in the main thread, so that pending signal handlers
+run. The shell does not use it for anything else.
+"""
 _WAKE_INTERVAL_S = 0.05
 
 

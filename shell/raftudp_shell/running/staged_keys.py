@@ -40,10 +40,12 @@ class StagedKeys:
         """
         self._database = database
         self._batch: dict[bytes, bytes] = {}
-        """The latest keys, which are not in the database yet."""
+        """The values that are not written to the database yet, by key including the prefix."""
         self._batch_bytes = 0
         self._seen = bytearray(_FILTER_BYTES)
-        """A Bloom filter with one bit for each key, so that most new keys need no query."""
+        """A Bloom filter, with one hash function, of the keys added so far. It lets `get` answer
+        for most new keys without a database query.
+        """
         database.executescript(_TABLES)
 
     def get(self, key: bytes, /) -> bytes | None:

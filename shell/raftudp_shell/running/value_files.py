@@ -22,9 +22,11 @@ because UTF-16 text may shrink by half when converted to UTF-8.
 """
 
 ReadInput: TypeAlias = Callable[[], BinaryIO]
-"""Returns standard input."""
+"""A function that returns standard input as a binary stream."""
 ReleaseTerminal: TypeAlias = Callable[[], AbstractContextManager[None]]
-"""A context manager that gives the terminal the settings that it had before the prompt."""
+"""A function that returns a context manager, in which the terminal has the settings that it had
+before the line editor changed them.
+"""
 
 
 def input_once() -> ReadInput:

@@ -23,7 +23,9 @@ CONTINUATION_PROMPT: Final = "    ...> "
 """The prompt for the further lines of a command, while a quote is open."""
 _NEXT_LINE: Final = f"\n{CONTINUATION_PROMPT}"
 _ECHO_MAXIMUM: Final = 65_536
-"""Maximum number of pasted characters that are echoed. A longer paste shows only its end."""
+"""Maximum length in characters of a pasted line that is echoed whole. A longer one shows only its
+end.
+"""
 _MENU_ROWS: Final = 12
 _ERASE_BELOW, _CLEAR = "\x1b[J", "\x1b[H\x1b[2J"
 _SAVE_CURSOR, _RESTORE_CURSOR = "\x1b7", "\x1b8"
@@ -31,18 +33,20 @@ _BOLD, _FAINT, _REVERSE, _CYAN, _GREY = "1", "2", "7", "36", "90"
 
 
 class PromptView(NamedTuple):
-    """What the prompt shows."""
+    """What the line editor draws: the prompt, the edited line, a hint and a completion menu."""
 
     prompt: str
     document: Document
     hint: str = ""
     menu: CompletionState | None = None
     page: int = 0
-    """The page of the menu, if nothing in it is selected."""
+    """The page of the completion menu to show while no entry is selected. It counts from 0, and
+    wraps around after the last page.
+    """
 
 
 class PromptDisplay:
-    """The part of the screen from the present prompt on."""
+    """Draws and updates the part of the screen that begins at the current prompt."""
 
     def __init__(self, terminal: PromptTerminal) -> None:
         self._terminal = terminal
@@ -52,13 +56,17 @@ class PromptDisplay:
 
     def _forget(self) -> None:
         self._shown = ""
-        """The prompt and the line, as they were printed."""
+        """The prompt and the edited line as they are on the screen now, without hint and menu."""
         self._cursor = 0
         """The position of the cursor, as an index into `_shown`."""
         self._columns = 0
-        """The width of the terminal when the prompt was printed."""
+        """The terminal's width in columns when the prompt was last printed, or 0 before that. It is
+        used to detect a resize.
+        """
         self._is_decorated = False
-        """Whether more than the line was printed, such as a hint or a menu."""
+        """Whether the screen shows more than the edited line, such as a hint or a completion menu,
+        which the next update must erase.
+        """
         self._menu: CompletionState | None = None
 
     def clear(self) -> None:

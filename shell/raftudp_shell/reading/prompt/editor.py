@@ -45,14 +45,18 @@ from raftudp_shell.reading.prompt.terminal import PromptTerminal
 from raftudp_shell.running.signals import postponed
 
 HINT_DELAY_S: Final = 0.25
-"""Pause in typing before a line's first hint, so that scripts that send single keys get no hint."""
+"""How long typing must pause before the remaining arguments of a command are first shown as a hint.
+A script that sends one keystroke at a time therefore gets no hint.
+"""
 _LOOKUP_DELAY_S: Final = 0.15
-"""Time after Tab during which further keys wait for the completion. Later keys cancel it."""
+"""How long the editor waits for completions after Tab before it looks at further input. After that,
+typed text cancels the lookup, unless it includes Enter.
+"""
 _LOOKUP_POLL_S: Final = 0.01
 
 
 class LineCancelled(KeyboardInterrupt):
-    """Ctrl-C at the prompt."""
+    """Raised when the user presses Ctrl-C at the prompt."""
 
     def __init__(self, *, was_empty: bool) -> None:
         self.was_empty = was_empty

@@ -81,7 +81,9 @@ class SharedHistory(History):
 
 
 def _history_file() -> Path | None:
-    """The file, or None if it is turned off. A device, such as /dev/null, turns it off too."""
+    """Return the path of the history file, or None if RAFTUDP_HISTORY_FILE is empty or names a
+    device such as /dev/null.
+    """
     chosen = os.environ.get(VARIABLE)
     if chosen == "":
         return None

@@ -22,7 +22,9 @@ from prompt_toolkit.keys import Keys
 from raftudp_shell.running.signals import Ended
 
 _PASTE_LENGTH: Final = 1_000
-"""Number of characters at once that count as a paste, even if the terminal does not mark it."""
+"""The minimum number of characters that count as a paste if they arrive together, even without the
+terminal's bracketed-paste sequences.
+"""
 _PASTE_PAUSE_S: Final = 0.05
 """How long to wait for the next part of a paste."""
 _ESCAPE_PAUSE_S: Final = 0.3
@@ -47,7 +49,9 @@ class Keyboard:
         self._parser = Vt100Parser(self._keys.append)
         self._decoder = codecs.getincrementaldecoder("utf-8")("surrogateescape")
         self._unfinished = ""
-        """The beginning of a paste or of an escape sequence."""
+        """The input of a paste or escape sequence whose end has not arrived yet. Empty if there is
+        none.
+        """
         self._is_after_return = False
         self._command_bytes = 0
 

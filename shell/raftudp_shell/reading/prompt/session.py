@@ -42,7 +42,9 @@ class TerminalSession:
         )
         self._editor = LineEditor(self._terminal, self._keyboard, self._history, self._suggestions)
         self._is_leaving = False
-        """Whether the last key was Ctrl-C on an empty line."""
+        """Whether the previous prompt ended with Ctrl-C on an empty line, so that another one ends
+        the shell.
+        """
 
     @contextmanager
     def opened(self) -> Iterator[None]:

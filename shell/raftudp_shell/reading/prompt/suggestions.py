@@ -25,7 +25,9 @@ WordChoices = Callable[[str], list[str] | None]
 if there is no such method.
 """
 _HINTED_CHARACTERS_MAXIMUM: Final = 10_000
-"""Maximum length of a line that gets hints. A longer line is not parsed after each key."""
+"""Maximum length of a line for which the remaining arguments are shown as a hint. This avoids
+parsing a very long line after each keystroke.
+"""
 
 
 class Suggestions:

@@ -32,7 +32,9 @@ class PromptTerminal:
         """Whether the terminal supports no escape sequences."""
         self._original = termios.tcgetattr(self.descriptor)
         self.has_echo = bool(self._original[tty.LFLAG] & termios.ECHO)
-        """Whether typed text is shown. Emacs and some scripts turn that off."""
+        """Whether the terminal's echo was on when the session began. If not, as under Emacs and
+        some scripts, the shell does not show typed text either.
+        """
         self._is_taken = False
 
     @property

@@ -51,8 +51,8 @@ def _text(comparison: Comparison, remedy: str | None) -> str:
 
 
 def _remedy(context: CommandContext, comparison: Comparison) -> str | None:
-    """Return the advice for servers whose data differs. If the user's own state machine differs,
-    new data would soon differ again.
+    """Return the advice for servers whose data differs, or None. If the user's state machine is not
+    deterministic, the advice is to repair it, because a resync would soon differ again.
     """
     compared = [ServerReport(s.address, s.name, None, None) for s in comparison.servers if s.digest]
     diagnoses = context.client.ask_diagnosis([report.server for report in compared])

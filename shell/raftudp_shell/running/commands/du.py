@@ -39,7 +39,7 @@ class Usage:
 
     keys: int = 0
     size_bytes: int = 0
-    """The size of the keys and their values."""
+    """The total length of the keys and their values, without the memory overhead of each key."""
 
     @property
     def memory_bytes(self) -> int:

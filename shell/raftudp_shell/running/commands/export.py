@@ -25,13 +25,15 @@ from raftudp_shell.running.value_files import STANDARD_INPUT, ReadInput
 
 _KEYS_STAY: Final = "An export has no leases and no times to live, so imported keys never expire."
 CHECKED_KEYS_MAXIMUM: Final = 100
-"""Maximum number of exported keys that are checked for a time to live. A listing has no times to
-live, so each check takes a request.
+"""Maximum number of exported keys that are checked for a time to live, to warn that the export
+omits it. A listing has no times to live, so each check takes a request.
 """
 
 
 class Streams(NamedTuple):
-    """The fields of a `CommandContext` that exist without a cluster."""
+    """The input and output functions of a `CommandContext`, which `export` can use without a
+    cluster.
+    """
 
     say: Callable[[str], None]
     ask: Callable[[str], str] | None
@@ -47,7 +49,7 @@ def run(context: CommandContext, prefix: str = "", **options: str) -> CommandRes
 
 
 class Export:
-    """One run of the command."""
+    """One run of the `export` command."""
 
     def __init__(self, streams: Streams, prefix: str = "", /, **options: str) -> None:
         """Check the options, and ask before an existing file is replaced."""

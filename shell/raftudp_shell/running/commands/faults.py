@@ -1,4 +1,4 @@
-"""`kill`, `pause`, `resume`, `cut` and `heal`: the buttons of the live page, as commands."""
+"""`kill`, `pause`, `resume`, `cut` and `heal`: inject and end faults under `raftudp up`."""
 
 from __future__ import annotations
 

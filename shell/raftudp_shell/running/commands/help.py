@@ -26,7 +26,9 @@ from raftudp_shell.printing.rendering import labelled
 from raftudp_shell.running.context import CommandContext
 
 HELP_WIDTH_MINIMUM = 24
-"""Minimum width of a description beside its command. With less room, it is printed below."""
+"""Minimum number of columns for the descriptions beside the commands in help. With less room, each
+description is printed below its command.
+"""
 _OVERVIEW_WIDTH = 80
 _GAP = 2
 _ENTER = "<Enter>"
@@ -39,7 +41,9 @@ def run(context: CommandContext, *words: str) -> CommandResult:
 
 
 def about(node: Node, width: int) -> CommandResult:
-    """The commands that begin with some words. For a single command, its arguments too."""
+    """Return the help for the commands at and below `node`. If there is only one, its arguments and
+    options are listed too.
+    """
     if not node.path:
         return _overview(node, width)
     commands = node.commands()
@@ -83,7 +87,9 @@ def _overview_row(command: ShellCommand) -> tuple[str, str]:
 
 
 def at(context: CommandContext, wanted: HelpWanted) -> CommandResult:
-    """What is possible at the `?`. Raises `WrongUsage` if nothing is."""
+    """Return the help that lists what can be typed in place of a `?`. Raises `WrongUsage` if
+    nothing fits.
+    """
     names, width = context.lookups.names, context.width()
     node, position = wanted.position.node, wanted.position
     if not node.path and not wanted.letters:

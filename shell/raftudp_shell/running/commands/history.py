@@ -33,20 +33,25 @@ if TYPE_CHECKING:
     from raftudp.client.blocking_client import Client
 
 MARGIN_REVISIONS = 64
-"""Number of revisions by which a repeated read of the history begins later. The margin grows with
-each attempt, because a busy cluster drops more changes between two attempts.
+"""The base of the margin, in revisions, by which `history` starts after the oldest change that
+replicas keep.
+
+The margin starts at 0. After each read that fails because the changes were dropped, it is doubled
+and this number is added, because a busy cluster drops more between two reads.
 """
 
 
 class KeyHistory(NamedTuple):
-    """What is known about one key."""
+    """The changes of one key that the replicas still have."""
 
     changes: Sequence[Change | Item]
-    """The known changes of the key, oldest first. The present value is the last one, however old it
-    is.
+    """The known changes of the key, oldest first. If none is known but the key exists, the only
+    element is its current `Item`.
     """
     begins_after: int
-    """The revision after which the history is complete. Earlier changes may be missing."""
+    """The revision after which `changes` is complete; earlier changes may be missing. It is 0 if
+    none is missing.
+    """
 
     @property
     def reach(self) -> str:

@@ -35,7 +35,9 @@ if TYPE_CHECKING:
     from raftudp_shell.running.staged_keys import StagedKeys
 
 FIGURES_AGE_S: Final = 1.0
-"""Time within which a replica updates the figures that it reports."""
+"""How long `import` waits before it reads the leader's data size again. A replica updates the size
+that it reports within this time.
+"""
 _COUNTS: Final = ("added", "changed", "unchanged")
 
 

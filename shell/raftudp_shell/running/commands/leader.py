@@ -23,7 +23,7 @@ from raftudp_shell.running.servers import (
 )
 
 TRANSFER_TIMEOUT_S = 15.0
-"""How long `leader transfer` waits to see the new leader. An election takes several syncs."""
+"""How long `leader transfer` waits to see the new leader. An election takes several disk syncs."""
 
 
 def run(context: CommandContext) -> CommandResult:

@@ -64,7 +64,7 @@ def _read(context: CommandContext) -> FeatureLevel:
 
 
 def _left_behind(context: CommandContext, level: int) -> list[str]:
-    """The servers that can't read the log as it is now."""
+    """Return the names of the servers whose version does not support the feature level `level`."""
     names = {one.server: one.name or one.server for one in context.servers.ask() if one.answer}
     return sorted(names[one] for one in outdated(context.client.ask_diagnosis(names), level))
 

@@ -22,8 +22,8 @@ from raftudp_shell.running.servers import leader_of, named_error, require_answer
 
 ENTRIES_SHOWN: Final = 12
 EARLIER_PAGES: Final = 270
-"""Maximum number of earlier log pages that `log` reads to find entries before a run of tick
-entries. That is enough for a day of ticks.
+"""Maximum number of extra pages of entries that `log` reads to get past a run of ticks, the entries
+that only record the passing of time. That is enough for a day of ticks.
 """
 TICK: Final = "tick"
 TICK_NOTE: Final = (
@@ -61,8 +61,8 @@ def run(
     if status is None:
         raise NotDone(named_error(reports[0]))
     ends = [report.answer.last_log_index for report in reports if report.answer is not None]
-    # Other logs may go on, as in figure 7 of the Raft paper. If they are far ahead, the log of this
-    # server counts.
+    # Other logs may be longer, as in figure 7 of the Raft paper. At most half of the rows lie
+    # beyond the end of this server's log.
     last_index = min(max(ends), status.last_log_index + wanted // 2)
     servers = [report.server for report in reports if report.answer is not None]
     answers = context.client.ask_history(

@@ -44,7 +44,9 @@ GONE = "lost its data"
 new instance has its own row.
 """
 RUNS_TWICE = "runs twice"
-"""The state of a member whose name two processes use. The leader communicates with the member."""
+"""The state that `members` shows for a member if a second process answers under its name, while the
+leader still hears from the real member.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +55,8 @@ class MemberEntry:
 
     name: str
     instance_id: bytes | None
-    """The instance ID. None if it is not known, or if the member's new instance does not vote yet.
+    """The ID of the replica's instance, which changes when the replica starts without data. None
+    for a member that has no voting instance now, and for a learner that only the leader reports.
     """
     voter: bool
     address: str | None

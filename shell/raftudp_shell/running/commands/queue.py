@@ -40,7 +40,7 @@ REASON_LINES_SHOWN: Final = 10
 NAMES_AT_A_TIME: Final = 5_000
 RETRIES_AT_A_TIME: Final = 32
 TELL_RETRIES: Final = 5_000
-"""Retries between two lines of progress."""
+"""The number of jobs that `queue retry` retries between two progress messages."""
 _COUNTS: Final = ("waiting", "running", "failed")
 
 

@@ -17,7 +17,7 @@ from raftudp_shell.running.findings import evidence_of, urgent_advice
 from raftudp_shell.running.servers import NO_REQUEST_ID, is_kubernetes
 
 END_TIMEOUT_S = 10.0
-"""How long `stop` waits until a process on this machine has ended."""
+"""How long `stop` waits for the process of a server of `raftudp up` to end."""
 _MEMORY = "memory"
 
 failed_fields = failed_action

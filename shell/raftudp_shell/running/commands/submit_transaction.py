@@ -22,12 +22,14 @@ from raftudp_shell.running.context import CommandContext
 from raftudp_shell.running.lifetimes import expiry_hint
 
 WORDS: Final = {"is": 2, "absent": 1, "write": 2, "delete": 1}
-"""The number of arguments of each keyword that can begin a part of a transaction."""
+"""Maps each keyword that can begin a condition or change of a transaction to its number of
+arguments.
+"""
 _FORMS: Final = '"is KEY VALUE", "absent KEY", "write KEY VALUE" or "delete KEY"'
 
 
 class TransactionParts(NamedTuple):
-    """The arguments of `transact`."""
+    """The conditions and changes of a transaction, as arguments for `Client.transact`."""
 
     expect: dict[bytes, bytes | None]
     put: dict[bytes, bytes]
@@ -96,7 +98,7 @@ def parse(texts: Iterable[str]) -> TransactionParts:
 
 
 class Unfinished(str):
-    """A part to which more must be added, so its quote stays open."""
+    """A completion for a part of a transaction that needs more text, so its quote stays open."""
 
     __slots__ = ()
 

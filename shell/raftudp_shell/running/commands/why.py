@@ -28,7 +28,9 @@ NOT_CHECKED: Final = (
     " run `raftudp why` {}."
 )
 STATUS_TIMEOUT_S: Final = 0.5
-"""Timeout of the status request that explains a wait. The reason is shown after a second."""
+"""Timeout of the status request that finds out why a command is still waiting. It is short, so that
+the reason is known when the progress message appears after a second.
+"""
 
 
 def run(context: CommandContext, *, check: str = "") -> CommandResult:

@@ -37,7 +37,9 @@ def _whole_value(pattern: str) -> re.Pattern[str]:
 
 
 _SIMPLE_VALUE = re.compile(r"""[^\n'"`\\#$]*(?=\n)""")
-"""Matches a value that has no character with a special meaning in any dialect."""
+"""Matches the rest of a line if it has no quote, backtick, backslash, `#` or `$`, and so is a value
+that needs no unquoting.
+"""
 _IN_SINGLE_QUOTES = _whole_value(_SINGLE)
 _IN_DOUBLE_QUOTES = _whole_value(_DOUBLE)
 _IN_BACKTICKS = _whole_value(r"`[^`]*`")
@@ -77,7 +79,7 @@ def read_env(
     """Call `add` with each key and value. Raises ValueError with the line."""
     has_keys = False
     alone: dict[str, int] = {}
-    """Names without a value, and their lines."""
+    """Maps each name that has appeared only without `=` and a value to its first line number."""
     while _has_entry(window):
         text, start = window.text, window.position
         if bare := _NAME_ALONE.match(text, start):

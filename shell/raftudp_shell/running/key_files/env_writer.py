@@ -15,7 +15,7 @@ from raftudp_shell.running.key_files.file_warnings import FileWarnings
 _VARIABLE_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _PLAIN = re.compile(r"[\w./:@%+,-]+", re.ASCII)
 _SPECIAL = re.compile(r'["\\$`]')
-"""Characters that need a backslash in double quotes."""
+"""Matches a character that needs a backslash inside double quotes in a `.env` file."""
 _NOT_TEXT = re.compile("[\0\r\udc80-\udcff]")
 """Matches characters that can only be written as escape sequences. No variable can hold NUL,
 readers change CR to LF, and the others are bytes that are not UTF-8.
@@ -55,13 +55,15 @@ def line_of(key: bytes, value: bytes, warnings: FileWarnings) -> str:
 
 
 def _written_name(name: str) -> str:
-    """A name as it is written."""
+    """Return a variable name with the quotes and escapes that it needs in a `.env` file."""
     # A name stays on one line, because no other program knows quotes around it.
     return _written(name)[0] if name.isprintable() else _escaped(name)
 
 
 def _written(text: str) -> tuple[str, str]:
-    """The best spelling, and why some programs misread it ('' if none does)."""
+    """Return the text as it is written in a `.env` file, and a warning if some programs misread
+    that form, or else ''.
+    """
     if _PLAIN.fullmatch(text):
         return text, ""
     if _NOT_TEXT.search(text):

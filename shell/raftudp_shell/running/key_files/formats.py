@@ -23,8 +23,8 @@ from raftudp_shell.running.key_files.text_window import TextWindow
 
 FORMATS: Final = ("jsonl", "json", "env", "consul", "etcd")
 _NOT_WRITTEN: Final = ("yaml", "yml", "csv", "tsv", "ini", "toml", "xml", "properties")
-"""The file extensions of formats that `export` can't write. Such a file gets JSON lines, with a
-warning.
+"""The file extensions of formats that `export` can't write. Without --format, such a file gets JSON
+lines, with a warning.
 """
 _TWICE: Final = "the file has different values for the key. The last one counts."
 
@@ -39,11 +39,12 @@ class Values(Protocol):
 
 
 class KeyFile(NamedTuple):
-    """What is known about a file beside its keys."""
+    """The result of reading a file for `import`, apart from its keys and values."""
 
     warnings: list[str]
     lacks_values: bool
-    """Whether the file may be the output of `etcdctl get --keys-only`. All values are empty then.
+    """Whether the file is in etcd's format and has keys but no values, like the output of
+    `etcdctl get --keys-only`.
     """
 
 
@@ -118,8 +119,8 @@ def read_keys(
     name: str | None = None,
     check: Callable[[bytes, bytes], None] | None = None,
 ) -> KeyFile:
-    """Put the keys of a text into `values`. Its lines end with LF. Without a `name`, its beginning
-    shows the format.
+    """Parse the text in `pieces`, whose lines end with LF, and put its keys into `values`. `name`
+    is the format; if it is None, the format is detected from the beginning of the text.
 
     Raises ValueError, which names the line and the key. `check` can raise it for a key and value.
     """

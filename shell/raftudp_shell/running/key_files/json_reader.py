@@ -37,12 +37,14 @@ an entry.
 """
 _ENTRY_FIELDS: Final = ("key", "value")
 _ETCD_ENTRY = re.compile(r'\{\s*"(?:key|create_revision)"[^{}\[]*\}')
-"""Matches a usual entry of etcd. Unlike a whole answer of etcd, it has no list and can be read at
-once.
+"""Matches the JSON object of a single key as etcd usually writes it. Unlike a whole response of
+etcd, it contains no list, and so is decoded in one step.
 """
 _ENTRY_START = re.compile(r'\{\s*"(?:key|value)"')
 _FORMAT_FIELD = re.compile(r'"(?:[kK]ey|header)"')
-"""Matches a field name that shows the format. Each format except json has one of these fields."""
+"""Matches a field name that suggests the format jsonl, consul or etcd. A large object in a text
+without such a name is taken for the format json.
+"""
 _MEMBERS_READ_AHEAD: Final = 1_000
 _INCOMPLETE: Final = (
     'etcd left out keys when it wrote this file ("more": true). To get all keys, run'
@@ -66,7 +68,9 @@ def read_json(
     """
     count, has_values = 0, False
     fields: dict[str, None] = {}
-    """The field names of all jsonl entries that have more fields than key and value."""
+    """An ordered set of the field names of those jsonl entries that have more fields than key and
+    value. The extra fields get a warning.
+    """
     try:
         is_guessed, name = name is None, name or _format_of(window.text)
         entries = _entries(name, window, warnings, is_guessed=is_guessed)

@@ -18,8 +18,9 @@ _PLAIN_NAME = re.compile(r'"([^"\\\x00-\x1f]*)": ?(?=\S)')
 between two values quickly.
 """
 _TOKEN_CHARACTERS: Final = len(r"\ud83d\ude00")
-"""Length of the longest JSON token that may be cut off at the end of the window. The decoder
-reports such an error at the beginning of the token.
+"""The length of an escaped surrogate pair, the longest JSON token that the decoder rejects at its
+beginning if it is cut off. An error this close to the end of the buffered text may therefore only
+mean that the rest has not been read.
 """
 
 

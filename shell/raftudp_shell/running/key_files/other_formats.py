@@ -27,7 +27,9 @@ _FORMATS: Final = (
         f"this looks like CSV, which is not read. {_TO_JSON}, or to NAME=VALUE on each line",
     ),
 )
-"""What the first line that can't be read looks like, and the advice. The first match counts."""
+"""Pairs of a regular expression and an error message, for formats that `import` does not read. The
+first expression that matches the unreadable line chooses the message.
+"""
 
 
 def other_format(line: str) -> str | None:

@@ -19,12 +19,17 @@ class TextWindow:
         self.has_end = False
         """Whether `text` reaches to the end of the file."""
         self._line, self._counted = 1, 0
-        """The number of the line at the position `_counted`."""
+        """`_line` is the file's line number at the index `_counted` of `text`, up to which line
+        ends have been counted.
+        """
         self._dropped_columns = 0
-        """The number of characters of the first line that were dropped before the start of `text`.
+        """The number of characters that precede `text` in its first line, and are no longer in
+        memory. They count for the column in error messages.
         """
         self._filled_until = 0
-        """The first position for which `is_filled` is false."""
+        """The index in `text` from which an entry of the maximum length may be cut off, so that
+        `fill` must read more. It lies beyond `text` at the end of the file.
+        """
         self.fill()
 
     @classmethod
