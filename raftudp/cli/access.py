@@ -47,7 +47,7 @@ _URL: Final = f"http://127.0.0.1:{PORT}"
 
 
 def _expiry(text: str) -> int:
-    """A duration or a date, as seconds since 1970."""
+    """Parse the value of --expires, a duration from now or a date, into seconds since 1970."""
     now_s = time.time()
     try:
         if "-" in text:

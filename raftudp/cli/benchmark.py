@@ -50,7 +50,7 @@ TICK_US: Final = 250_000
 
 
 def parse_outstanding(text: str) -> tuple[int, ...]:
-    """Read `1,16,64`; raises click.BadParameter."""
+    """Parse the value of --outstanding, such as `1,16,64`. Raises click.BadParameter."""
     parts = [part.strip() for part in text.split(",") if part.strip()]
     levels = [int(part) for part in parts if part.isascii() and part.isdigit() and len(part) < 10]
     if len(levels) < len(parts) or not levels:
@@ -198,7 +198,9 @@ class _Run:
         self._errors = console(sys.stderr)
         self._begun: list[Level] = []
         self._error: ClientError | None = None
-        """Why nothing could be measured."""
+        """The error that occurred while opening the sessions or writing the initial keys, and so
+        prevented any measurement; otherwise None.
+        """
 
     def run(self) -> None:
         """Open the sessions, write the keys if they are to be read, then measure all levels."""

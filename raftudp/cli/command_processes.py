@@ -38,17 +38,22 @@ class CommandProcesses:
     """The descendants of this process that belong to the command."""
 
     def __init__(self, command: int | None = None) -> None:
-        """Track the processes of a command. `command`: the process of the command itself, if it is
-        a child of this one.
+        """Track the processes of a command. `command` is the process ID of the command itself, if
+        it is a child of the calling process.
         """
         self._command = command
         self._sessions = {os.getsid(0)}
-        """The IDs of the sessions whose orphans belong to the command."""
+        """The IDs of the Unix sessions whose orphaned processes count as part of the command, and
+        not as daemons: this process's session, and those of all processes that `send` has
+        signalled.
+        """
         self.status: int | None = None
-        """The exit status of the command; below 0 the signal that ended it. None while it runs."""
+        """The exit status of the command, or -N if signal N killed it. None until the command is
+        reaped, and always if no process ID was given.
+        """
         self._orphan: int | None = None
-        """The ID of an orphan that has not ended, cached so that not every check reads all
-        processes.
+        """The ID of one running process that the command has left behind; None if none is known. It
+        is cached so that not every check has to scan /proc.
         """
 
     def are_running(self) -> bool:

@@ -25,7 +25,9 @@ from raftudp_shell.running.servers import Servers
 from raftudp_shell.running.value_files import paths_beginning
 
 LOOKUP_TIMEOUT_S: Final = 2.0
-"""How long the Tab key waits for the cluster."""
+"""The timeout of a request with which tab completion looks up keys, servers or leases in the
+cluster.
+"""
 
 
 def candidates_of(main: click.Command | None, before: list[str], letters: str) -> list[str]:

@@ -52,8 +52,8 @@ _FACTS: Final = (
     "from_member",
     "left_out",
 )
-"""The names of the JSON fields that describe a backup. Their values are null for a damaged
-backup.
+"""The names of the fields that `raftudp inspect --json` prints for a backup. Their values are null
+for a damaged backup.
 """
 
 

@@ -31,8 +31,8 @@ from raftudp_shell.running.signals import Ended, ending_by_signals
 RIGHTS: Final = "You need the rights to list and watch `pods`, and to get `pods/log`."
 POLL_S: Final = 0.1
 _UNIX_TIME: Final = re.compile(r"@?(\d{10,}(?:\.\d+)?)")
-"""Matches a Unix timestamp of at least ten digits. Such a number is not meant as a duration, which
-would exceed 31 years.
+"""Matches a value of --since that is a Unix time in seconds: at least ten digits, optionally after
+`@`. Such a number is not meant as a duration, which would exceed 31 years.
 """
 
 

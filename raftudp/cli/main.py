@@ -52,7 +52,9 @@ TASKS: Final = {
     "Test and measure": ("benchmark", "simulate"),
     "Called by the manifests": ("expect-backups", "sync-secrets", "disruption-budget"),
 }
-"""The sections of `--help`. Names that are not in `COMMANDS` are commands of the shell."""
+"""Maps each section heading of `raftudp --help` to the commands listed under it. Names that are not
+in `COMMANDS` are commands of the shell.
+"""
 
 
 class Commands(click.Group):

@@ -13,7 +13,9 @@ _OF_SERVE: Final = (
     " MACHINE MARKER NAME ON_STOP OWN_MARKER SERVERS STOP_TIMEOUT"
 )
 SETTINGS: Final = frozenset(_OF_SERVE.split())
-"""The settings of `raftudp serve`; other commands share the most important ones."""
+"""The names of the environment variables of `raftudp serve`, without the prefix `RAFTUDP_`. Other
+commands share the most important ones. Only these are suggested for a misspelt variable.
+"""
 _OF_OTHERS: Final = (
     "ALLOW_HOST GATEWAY_PORT TLS_CERTIFICATE_FILE TLS_KEY_FILE TOKEN_FILE "
     "TRUSTED_PROXIES WAITING_LOCKS_PER_TOKEN WATCHES_PER_TOKEN "
@@ -25,14 +27,17 @@ _OF_OTHERS: Final = (
     " TIME_LIMIT TRACE TTL VALUE_BYTES WAIT FOREVER OVERDUE_AFTER REPLACES REPOSITORY_TIMEOUT"
 )
 OTHER_OPTIONS: Final = frozenset(_OF_OTHERS.split())
-"""The options of all commands except `serve`. They are listed here, because a running command does
-not import the other commands.
+"""The names, without the prefix `RAFTUDP_`, of the environment variables for options that only
+commands other than `serve` have. They are listed here, because a running command does not import
+the other commands.
 """
 _NO_OPTIONS: Final = frozenset(
     {"NATIVE", "PARENT_PROCESS", "LEASE", "LOCK_TOKEN", "LOCK_GUARD", "IMAGE"}
 )
 _OF_KUBERNETES: Final = r"(.*_)?(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT(_[0-9]+_.*)?)"
-"""Matches the variables that Kubernetes sets for each Service. A Service may be named `raftudp`."""
+"""Matches the names, after `RAFTUDP_`, of the environment variables that Kubernetes sets for a
+Service whose name begins with `raftudp`. They must not be reported as misspelt settings.
+"""
 _SIMILARITY_MINIMUM: Final = 0.75
 
 

@@ -29,7 +29,9 @@ from raftudp.server.runtime.stopping.parent_death_signal import kill_with_parent
 from raftudp.system.kubernetes.config_map_names import METAVAR as MARKER_METAVAR
 
 _COMPLETED_AS: Final = {"FILE": "file", MARKER_METAVAR: "file", "DIR": "dir"}
-"""The kind of completion that the user's shell offers for an option's value, by metavar."""
+"""Maps an option's metavar to click's type of tab completion for its value: file names or directory
+names. Other options get no completion.
+"""
 
 
 def _option(name: str, metavar: str, text: str) -> Callable[[FC], FC]:

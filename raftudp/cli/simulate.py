@@ -60,7 +60,7 @@ def parse_faults(text: str) -> tuple[str, ...]:
 
 
 class _Lost(click.ClickException):
-    """The run failed for another reason than Raft."""
+    """The simulator itself failed: a worker process was killed, or the trace can't be written."""
 
     exit_code = RunFailure.CRASH
 

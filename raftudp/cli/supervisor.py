@@ -39,30 +39,40 @@ from raftudp.server.runtime.stopping.parent_death_signal import kill_after
 from raftudp.system.kubernetes.config_map_names import METAVAR
 
 FAILED: Final = 125
-"""Exit status if the cluster does not answer, or the lock or lease was lost."""
+"""The exit status of `raftudp lock` and `raftudp lease run` if the cluster does not answer, or the
+lock or lease was lost.
+"""
 NOT_EXECUTABLE: Final = 126
 NOT_FOUND: Final = 127
 SIGNALLED: Final = 128
-"""Offset of the exit status after a signal. A shell adds it to the number of the signal."""
+"""The number that is added to a signal's number to give the exit status of a command that the
+signal ended, as in shells.
+"""
 TERMINATE_SHARE: Final = 1 / 3
-"""The command gets SIGTERM when this share of the time to live is left. A renewal is due after a
-third of the time, so then renewals have failed for another third.
+"""The fraction of the lock's or lease's time to live that is left when the supervised command gets
+SIGTERM. A renewal is due after a third of that time, so by then renewals have failed for another
+third.
 """
 KILL_SHARE: Final = 1 / 10
-"""The command gets SIGKILL when this share of the time to live is left."""
+"""The fraction of the lock's or lease's time to live that is left when the supervised command gets
+SIGKILL.
+"""
 POLL_S: Final = 0.1
 CHECK_S: Final = 1.0
-"""Longest wait between two readings of the boot clock, which also runs during a system suspend."""
+"""The longest time for which the supervisor sleeps before it checks again whether the lock or lease
+is ending. The check uses the boot clock, which also runs during a system suspend.
+"""
 KILL_AGAIN_S: Final = 0.05
 MERGED_US: Final = 1_000_000
-"""Time after a terminal's signal in which equal signals from the holder count as the terminal's
-too. The kernel merges equal pending signals, so the supervisor may see two Ctrl-C as one.
+"""How long after a signal from the terminal, such as Ctrl-C, the supervisor does not forward that
+signal, because the command has received it directly. A period is needed because the kernel merges
+equal pending signals, so the supervisor may see two Ctrl-C as one.
 """
 PASSED_ON: Final = (
     *(signal.SIGTERM, signal.SIGHUP, signal.SIGINT, signal.SIGQUIT),
     *(signal.SIGUSR1, signal.SIGUSR2),
 )
-"""The signals that the holder passes on to the command."""
+"""The signals that `raftudp lock` and `raftudp lease run` forward to the supervised command."""
 _OF_TERMINALS: Final = (signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
 """The signals with which a terminal pauses a process."""
 
@@ -74,19 +84,24 @@ marker_option = option(
 
 
 class SupervisedCommand(NamedTuple):
-    """A command, and what it runs with."""
+    """The user's command that runs under a lock or lease, with the settings for its supervision."""
 
     command: tuple[str, ...]
     holder: str
-    """The name of the program, which begins each message, such as `raftudp lock`."""
+    """The name of the raftudp command that holds the lock or lease, such as `raftudp lock`. It is
+    the prefix of the supervisor's messages.
+    """
     held: str
     """The lock or lease as messages name it, such as `the lock 'nightly'`."""
     ttl_s: float
     environment: Callable[[int], dict[str, str]]
-    """Returns the command's environment variables for the fencing token or lease ID."""
+    """A function that takes the fencing token or lease ID, and returns the variables to add to the
+    command's environment.
+    """
     waits_for_background: bool
-    """Whether the job lasts until all processes of the command have ended. Otherwise it ends with
-    the command itself, and the others go on, unless the command had to be stopped.
+    """Whether the lock or lease is held until the command's background processes have ended too. If
+    False, it is released when the command itself ends, and those processes continue, unless the
+    command had to be stopped.
     """
 
     def check(self) -> None:
@@ -100,11 +115,17 @@ class _Kind(IntEnum):
     """The kind of a message from the holder to the supervisor. Each message also has a number."""
 
     START = 0
-    """Start the command. The number is the fencing token, or the ID of the lease."""
+    """Tells the supervisor to start the command. The message's number is the fencing token or the
+    lease ID.
+    """
     UNTIL = 1
-    """The lock or lease is held until this time of the boot clock."""
+    """Tells the supervisor when the lock or lease ends. The message's number is that time, in
+    microseconds of the boot clock.
+    """
     SIGNAL = 2
-    """Pass on this signal."""
+    """Tells the supervisor to forward a signal to the command. The message's number is the
+    signal.
+    """
 
 
 _MESSAGE: Final = Struct("!Bq")
@@ -119,13 +140,19 @@ class Supervisor:
         """
         self._job = job
         self.has_stopped_command = False
-        """After `run`: whether the command was stopped because the lock or lease ended."""
+        """Whether the command was stopped, or never started, because the lock or lease was ending.
+        It is set when `run` returns.
+        """
         self.is_asked_to_end = False
-        """Whether a signal was passed on that asks the command to end."""
+        """Whether this process has received SIGTERM, SIGINT or SIGQUIT since `run` started the
+        command.
+        """
         self._has_started = False
         self._early_stops = StopSignals()
         self._until_us = 0
-        """The latest end time of the lock or lease that was sent to the supervisor."""
+        """The end time of the lock or lease, on the boot clock, that was last sent to the
+        supervisor; 0 before the first message.
+        """
         adopt_orphans()
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # if it is ignored, there is no exit status
         self._channel, channel = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
@@ -218,7 +245,9 @@ class _Supervision:
 
     def __init__(self, channel: socket.socket, job: SupervisedCommand, mask: Iterable[int]) -> None:
         self._channel: socket.socket | None = channel
-        """The socket to the holder, or None after the holder has ended."""
+        """The socket to the parent process, which renews the lock or lease. None once the parent
+        has closed it or ended.
+        """
         self._job = job
         self._ttl_us = int(job.ttl_s * 1_000_000)
         self._mask = mask

@@ -16,8 +16,8 @@ if TYPE_CHECKING:
 
 LINE_INTERVAL_S: Final = 2.0
 LINE_SHARE: Final = 0.2
-"""Minimum share of the work between two progress lines in a pipe. `LINE_INTERVAL_S` must have
-passed too.
+"""The fraction of the work that must be completed between two progress lines if standard error is
+not a terminal. `LINE_INTERVAL_S` must have passed too.
 """
 
 

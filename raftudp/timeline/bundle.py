@@ -12,11 +12,11 @@ SHARED: Final = (
     *("theme.css", "chart.css", "elements.js", "clock.js"),
     *("messages.js", "chart.js", "story.js"),
 )
-"""The files in `web/` that every page has."""
+"""The style sheets and scripts in raftudp/timeline/web/ that `bundle` embeds in every page."""
 
 
 class Bundle(NamedTuple):
-    """A whole page."""
+    """A self-contained HTML page, with its Content-Security-Policy."""
 
     html: str
     policy: str

@@ -10,9 +10,12 @@ from typing import Final
 from raftudp.timeline.events import Event
 
 MESSAGE_US: Final = 50
-"""Minimum time on the chart between an event and its cause on another server."""
+"""The assumed travel time of a message. An election event that is dated too early is moved to this
+long after its cause on another server.
+"""
 _LINKS: Final = 3
-"""Number of causal links in an election: from the request to a vote, the win, and the news of it.
+"""The number of passes that `in_causal_order` makes, one for each causal step of an election: from
+the vote request to a vote, from votes to the win, and from the win to a follower that learns of it.
 """
 
 

@@ -10,11 +10,17 @@ from raftudp.timeline.events import NOTHING, Event
 from raftudp.timeline.lanes import ROLES
 
 STARTING: Final = {"incarnation", "recovered", "resume", "data_damaged", "data_mended"}
-"""Events that a process of an earlier version logs before `started`."""
+"""The names of the log events that replicas of earlier raftudp versions write before `started`.
+They belong to the new process, not to the one that ended before it.
+"""
 SILENT_US: Final = 2_000_000
-"""Time without an answer after which a leader logs `member_silent`."""
+"""The time for which a member has not answered when its leader logs `member_silent`. It is
+subtracted from that line's time to estimate when the member crashed.
+"""
 ELECTION_US: Final = 300_000
-"""Minimum time without a leader before a follower campaigns."""
+"""The assumed time that a follower has been without a leader when it logs `pre_campaign`. It is
+subtracted from that line's time to estimate when another server crashed.
+"""
 _ENDED: Final = {"stopped", "crashed"}
 _NEVER: Final = 1 << 62
 
@@ -49,9 +55,11 @@ class _End(NamedTuple):
     term: int
     """The latest term that the process knew."""
     start_us: int
-    """When the next process started. `_NEVER` if there is none."""
+    """When the same server's next process started; `_NEVER` if the server was not restarted."""
     next_term: int
-    """The term in which the next process first followed a leader. `NOTHING` if it did not."""
+    """The term in which the server first followed a leader after its restart; `NOTHING` if it never
+    did.
+    """
 
 
 def _ends(own: Sequence[Event]) -> Iterator[_End]:
@@ -98,7 +106,9 @@ class _Leaders:
     def __init__(self, events: Sequence[Event]) -> None:
         self.elected_us: dict[int, int] = {}
         self.last_seen_us: dict[int, int] = {}
-        """When the leader of each term last logged something, or was heard by another server."""
+        """Maps each term to the last time at which its leader logged an event, or any server logged
+        `follow` or `commit` in that term.
+        """
         leading: dict[str, int] = {}
         for event in events:
             if event.name == "become_leader":

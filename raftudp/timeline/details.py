@@ -20,7 +20,7 @@ class Arrow(NamedTuple):
     kind: MessageKind
     marks: tuple[Mark, ...]
     label: str
-    """A few words for the picture."""
+    """The short description of the message that the chart shows at its arrow."""
     text: str
     """The message's fields and what happened to it, in sentences."""
 
@@ -44,7 +44,9 @@ class LogEnd(NamedTuple):
     first_index: int
     commit_index: int
     entries: tuple[tuple[int, str], ...]
-    """The term of each entry, and what it says."""
+    """The log entries from `first_index` on, each as its term and a short description of its
+    content.
+    """
 
 
 class Details(NamedTuple):

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 NOTHING: Final = -1
-"""Stands for a term, index or server that an event does not have."""
+"""The value of `Event.term` or `Event.log_index` for an event that has no term or log index."""
 OBSERVED: Final = "observed"
 """The name of an event that records a server's role in `Event.state`, as seen by the dashboard or
 the simulator. The chart shows the role, but draws no symbol for the event.
@@ -25,7 +25,9 @@ class Event(NamedTuple):
     term: int = NOTHING
     log_index: int = NOTHING
     other: str = ""
-    """The other server concerned."""
+    """The name of a second server that the event concerns, such as the candidate that got a vote or
+    the leader that is followed. Empty if there is none.
+    """
     state: str = ""
     """The server's new state in the event `state`, or its role in an `OBSERVED` event."""
     is_warning: bool = False
@@ -59,7 +61,9 @@ KINDS: Final[Mapping[str, str]] = {
     "snapshot_installed": "data",
     "commit": "commit",
 }
-"""The display category of an event, by event name. Unlisted events are `warning` or `other`."""
+"""Maps an event's name to its category, which selects its symbol in the chart. Unlisted events get
+the category `warning` or `other`.
+"""
 
 
 def kind_of(event: Event) -> str:

@@ -13,7 +13,9 @@ PRE_CANDIDATE: Final = "pre-candidate"
 """The role of a server that asks for pre-votes, and is still in its old term."""
 FOLLOWER: Final = "follower"
 JOINING: Final = "joining"
-"""The role of a server that has no data yet, and can't vote."""
+"""The role that the chart shows for a server that has just started or lost its data, and is not yet
+known to be a voting member.
+"""
 DOWN: Final = "down"
 
 ROLES: Final[Mapping[str, str]] = {
@@ -36,7 +38,9 @@ ROLES: Final[Mapping[str, str]] = {
     "timeout": CANDIDATE,
     "become_leader": LEADER,
 }
-"""The role of a server after an event."""
+"""Maps an event's name to the role that the chart shows for the server after that event. A joining
+server keeps its role at the events in `_ALSO_WITHOUT_VOTE`.
+"""
 _SAME_ROLE: Final = {"broken", "cut_off", "link_cut", "healed", "resumed", "reachable"}
 _ALSO_WITHOUT_VOTE: Final = {"follow", "update_term", "grant_vote"}
 

@@ -24,12 +24,16 @@ from raftudp.server.runtime.log.text_lines import TEXT_LINE, WARNINGS
 from raftudp.timeline.events import NOTHING, Event
 
 UNUSED: Final = {"audit", "client_request", "path_measured", "segmentation_offload_refused"}
-"""Events that say nothing about the cluster."""
+"""The names of the log events that a timeline ignores, because they say nothing about the cluster's
+state.
+"""
 DAMAGE: Final = (EOFError, zlib.error, gzip.BadGzipFile)
-"""The errors of a compressed file that is damaged."""
+"""The exceptions that reading a truncated or corrupt gzip file raises."""
 GZIP: Final = b"\x1f\x8b"
 _OBJECTS_MAXIMUM: Final = 8
-"""Maximum number of opening braces tried in a line. Text before the object may have some too."""
+"""The maximum number of opening braces at which parsing of a log line's JSON object is tried.
+Several are tried, because text before the object may contain braces too.
+"""
 _DEPTH_MAXIMUM: Final = 3
 """Maximum number of JSON objects that may be wrapped around a log line."""
 _CONSOLE_LEVEL: Final = re.compile(
@@ -39,7 +43,7 @@ _DECODER: Final = json.JSONDecoder()
 
 
 class LogEvents(NamedTuple):
-    """What a log contains."""
+    """The result of reading one log file: its events, and how much of it was unusable."""
 
     events: list[Event]
     lines: int
@@ -47,7 +51,9 @@ class LogEvents(NamedTuple):
     left_out: int
     """Number of non-empty lines that are not JSON log lines of a replica."""
     damage: str = ""
-    """Why the rest of the file could not be read."""
+    """The error message of a damaged gzip file that could not be read to its end; otherwise
+    empty.
+    """
 
 
 class _Limited:

@@ -13,8 +13,9 @@ from raftudp.timeline.details import Details, details_data
 from raftudp.timeline.events import Event
 
 EVENTS_MAXIMUM: Final = 100_000
-"""Maximum number of events on a page, which a browser can still handle. If there are more, commits
-are left out, and then the oldest events. The same limit holds for messages.
+"""The maximum number of events on a timeline page, so that a browser can still handle it. If there
+are more, commits are left out, and then the oldest events. The same limit applies separately to the
+messages between servers.
 """
 
 
@@ -24,11 +25,15 @@ class Note(NamedTuple):
     at_us: int
     text: str
     subject: str = ""
-    """The text of the log entry that this step is about."""
+    """The text of the Raft log entry that this step is about, which the page highlights in the
+    servers' logs. Empty if there is none.
+    """
     verdict: str = ""
-    """A sentence in red before the text."""
+    """A sentence that the page shows in red before `text`; empty if there is none."""
     continues: bool = False
-    """Whether this step adds to the picture of the step before it."""
+    """Whether the chart keeps the previous step's period in view during this step, instead of
+    showing only this step's.
+    """
 
 
 class Timeline(NamedTuple):
@@ -38,16 +43,20 @@ class Timeline(NamedTuple):
     events: Sequence[Event]
     """The events of all servers, in order of time."""
     start_us: int | None = None
-    """The Unix time, in microseconds, at which `at_us` is 0. With None, the page's time starts at
-    zero.
+    """The Unix time, in microseconds, that corresponds to an `Event.at_us` of 0. If None, the page
+    shows the time since the first event instead of the time of day.
     """
     notes: Sequence[Note] = ()
     unit: str = "time"
-    """The unit of the axis: `time`, or `step` if 1,000 microseconds are one step of a script."""
+    """The unit of the chart's time axis: `time`, or `step` if each 1,000 microseconds stand for one
+    step of a scripted scene.
+    """
     remark: str = ""
     details: Details = Details()
     end_us: int = 0
-    """When the lanes end. 0: a little after the last event."""
+    """The time at which the chart ends, on the scale of `Event.at_us`. With 0, it ends a little
+    after the last event.
+    """
 
 
 def page(timeline: Timeline) -> str:

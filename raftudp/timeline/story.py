@@ -24,7 +24,9 @@ FAILURES: Final[Mapping[str, str]] = {
     "cut_off": "{was} cut off",
     "member_silent": "stopped answering the leader",
 }
-"""The phrase that describes each event that begins a server's outage, by event name."""
+"""Maps the name of each event that begins a server's outage to its phrase in the summary. `{was}`
+becomes "was" or "were".
+"""
 ENDS_PROCESS: Final = ("stopped", "crashed", "killed", "wiped")
 _RETURNS: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
     "started": ("started again", (*ENDS_PROCESS, "paused", "unreachable", "member_silent")),
@@ -54,7 +56,9 @@ _LOSSES: Final[Mapping[str, str]] = {
     "total-loss": "Total loss: all servers lost their data",
 }
 FIRST_ELECTION_US: Final = 2_000_000
-"""Time without a leader that is not an outage at a cluster's start, handover or shutdown."""
+"""The shortest period without a leader that is reported as an outage if it occurs before the first
+election, during a handover of leadership, or at the shutdown of the whole cluster.
+"""
 
 
 class Sentence(NamedTuple):
@@ -130,7 +134,9 @@ class _Servers:
     def __init__(self, found: Story) -> None:
         self._found = found
         self.failed: dict[tuple[str, str], int] = {}
-        """When each current outage began, by server and event."""
+        """Maps (server name, name of the failure event) to the time, in microseconds, at which that
+        outage began. Only outages that have not ended are included.
+        """
         self._returned_us: dict[str, int] = {}
 
     def handle(self, event: Event) -> None:
@@ -176,7 +182,9 @@ class _Gap:
 
     from_us: int
     is_certain: bool
-    """Whether the leader is certainly gone. False if it is silent, but others may still hear it."""
+    """Whether the cluster is known to have no leader. False if the leader is only paused,
+    unreachable or cut off, so that other servers may still follow it.
+    """
     failures: dict[str, str] = field(default_factory=dict)
     """The name of each server's first failure event during this time without a leader, by
     server.
@@ -192,8 +200,8 @@ class _Leadership:
         self._names = {event.server for event in events}
         self._elected = {(e.server, e.term) for e in events if e.name == "become_leader"}
         self._votes: dict[tuple[str, int], list[Event]] = defaultdict(list)
-        """The granted votes, by candidate and term. Clocks differ, so a vote may follow the end of
-        its election.
+        """The `grant_vote` events of other servers, by (candidate, term). They are collected in
+        advance, because with differing clocks a vote may be dated after the election's end.
         """
         for event in events:
             if event.name == "grant_vote" and event.other != event.server:
@@ -201,9 +209,13 @@ class _Leadership:
         self._leader, self._term = "", 0
         self._gap: _Gap | None = None
         self._successor = ""
-        """The server to which the leader hands over."""
+        """The name of the server to which the current leader is transferring leadership; empty if
+        there is no transfer.
+        """
         self._reason = ""
-        """Why the leader stepped down."""
+        """The phrase which says that the leader did not hear a majority, if it has logged that;
+        otherwise empty. It explains a period without a leader in which no server failed.
+        """
         self._loss = ""
 
     def handle(self, event: Event) -> None:

@@ -27,8 +27,8 @@ from raftudp.system.marker.content import Marker, MarkerContent, MarkerState
 
 TIMEOUT_S: Final = 60.0
 OPEN_AGAIN_TIMEOUT_S: Final = 5.0
-"""The timeout for opening a cluster that was opened before. It is short, because that cluster
-should be open already, and need not run now.
+"""The timeout for repeating the request that opens a cluster to clients. It is short, because the
+cluster should be open already, and its servers may not be running now.
 """
 ASK_TIMEOUT_S: Final = 1.5
 """The timeout of one request to a server. It allows a round trip of one second."""
@@ -43,7 +43,9 @@ raises an error unless the administrator confirms with that ID.
 
 
 class Opener(Protocol):
-    """Sends the last request of a creation or a recovery."""
+    """Sends the request that opens a cluster to clients, the last step of a creation or
+    recovery.
+    """
 
     def open_cluster(self, cluster: Cluster, *, timeout: float) -> Administered:
         """Make the leader serve clients."""
@@ -90,16 +92,18 @@ class CommandSettings(NamedTuple):
     prompt: Prompt = Prompt.TERMINAL
     """Where the administrator types the commands that error messages suggest."""
     replace_stuck: Callable[[Collection[str]], Sequence[str]] = replace_nothing
-    """Called with servers that do not answer. Replaces those whose pods prevent that a corrected
-    deployment is rolled out, and returns their names.
+    """Called with the names of the servers that do not answer. On Kubernetes, it deletes those of
+    their pods that block the rollout of a corrected deployment, and returns their names.
     """
     random_bytes: Callable[[int], bytes] = os.urandom
     clock: Callable[[], float] = monotonic_s
     sleep: Callable[[float], None] = time.sleep
     show_work: Callable[[str, float | None], None] = show_nothing
-    """Called with the name of the current long task, and its completed share if that is known."""
+    """Called to show a progress bar, with the name of the current long task and its completed
+    fraction (0 to 1, or None if unknown).
+    """
     opener: Opener | None = None
-    """Opens the cluster to clients in place of `Replicas.open_cluster`, if it is set."""
+    """The object that opens the cluster to clients. If None, `Replicas.open_cluster` does that."""
 
 
 DEFAULT_SETTINGS: Final = CommandSettings()
@@ -138,7 +142,9 @@ class AdministrativeCommand:
         self._gone = frozenset(gone)
         self._last_line = ""
         self._unresolved = ""
-        """Servers whose names could not be resolved when they were asked last, and why."""
+        """The host names that could not be resolved in the latest round of status requests, each
+        with the reason, separated by commas. Empty if all were resolved.
+        """
 
     def _refusal(self, case: Case, **facts: Any) -> ClientError:
         """Build the command's error from the advice text of `case`, filled in with `facts`.
@@ -155,7 +161,9 @@ class AdministrativeCommand:
             self._settings.progress(line)
 
     def _pause(self) -> bool:
-        """Wait a little; False if the time is over."""
+        """Sleep for `PAUSE_S` and return True, or return False at once if the timeout has
+        passed.
+        """
         if self._settings.clock() >= self._deadline_s:
             return False
         self._settings.sleep(PAUSE_S)

@@ -26,14 +26,16 @@ from raftudp.operations.administration.backup_file import BackupFacts, BackupWri
 from raftudp.operations.administration.backup_places import STANDARD_STREAM, Destination, NewFile
 
 PAUSE_S: Final = 0.01
-"""The pause before a block is requested again that was not ready."""
+"""The pause before a block of the backup is requested again, if the replica had not produced it
+yet.
+"""
 RETRY_S: Final = 0.2
-"""The pause before the backup is started again."""
+"""The pause before a failed download of a backup is started again from its beginning."""
 FETCH_TIMEOUT_S: Final = 5.0
 """The timeout for fetching one block of a backup."""
 REPORT_TIMEOUT_S: Final = 1.0
 TELL_BYTES: Final = 16 * MIB
-"""Size of the data between two lines of progress."""
+"""The amount of backup data that is fetched between two progress messages."""
 _BUSY: Final = (
     "The replica is sending another backup, or is overloaded. It drops a backup whose command is"
     f" blocked after {BACKUP_TIMEOUT_US // 1_000_000} s."
@@ -41,7 +43,7 @@ _BUSY: Final = (
 
 
 class BlockSource(Protocol):
-    """Where blocks come from; `AdminSteps` implements it."""
+    """Fetches the blocks of a backup from a replica; `AdminSteps` implements it."""
 
     def fetch_backup(
         self, token: bytes, number: int, server: str | None, *, timeout: float
@@ -60,7 +62,7 @@ class BlockSource(Protocol):
 
 
 class BlockWriter(Protocol):
-    """Where blocks go; `BackupWriter` implements it."""
+    """Receives the fetched blocks of a backup, in order; `BackupWriter` implements it."""
 
     @property
     def is_complete(self) -> bool:
@@ -118,7 +120,7 @@ def writing(place: Path | Destination, advice: str | None = None) -> Iterator[De
 
 
 def _other_places() -> str:
-    """Where a backup can be written instead."""
+    """Return advice on where else a backup can be written, for an error message."""
     from raftudp.system.kubernetes import api  # noqa: PLC0415 (it loads HTTP and TLS)
 
     command = f"raftudp backup {STANDARD_STREAM} > FILE"
@@ -144,7 +146,7 @@ class _ReadAhead:
         """The blocks that arrived while an earlier block was not ready, by number."""
         self._backlog = Backlog(2, BACKUP_BLOCKS_AHEAD)
         self._blocks = 0
-        """The number of blocks; 0 while it is not known."""
+        """The total number of blocks in the backup; 0 until the replica has reported it."""
 
     def fetch(self, number: int, server: str | None, timeout_s: float) -> Fetched:
         """Fetch one block. Ask for the same `number` until it has data, then for the next one."""

@@ -19,7 +19,9 @@ from raftudp.operations.administration.backup_file import OwnBackup
 from raftudp.operations.administration.program_prefixes import widest_prefix
 
 RUN_KEYS: Final = 256
-"""The number of keys at which a `_SliceRun` is full. Grouping slices keeps the notes small."""
+"""The number of keys at which a group of consecutive snapshot slices (`_SliceRun`) is full.
+`SliceNotes` keeps one record per group, not per slice, to save memory.
+"""
 
 
 @dataclass(slots=True)

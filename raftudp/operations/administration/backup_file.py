@@ -32,14 +32,14 @@ from raftudp.operations.administration.known_programs import Folders, FolderSear
 from raftudp.version import __version__
 
 FORMAT: Final = backups.format_at(LEVEL_SUPPORTED)
-"""The highest format that this version reads."""
+"""The highest number of a backup format that this version of raftudp can read."""
 CLOCK_ERROR_MS: Final = 5_000
-"""The tolerated difference between clocks. If a backup is from further in the future, a clock is
-wrong, and its age is not known.
+"""The tolerated difference between the local clock and the clock that dated a backup. If the
+backup's time is further in the future than this, its age counts as unknown.
 """
 _NAME: Final = "raftudp_backup"
 FIRST_BYTES: Final = f'{{"{_NAME}":'.encode()
-"""The bytes with which every backup begins."""
+"""The bytes with which every backup in raftudp's own format begins."""
 _LINE_BYTES_MAXIMUM: Final = 1 * KIB
 _READ_BYTES: Final = 256 * KIB
 _SHOWN_CHARACTERS: Final = 60
@@ -57,14 +57,16 @@ class EtcdFacts(NamedTuple):
     """The facts that only a snapshot of etcd has."""
 
     has_checksum: bool
-    """Whether the file ends with a checksum. A member's file `db` has none."""
+    """Whether the file ends with a checksum. The file `db` in an etcd member's data directory has
+    none.
+    """
     largest_keys: Sequence[str]
     keys_with_lease: int
     keys_with_missing_lease: int
     """The number of keys whose lease does not exist. They are restored without a lease."""
     earlier_changes: int
-    """The number of replaced values and of deletions. They are not restored, and neither are etcd's
-    authentication, users, roles, members and alarms.
+    """The number of historical records in the snapshot: overwritten values and deletions. They are
+    not restored, and neither are etcd's authentication, users, roles, members and alarms.
     """
     is_auth_enabled: bool
     users: Sequence[str]
@@ -118,11 +120,13 @@ class BackupFacts(NamedTuple):
     machine: str = ""
     """The name of the user's own state machine whose data is in the backup; empty if none is."""
     level: int = 0
-    """The feature level of the cluster."""
+    """The feature level that the cluster had when the backup was made."""
     revision: int = 0
-    """The cluster's current revision."""
+    """The revision of the cluster's data when the backup was made."""
     leased_keys: int = 0
-    """The number of keys that have a time to live of their own."""
+    """The number of keys that have a time to live of their own. Keys that are attached to a lease
+    are not counted.
+    """
     dropped_keys: int = 0
     """The number of `leased_keys` that are locks or other records of running processes. They are
     not restored.
@@ -136,13 +140,15 @@ class BackupFacts(NamedTuple):
     backup has none.
     """
     latest_token: int = 0
-    """The latest fencing token; 0 if there is none."""
+    """The latest fencing token that the cluster had issued for a lock; 0 if there is none."""
     etcd: EtcdFacts | None = None
     """The additional facts of a snapshot of etcd; otherwise None. Such a snapshot has no `made_at`,
     `cluster`, `index` and `term`.
     """
     from_member: str = ""
-    """The member from whose own copy the backup was made. Empty if a quorum confirmed the data."""
+    """The name of the member whose local data was backed up without confirmation by a quorum. Empty
+    for an ordinary backup.
+    """
     folders: Folders = MappingProxyType({})
     """The known programs, such as Patroni, that have keys in the backup, by the key prefix (folder)
     of each installation.
@@ -221,7 +227,9 @@ class OwnBackup:
     outline = slices
 
     def some_slices(self, are_wanted: Iterator[bool]) -> Iterator[Slice]:
-        """The leases, and the slices of keys that are wanted. Only the size is checked again."""
+        """Yield the slices of leases, and those slices of keys for which `are_wanted` yields True.
+        The file's size is checked again, but not its digest.
+        """
         with self._opened() as file:
             yield from keys_and_leases(file.read, are_wanted)
             if file.tell() != self.facts.size_bytes:
@@ -272,7 +280,9 @@ class BackupWriter:
         self._contents = _Contents()
         self._size_bytes = 0
         self._first_bytes = b""
-        """The first bytes of the stream, buffered until its head shows the backup's format."""
+        """The first bytes of the snapshot stream. They are buffered until the snapshot's head is
+        decoded, because its feature level determines the format number in the header line.
+        """
 
     def _write_line(self, level: int) -> None:
         facts: dict[str, object] = {

@@ -32,9 +32,11 @@ if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
 
 STANDARD_STREAM: Final = "-"
-"""Stands for standard output or input where a file is expected."""
+"""The file name that stands for standard output or standard input on the command line."""
 HELD_BYTES_MAXIMUM: Final = 32 * MIB
-"""A backup up to this size reaches standard output only when it is complete."""
+"""The maximum amount of a backup that is buffered before anything is written to standard output.
+While all of it is still in the buffer, a failed download can be started again.
+"""
 _SYSTEM_DIRECTORIES: Final = ("/var/tmp", "/tmp")  # noqa: S108  # the files have no names
 """The system's temporary directories, in order of preference: /tmp is often in memory."""
 _OPEN_FILES: Final = Path("/proc/self/fd")

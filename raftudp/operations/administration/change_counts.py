@@ -14,21 +14,23 @@ if TYPE_CHECKING:
     from raftudp.client.requests import ConditionalChange
 
 EXAMPLES: Final = 5
-"""The number of single keys that are shown for each kind of change."""
+"""The maximum number of individual keys that are listed as examples of each kind of change."""
 _GROUPS_KEPT: Final = 1_000
 _PART: Final = group_pattern(b"")
 
 
 class ChangeCount:
-    """The changes of one kind. For keys in order, the counts of the largest groups are exact."""
+    """Counts the keys with one kind of change, in total and by prefix. The counts of the largest
+    prefixes are exact if the keys are added in sorted order.
+    """
 
     def __init__(self, verb: str, detail: str = "") -> None:
         self._verb, self._detail = verb, detail
         self.keys = 0
         self._first: list[bytes] = []
         self._folder = b""
-        """The longest folder that contains all counted keys. The keys are grouped by the part that
-        follows it.
+        """The longest prefix that all counted keys share and that ends with a separator; empty if
+        there is none. The keys are grouped by the part that follows it.
         """
         self._pattern = _PART
         self._groups: Counter[bytes] = Counter()

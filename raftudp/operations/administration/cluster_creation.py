@@ -36,8 +36,8 @@ from raftudp.operations.administration.administrative_command import (
 from raftudp.system.marker.content import Marker, MarkerContent, MarkerState
 
 FIRST_MEMBERSHIP_COMMITTED_INDEX: Final = 2
-"""The commit index that shows that the first membership is committed. Index 1 is the first
-membership. A leader commits it with the first entry of its own term.
+"""The lowest commit index that proves that a new cluster's first membership is committed. That
+membership is log entry 1, and a leader commits it together with the first entry of its own term.
 """
 CLIENTS_CONTINUE: Final = (
     "Running clients will use the new cluster at once. If they must wait for a backup, use"
@@ -50,13 +50,13 @@ OTHER_CLIENTS: Final = (
 
 
 class CreatedCluster(NamedTuple):
-    """The result: a cluster that exists."""
+    """The result of `create_cluster`: the cluster that was created, or that existed already."""
 
     cluster: Cluster
     is_new: bool
     """True if this run created the cluster, False if an earlier run did."""
     notices: tuple[str, ...]
-    """What the user should know, one line each."""
+    """Warnings and advice to show to the user, such as the risks of a cluster with few servers."""
 
     @property
     def text(self) -> str:
@@ -110,11 +110,15 @@ class _MemberProgress(NamedTuple):
     """The members of a cluster that is being created, by their progress."""
 
     joined: list[str]
-    """The members that belong to the cluster."""
+    """The names of the members that report that they belong to the new cluster."""
     waiting: list[Member]
-    """The members that are empty, and still the instance that the marker file names."""
+    """The members that have not joined yet, but still can: they are empty, and have the instance ID
+    that the marker file records.
+    """
     gone: list[str]
-    """The members that are empty, and have restarted as another instance."""
+    """The names of the members that have restarted empty, and so no longer have the instance ID
+    that the marker file records.
+    """
     silent: list[str]
     evidence: Evidence
     is_committed: bool
@@ -138,7 +142,9 @@ class _Creation(AdministrativeCommand):
     _replaces_lost = False
     """Whether the new cluster replaces one whose data is lost."""
     _is_durable = False
-    """Whether all servers that answered last have disks."""
+    """Whether all servers that answered the latest round of status requests keep their data on
+    disk. False if none answered.
+    """
 
     def continue_from(self, content: MarkerContent) -> CreatedCluster:
         """Continue from what the marker file says until the cluster is open to clients."""

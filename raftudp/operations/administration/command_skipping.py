@@ -1,4 +1,6 @@
-"""Skips a command for which no replica has enough memory, where the leader may not decide it."""
+"""Makes all replicas skip a command of the user's state machine for which none has enough memory.
+An administrator does this in the cases where the leader may not skip the command by itself.
+"""
 
 from __future__ import annotations
 

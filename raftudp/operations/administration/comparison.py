@@ -60,7 +60,9 @@ class _Section(NamedTuple):
     keys: Sequence[bytes] = ()
     records: Sequence[bytes] = ()
     leased: frozenset[bytes] = frozenset()
-    """A set that includes the section's keys that have a time to live of their own."""
+    """The section's keys that have a time to live of their own. After `split_after`, the set also
+    contains those of the other part.
+    """
 
     def split_after(self, last: bytes) -> tuple[_Section, _Section]:
         keys, records, leased = self
@@ -101,9 +103,11 @@ class BackupComparison:
         programs: Mapping[bytes, str] = {},
         edited_out: Mapping[str, Sequence[bytes]] = {},
     ) -> None:
-        """Compare the present data with the backup. `elapsed_ms` and `why_ended` are those of the
-        `LeaseDecision`. `programs` has the prefixes that are kept for known programs, with their
-        names. `edited_out` has their keys that only the file of `backup` has.
+        """Compare the present data with the backup.
+
+        `elapsed_ms` and `why_ended` come from the `LeaseDecision`. `programs` maps each prefix that
+        is kept for a known program to the program's name. `edited_out` maps a program's name to its
+        keys that are in the backup file, but were removed from `backup`.
         """
         self._present, self._backup, self._keeping = present, backup, keeping
         now, facts = present.facts, backup.facts
@@ -112,7 +116,9 @@ class BackupComparison:
         self._revision_minimum = 0 if self._source is Source.SAME_CLUSTER else facts.revision + lead
         self.added: Final = ChangeCount("add")
         self.changed: Final = ChangeCount("change")
-        """The keys whose value or lease differs, or that have a time to live on only one side."""
+        """Counts the keys whose value or lease differs between the cluster and the backup, or that
+        have a time to live in only one of the two.
+        """
         self.deleted: Final = ChangeCount("delete")
         self._held = ChangeCount("keep", "held by a living lease")
         self._by_prefix = ChangeCount("keep", "because of --keep")
@@ -131,12 +137,16 @@ class BackupComparison:
         self._taken = ChangeCount("take", "from a living lease")
         self._unused = UnusedPrefixes(one for one in keeping.prefixes if one not in programs)
         self.restored_keys = 0
-        """How many keys the cluster gets from the backup, changed or not."""
+        """The number of keys that the restore takes from the backup, including those that the
+        cluster already has with the same value.
+        """
         staying_leases = now.leases * keeping.has_living_leases
         self.memory_bytes = facts.memory_bytes + KEY_MEMORY_BYTES * (staying_leases - facts.leases)
         """The size that the data counts towards the data limit after the restore."""
         self.keeps_difference = bool(edited_out)
-        """Whether the data will differ from that of the backup. Locks are not data."""
+        """Whether the cluster's data will still differ from the backup file after the restore,
+        because something is kept or left out. Differences in raftudp's own locks do not count.
+        """
         has_other_machine = bool(facts.machine) and now.machine_digest != facts.machine_digest
         self.replaces_machine: Final = has_other_machine and not keys_only
         if has_other_machine and keys_only:

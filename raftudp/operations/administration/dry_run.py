@@ -39,7 +39,9 @@ def find_cluster(
 def would_change(
     steps: RestoreSteps, present: PresentData, *, is_new: bool, is_pending: bool
 ) -> bool:
-    """Do the steps that only read, so that `steps` has its plan. Raises ClientError."""
+    """Return whether the restore would change anything. This runs only the steps that read, after
+    which `steps` has its plan. Raises ClientError.
+    """
     procedure = steps.run(is_new=is_new, is_pending=is_pending)
     with suppress(StopIteration):
         step = next(procedure)

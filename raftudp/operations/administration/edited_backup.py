@@ -14,7 +14,9 @@ from raftudp.limits import KEY_MEMORY_BYTES
 from raftudp.operations.administration.backup_file import BackupFacts, CheckedBackup
 
 Edits: TypeAlias = Mapping[bytes, bytes | None]
-"""The new record of each key. None leaves the key out."""
+"""Changes to a backup: a mapping from each edited key to its new encoded record, or to None if the
+key is left out.
+"""
 
 
 class EditedBackup:

@@ -11,37 +11,49 @@ from raftudp.core.store.keys.intervals import prefix_end
 
 
 class KnownProgram(NamedTuple):
-    """A program with a guide. Each installation has a *folder*: a prefix that ends with `/`."""
+    """A program, such as Patroni, that records its leader in the cluster and whose keys a restore
+    recognises. Each installation has a *folder*: the prefix of its keys, which ends with `/`.
+    """
 
     name: str
     signs: tuple[tuple[bytes, bytes], ...]
-    """The patterns that identify the program, in pairs: one for the end of a key, and one for its
-    value. The group in the key's pattern begins where the folder ends.
+    """Pairs of regular expressions that identify the program's keys: one matches the end of a key,
+    the other its value. The group in the first begins where the installation's key prefix ends.
     """
     signs_needed: int
-    """The number of different signs that prove that a folder belongs to this program."""
+    """The number of different pairs in `signs` that must match below a key prefix before that
+    prefix counts as an installation of this program.
+    """
     own_names: bytes
-    """A pattern that matches the names of all of the program's keys in a folder."""
+    """A regular expression that matches each of the program's keys, without the installation's key
+    prefix.
+    """
     has_namespace: bool
-    """Whether the parent of the folders is a namespace, which the program's guide keeps whole."""
+    """Whether the program keeps its installations below a common parent prefix, such as Patroni's
+    `/service/`. A restore then keeps that whole prefix, unless it also has unrelated keys.
+    """
     harm: str
     """The harm that restoring the program's old keys can do, as a phrase for messages."""
     steps_after_loss: str
-    """The advice for a folder that the cluster has lost. `{name}` is the last part of the
-    folder.
+    """The advice that is shown for an installation whose keys are in the backup, but no longer in
+    the cluster. `{name}` stands for the installation's name, taken from its key prefix.
     """
     steps_after_restore: str = ""
     choice_of_leader: str = ""
-    """The steps that end the wait of a guarded folder, with `{name}` as in `steps_after_loss`."""
+    """The instructions for choosing the program's leader by hand after a restore has written the
+    `guard` keys. `{name}` stands for the installation's name.
+    """
     guard: tuple[tuple[bytes, bytes], ...] = ()
-    """The key names and values that keep the program from choosing a leader. A folder that was lost
-    gets them.
+    """The keys, as (name, value) pairs, that prevent the program from choosing a leader by itself.
+    A restore writes them below the prefix of an installation that is in the backup, but no longer
+    in the cluster. Empty if the program has no such keys.
     """
     identity: bytes = b""
-    """The name of the key that marks an installation as initialised.
+    """The name of the key that marks an installation as initialised; empty if there is none.
 
-    A restore writes this key even to a folder that the cluster has lost, whose other keys are left
-    out. The value is empty if the backup lacks the key.
+    A restore writes this key together with the `guard` keys, even if it leaves out the
+    installation's other keys. The value is that of the backup, or empty if the backup lacks the
+    key.
     """
 
     @property
@@ -110,7 +122,9 @@ PROGRAMS: Final = (
         steps_after_restore="Restart the controller managers and schedulers after the restore.",
     ),
 )
-"""The known programs. Add a new one at the end: the ID of a restore has a bit for each position."""
+"""The programs whose keys a restore recognises. Add a new one at the end: the ID of a restore has a
+bit for each position.
+"""
 _SIGNS: Final = [
     (program, re.compile(key + rb"\Z"), re.compile(value))
     for program in PROGRAMS
@@ -120,15 +134,15 @@ _ANY_SIGN: Final = re.compile(
     b"|".join(key.replace(b"(", b"(?:", 1) + b"$" for one in PROGRAMS for key, _ in one.signs),
     re.MULTILINE,
 )
-"""A pattern that finds the key of any sign in a text with one key per line. It has no groups, which
-would make it three times slower.
+"""Finds the keys that match any pattern in `KnownProgram.signs`, in a text with one key per line.
+It has no capturing groups, which would make it three times slower.
 """
 
 Folders: TypeAlias = Mapping[bytes, KnownProgram]
 
 
 def possible_signs(keys: Sequence[bytes]) -> list[int]:
-    """The positions of those sorted keys that may show a known program."""
+    """Return the indexes of those of the sorted `keys` that may identify a known program."""
     start, end = bisect_left(keys, b"/"), bisect_left(keys, prefix_end(b"/"))
     # Most slices have none. One search in all their keys shows that.
     if not _ANY_SIGN.search(b"\n".join(keys[start:end])):

@@ -14,22 +14,29 @@ class LeaseMode(StrEnum):
     """The values of `--leases`. Each but the default is a `LeaseRule` of the replicas."""
 
     UNEXPIRED = auto()
-    """The default: living leases stay, and only those come back that can't have ended."""
+    """The default: the cluster's current leases are kept, and a lease of the backup is restored
+    only if it can't have ended since. A snapshot of etcd that is restored into an empty cluster
+    keeps all its leases.
+    """
     LIVE = auto()
     NONE = auto()
     BACKUP = auto()
 
 
 class LeaseDecision(NamedTuple):
-    """What a mode means for one backup and one cluster."""
+    """How a restore treats leases: the result of applying a `LeaseMode` to a backup and a
+    cluster.
+    """
 
     rule: LeaseRule
     elapsed_ms: int = 0
-    """The time that counts as elapsed since the backup. Only leases with a longer time to live are
-    sent.
+    """The time that counts as elapsed since the backup was made. Only leases with a longer time to
+    live are sent to the cluster; 0 sends all.
     """
     why_ended: str = ""
-    """Why leases that only the backup has are left out. Empty if all come back."""
+    """The sentence that tells the user why leases that only the backup has are not restored. Empty
+    if none is left out for having ended.
+    """
 
 
 def decide_leases(

@@ -38,8 +38,8 @@ from raftudp.system.disk.inspection import inspect, replay_directory
 from raftudp.system.disk.replay import Replay
 
 READ_ATTEMPTS: Final = 3
-"""How often reading a data directory is tried. A running replica may write or delete a file while
-it is read, which looks like damage.
+"""The maximum number of attempts to read a data directory. A running replica may write or delete a
+file while it is read, which looks like damage.
 """
 SPARE_MEMORY_BYTES: Final = 16 * MIB
 _OTHER_PLACES: Final = "Use a writable directory with free space, or - for standard output."
@@ -47,7 +47,9 @@ _FROM_DIRECTORY: Final = "If the member has a data directory, use --from-directo
 
 
 class MachineChoice(NamedTuple):
-    """What to do about a user's own state machine."""
+    """How a backup from one member treats the user's own state machine: `make` creates an instance
+    to replay its commands, and `keys_only` leaves its state out.
+    """
 
     make: Callable[[], StateMachine] | None = None
     keys_only: bool = False
@@ -74,7 +76,9 @@ class _Copy(NamedTuple):
     state: ReplicatedState
     head: SnapshotHead
     written_at: datetime | None = None
-    """The time of the last write to the log of a data directory."""
+    """When the log in the data directory was last written. None if the data was fetched from a
+    running member.
+    """
 
 
 def back_up_member(

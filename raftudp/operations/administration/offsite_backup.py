@@ -17,12 +17,16 @@ NOT_UPLOADED_DAYS: Final = 3
 
 
 class UploadSettings(NamedTuple):
-    """How the repository is used."""
+    """The settings for uploading backups to a restic repository."""
 
     keep: int
-    """The number of backups and of days to keep; 0 keeps all."""
+    """The retention in the repository: the cluster's latest `keep` backups stay, and one for each
+    of the latest `keep` days with a backup. 0 keeps all.
+    """
     replaces: str | None
-    """The ID of the cluster whose repository this one may take over."""
+    """The ID, in hexadecimal, of an earlier cluster whose repository the backed-up cluster may take
+    over. None allows no takeover.
+    """
     open_timeout_s: float
 
 

@@ -18,7 +18,9 @@ class OmissionReason(NamedTuple):
     """The phrase that follows a count such as "3 keys" in messages."""
     why: str
     option: str | None
-    """The option that brings the data back. None if no added option does."""
+    """The option of `raftudp restore` that would restore the omitted data. None if adding an option
+    does not help.
+    """
     advice: str = "To restore them, use {option}."
 
     @property
@@ -85,7 +87,7 @@ def known_program(name: str) -> OmissionReason:
 
 
 class Omission(NamedTuple):
-    """All that is left out for one reason."""
+    """The data of a backup that a restore leaves out for one reason."""
 
     reason: OmissionReason
     keys: int
@@ -125,7 +127,9 @@ class Omissions:
         """Begin by counting `of_programs`: the omitted keys of known programs, by program name."""
         self._counts: dict[OmissionReason, ChangeCount] = {}
         self.machine = ""
-        """The user's own state machine, if it is left out."""
+        """The name of the user's own state machine if its state is not restored; otherwise
+        empty.
+        """
         for name, keys in of_programs.items():
             self.add_all(known_program(name), keys)
 

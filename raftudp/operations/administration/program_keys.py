@@ -1,8 +1,9 @@
-"""Decides what a restore does with the keys of known programs.
+"""Decides what a restore does with the keys of known programs, such as Patroni.
 
-A folder that the cluster has stays as it is. A folder that only the backup has is *lost*: its keys
-are left out, and it gets the program's guard. The guard is sent as a part of the backup, so the
-switch writes it.
+A folder (the key prefix of one installation) that the cluster has stays as it is. A folder that
+only the backup has is *lost*: its keys are left out, and it gets the program's guard, the keys that
+prevent an automatic choice of a leader. The guard is sent as a part of the backup, so it takes
+effect together with the restored data.
 """
 
 from __future__ import annotations
@@ -26,17 +27,25 @@ class ProgramPlan(NamedTuple):
     """The part of a restore's plan that concerns known programs."""
 
     backup: CheckedBackup
-    """The data to compare and to send."""
+    """The backup after the plan's edits to the keys of known programs. This is what the restore
+    compares with the cluster's data, and sends.
+    """
     prefixes: tuple[bytes, ...]
-    """All prefixes that the replicas keep, including those of --keep."""
+    """The key prefixes below which the restore leaves the cluster's data unchanged: those of known
+    programs, and those that result from --keep.
+    """
     names: Mapping[bytes, str]
-    """The name of the known program for which each prefix is kept."""
+    """Maps each prefix that is kept for a known program to that program's name."""
     notes: Sequence[str]
-    """Lines for the preview."""
+    """The explanations and warnings about known programs that the restore's preview shows."""
     left_out: Mapping[str, Sequence[bytes]]
-    """The keys of the file that `backup` lacks or has changed, by the name of their program."""
+    """Maps a known program's name to its keys in the backup file that the plan has removed from
+    `backup`, or given another value.
+    """
     next_steps: Sequence[str]
-    """How to choose the leaders for which programs wait after the restore."""
+    """The instructions for choosing a leader by hand, for the programs that will wait for that
+    after the restore. Empty if none will.
+    """
 
     @property
     def keeps_single_keys(self) -> bool:

@@ -38,20 +38,20 @@ from raftudp.operations.administration.administrative_command import (
 from raftudp.system.marker.content import Marker, MarkerContent, MarkerState
 
 SURVEY_TIMEOUT_S: Final = 2.0
-"""The timeout for asking all servers before a recovery. It is longer than for other requests,
-because a server that does not answer in time counts as silent.
+"""The timeout for asking all servers for their status before a recovery. It is longer than
+`ASK_TIMEOUT_S`, because a server that does not answer in time is treated as unreachable.
 """
 
 
 class Recovered(NamedTuple):
-    """The result: a cluster that continues."""
+    """The result of `recover`: the cluster in its new recovery epoch."""
 
     cluster: Cluster
     survivor: str
     is_new: bool
     """True if this run recovered the cluster, False if an earlier run did."""
     notices: tuple[str, ...]
-    """What the user should know, one line each."""
+    """Warnings and advice to show to the user, about the servers that did not answer."""
 
     @property
     def text(self) -> str:

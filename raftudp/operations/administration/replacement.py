@@ -25,8 +25,8 @@ from raftudp.operations.administration.backup_places import (
 from raftudp.operations.administration.comparison import BackupComparison
 
 _PIECE_BYTES: Final = 64 * KIB
-"""The size of one write to standard output. It is small, so that a slow reader still counts as
-progress.
+"""The size of one write when the cluster's present data is saved to standard output. It is small,
+so that the restore shows progress even if the output is read slowly.
 """
 _OTHER_FILE: Final = "Name another file with --save-current FILE."
 _OTHER_DIRECTORY: Final = (
@@ -39,11 +39,13 @@ class Replacement(NamedTuple):
 
     confirm: Confirm
     save_to: Path | StandardOutput
-    """Where the present state is saved."""
+    """Where a backup of the cluster's present data is written before the restore replaces that
+    data.
+    """
 
 
 def new_name(file: Path, now: datetime | None = None) -> Path:
-    """An unused name in the directory of `file`."""
+    """Return an unused path `before-restore-TIME` in the directory of `file`."""
     time = (now or datetime.now(UTC)).strftime("%Y%m%dT%H%M%SZ")
     path, number = file.parent / f"before-restore-{time}", 1
     while path.exists():

@@ -23,11 +23,15 @@ from raftudp.errors import BackupError
 
 TAG: Final = "raftudp"
 FILE_NAME: Final = "raftudp.backup"
-"""The name of the only file in each snapshot."""
+"""The name of the backup file in each restic snapshot, which contains nothing else."""
 _OURS: Final = ("--tag", TAG, "--path", f"/{FILE_NAME}")
-"""Selects the snapshots that are backups. The guide "Restore a lost site" has the same options."""
+"""The options of restic that select the snapshots with backups of raftudp.
+raftudp/docs/guides/operate/recover.md#restore-a-lost-site uses the same options.
+"""
 TRANSFER_TIMEOUT_S: Final = 6 * 3600.0
-"""The default timeout of a restic command. A run that hangs must end before the next night's."""
+"""The default timeout of a restic command. A command that hangs must end before the next nightly
+backup starts.
+"""
 LOCK_WAIT_S: Final = 35 * 60
 """How long an upload waits for a locked repository. The lock of a killed process becomes stale
 after 30 minutes.

@@ -84,12 +84,15 @@ from raftudp.operations.administration.restore_steps import (
 from raftudp.system.marker.content import Marker
 
 BEGIN_TIMEOUT_S: Final = 10.0
-"""How long to wait for silent members, without which a user's state machine can't be started."""
+"""The longest timeout of `BeginRestore`. It limits the wait for members that do not answer, without
+which a user's state machine can't be started.
+"""
 _ID_BYTES: Final = 7
 _DEFAULT_LEASES: Final = 2 << 8 * _ID_BYTES
 _WITHOUT_KEEP: Final = _DEFAULT_LEASES << 1
 _INCLUDED: Final = {one.option: _WITHOUT_KEEP << at for at, one in enumerate(PROGRAMS, 1)}
-"""Bits of a restore's ID, above its random part. They tell --resume the options for which
+"""Maps each value of --include to its bit in a restore's ID. These bits, `_DEFAULT_LEASES` and
+`_WITHOUT_KEEP` lie above the ID's random part. From them, --resume learns the options for which
 `BeginRestore` has no field.
 """
 _FINISH: Final = "To finish the restore, run the same command again."
@@ -117,21 +120,25 @@ _GIVE_UP: Final = Case("", "{state}", "", "To give it up", commands.cancel_resto
 
 
 class Restored(NamedTuple):
-    """The result: a cluster with the data of the backup."""
+    """The result of `restore`: the cluster, and what was restored into it or left out."""
 
     created: CreatedCluster
     facts: BackupFacts
     is_changed: bool
-    """Whether the restore changed the cluster. False if the cluster already had this data."""
+    """Whether the restore changed the cluster. False if the cluster already had everything that the
+    restore would have written.
+    """
     keys: int
-    """The number of keys that were restored."""
+    """The number of keys that were taken from the backup; 0 if the restore changed nothing."""
     left_out: Sequence[Omission] = ()
     preview: Sequence[str] = ()
-    """The lines of the preview, which are set only after a dry run. The other fields then say what
-    a restore would do.
+    """The lines that describe the planned changes after a dry run; empty after a real restore.
+    After a dry run, the other fields also say what a restore would do.
     """
     next_steps: Sequence[str] = ()
-    """What the administrator must do for programs that now wait."""
+    """The instructions for choosing a leader by hand, for programs such as Patroni that wait for
+    that after the restore. Empty if none does.
+    """
 
 
 class AfterLoss(NamedTuple):

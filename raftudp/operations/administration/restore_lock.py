@@ -20,19 +20,23 @@ from raftudp.limits import IDENTIFIER_BYTES, REQUEST_RECORD_PREFIX
 from raftudp.operations.administration.administrative_command import CommandSettings
 
 LOCK: Final = "raftudp-restore"
-"""The lock that a restore holds."""
+"""The name of the cluster-wide lock that a `restore` command holds, so that only one runs at a
+time.
+"""
 OWN_LOCK_TTL_S: Final = 4.0
-"""The time to live of the lock. It is short, because the next run must wait for the lock of a
-killed command to expire.
+"""The time to live of the restore lock (`LOCK`). It is short, because the next `restore` command
+must wait for the lock of a killed one to expire.
 """
 STALL_S: Final = 10.0
-"""A command releases the lock after this time without progress."""
+"""The time without progress after which a `restore` command releases the restore lock."""
 LOCK_WAIT_S: Final = 1.5 * max(LOCK_TTL_S, STALL_S)
-"""How long a command waits for the lock. This is longer than a blocked restore, or a killed one of
-any version, keeps the lock.
+"""How long a `restore` command waits for the restore lock. This is longer than a blocked restore,
+or a killed one of any version, keeps the lock.
 """
 LATEST_COMMAND: Final = REQUEST_RECORD_PREFIX + b"restore"
-"""The key with the ID of the command that took the lock last."""
+"""The key that stores the random ID of the `restore` command that most recently took the restore
+lock. A command that finds its ID replaced or deleted has been superseded.
+"""
 _RECORD_TTL_S: Final = 86_400
 _CLEANUP_TIMEOUT_S: Final = 2.0
 
@@ -55,7 +59,9 @@ class RestoreLock:
         self._stack = ExitStack()
         self._held: Held | None = None
         self._id: bytes | None = None
-        """What this command has written into `LATEST_COMMAND`."""
+        """The random ID that this command has stored under the key `LATEST_COMMAND`. None before
+        `take`, or if the store was too full for that write.
+        """
         self._progress_s = inf
         self._mutex = threading.Lock()
         self._has_ended = threading.Event()

@@ -19,17 +19,21 @@ from raftudp.operations.administration.restored_tokens import token_prefixes, wi
 
 
 class RestoreOptions(NamedTuple):
-    """What the administrator has chosen."""
+    """The command-line options of a restore that decide which data is restored."""
 
     keys_only: bool = False
-    """Leave the user's own state machine as it is."""
+    """Whether the restore leaves the user's own state machine as it is (--keys-only)."""
     leases: LeaseMode | None = None
     """The value of --leases; None if the option was not given."""
     kept_prefixes: tuple[bytes, ...] = ()
     resumes: bool = False
-    """Only finish an interrupted restore, with its options unless others were chosen."""
+    """Whether the command may only finish an interrupted restore (--resume). Options that are not
+    given are then taken from that restore.
+    """
     included: tuple[str, ...] = ()
-    """The known programs whose keys are restored like all others."""
+    """The values of --include: the lower-case names of known programs, such as "patroni", whose
+    keys are restored although they are left out by default.
+    """
 
     @property
     def lease_mode(self) -> LeaseMode:
@@ -42,13 +46,15 @@ class RestorePlan(NamedTuple):
 
     keeping: Keeping
     elapsed_ms: int
-    """The time that counts as elapsed since the backup. Only leases with a longer time to live are
-    sent.
+    """The time that counts as elapsed since the backup was made. Only leases with a longer time to
+    live are sent to the cluster; 0 sends all.
     """
     changes: BackupComparison
     heading: str
     notes: Sequence[str]
-    """What stays, what is left out, and warnings."""
+    """The lines of the preview that follow the list of changes: which keys are kept or left out,
+    and warnings.
+    """
     programs: ProgramPlan
 
     @property
@@ -90,7 +96,9 @@ class RestorePlanner:
         options: RestoreOptions,
         age_ms: Callable[[], int | None] = lambda: None,
     ) -> None:
-        """`age_ms` returns the time since the backup was made; None if that is not known."""
+        """Prepare the planning. `age_ms` returns the time since the backup was made, or None if
+        that is not known.
+        """
         self.backup: Final = backup
         self.options: Final = options
         self._age_ms = age_ms

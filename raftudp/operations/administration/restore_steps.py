@@ -32,7 +32,9 @@ KEYS_ONLY: Final = "To restore only the keys, add this to the same command:\n--k
 
 
 class FetchPresent(NamedTuple):
-    """Make a temporary backup. The result is that backup; None if the cluster refuses reads."""
+    """The step that fetches the cluster's present data into a temporary backup. Its result is that
+    backup, or None if the cluster refuses reads.
+    """
 
 
 class AskToReplace(NamedTuple):
@@ -49,11 +51,13 @@ class ShowPreview(NamedTuple):
 
 
 class SavePresent(NamedTuple):
-    """Make a backup, and keep it for the administrator."""
+    """The step that saves the cluster's present data as a backup for the administrator."""
 
 
 class SendBlocks(NamedTuple):
-    """Execute these commands. The result is the first `Outcome` that is not DONE, or else DONE."""
+    """The step that sends the backup's data to the cluster, as `RestoreBlock` commands. Its result
+    is the first `Outcome` that is not DONE, or else DONE.
+    """
 
     blocks: Iterator[RestoreBlock]
 
@@ -75,12 +79,16 @@ class RestoreStage(Enum):
 
     UNCHANGED = auto()
     BEGINNING = auto()
-    """The cluster may have executed `BeginRestore`."""
+    """`BeginRestore` is being sent, and it is not known whether the cluster has executed it."""
     READ_ONLY = auto()
     CLOSED = auto()
-    """The cluster refuses both reads and writes."""
+    """The cluster has no data yet, and refuses both reads and writes while the restore is
+    pending.
+    """
     SWITCHING = auto()
-    """The cluster may have executed `SwitchRestore`."""
+    """`SwitchRestore`, which replaces the cluster's data with the backup's, is being sent. It is
+    not known whether the cluster has executed it.
+    """
     CANCELLED = auto()
     """This command has cancelled the restore. The cluster has its earlier data, and accepts
     writes.
@@ -94,7 +102,9 @@ class RestoreSteps:
     """The steps of one restore. The caller holds the lock of restores."""
 
     plan: RestorePlan
-    """The latest plan. It exists from the first preview or `BeginRestore` on."""
+    """The most recently computed plan of the restore. The attribute is unset until `run` makes the
+    first plan, before any preview or `BeginRestore`.
+    """
 
     def __init__(
         self,

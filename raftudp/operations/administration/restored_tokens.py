@@ -32,7 +32,9 @@ def token_prefixes(prefixes: Iterable[bytes]) -> tuple[bytes, ...]:
 
 
 class TokenChanges:
-    """The names of the tokens that a restore changes. A token is also a user of etcd's API."""
+    """The keys of the access tokens that a restore adds, changes and deletes. A token is also a
+    user of etcd's API.
+    """
 
     def __init__(self) -> None:
         self.added: Final[list[bytes]] = []

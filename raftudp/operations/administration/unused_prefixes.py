@@ -11,15 +11,15 @@ from raftudp.core.store.keys.intervals import prefix_end
 from raftudp.operations.administration.backup_file import shown_key
 
 CANDIDATES_MAXIMUM: Final = 2_000
-"""The limit for the candidate suggestions that are collected for each prefix. Keys without a slash
-could otherwise give a million.
+"""The number of candidates for a "Did you mean" hint, per unmatched --keep prefix, after which only
+keys that sort next to the prefix add more. Keys without a slash could otherwise give a million.
 """
 _CANDIDATES_PER_SECTION: Final = 100
 _SIMILARITY_MINIMUM: Final = 0.75
 
 
 class UnusedPrefixes:
-    """The prefixes that no key has had so far."""
+    """Tracks the values of --keep that have matched no key so far."""
 
     def __init__(self, prefixes: Iterable[bytes]) -> None:
         self._candidates: dict[bytes, set[bytes]] = {one: set() for one in prefixes}

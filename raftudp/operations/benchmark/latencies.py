@@ -18,12 +18,14 @@ SIGNIFICANT_BITS: Final = 11
 the measured one.
 """
 STEPS_PER_DECADE: Final = (1, 2, 3, 5, 7)
-"""The histogram's bars begin at 1, 2, 3, 5, 7, 10, 20, ... microseconds."""
+"""The multiples of each power of ten at which the histogram's bars begin: 1, 2, 3, 5, 7, 10, 20,
+... microseconds.
+"""
 DECADES: Final = 9
 EDGES_US: Final = (0, *(step * 10**power for power in range(DECADES) for step in STEPS_PER_DECADE))
 BARS_MAXIMUM: Final = 14
-"""The largest number of bars in a histogram. More bars would not fit on the screen beside those of
-other levels.
+"""The maximum number of bars in a latency histogram. With more, the histograms of several
+measurements would not fit on the screen together.
 """
 
 
@@ -41,8 +43,8 @@ class Latencies:
 
     def __init__(self) -> None:
         self._counts: Counter[int] = Counter()
-        """The number of operations for each rounded time. There are at most some 25,000 different
-        ones.
+        """Maps each latency in microseconds, rounded down to `SIGNIFICANT_BITS` bits, to the number
+        of operations that had it. The rounding limits it to about 25,000 entries.
         """
         self.longest_us = 0
 

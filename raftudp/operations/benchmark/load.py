@@ -30,17 +30,20 @@ from raftudp.operations.benchmark.latencies import Latencies
 from raftudp.operations.benchmark.workload import LoadOperation
 
 SWEEP_US: Final = 20_000
-"""How often clients without new datagrams are checked, for timeouts and to replace failed
-operations. A failed operation is replaced only then, so that failures can't repeat in a tight loop.
+"""The interval at which all benchmark clients are checked for timeouts, and start new operations in
+place of failed ones. A failed operation is replaced only then, so that failures can't repeat in a
+tight loop.
 """
 OTHER_DESCRIPTORS: Final = 64
-"""Open files of this process in addition to the clients' sockets."""
+"""The number of file descriptors that the benchmark reserves in addition to its clients'
+sockets.
+"""
 
 
 ALL_CLIENTS: Final = slice(None)
 OPENED_AT_A_TIME: Final = 64
-"""The number of sessions that are opened together. Each one begins by asking several servers for
-the leader.
+"""The maximum number of client sessions that the benchmark opens concurrently. It is limited,
+because each begins by asking several servers for the leader.
 """
 
 
@@ -50,13 +53,13 @@ class Tally:
 
     latencies: Latencies = field(default_factory=Latencies)
     done: int = 0
-    """The number of successful operations that ended before the level's time was over. Later ones
-    count only for the latencies.
+    """The number of operations that succeeded within the measured time. Those that end later count
+    only for the latencies.
     """
     errors: Counter[str] = field(default_factory=Counter)
-    """The number of failed operations, by type of error."""
+    """The number of failed operations, by the class name of their error."""
     error: ClientError | None = None
-    """The first error."""
+    """The error of the first operation that failed; None if none has failed."""
 
 
 @dataclass(slots=True)
@@ -70,7 +73,9 @@ class Level:
     reads: Tally = field(default_factory=Tally)
     began_us: int = 0
     ended_us: int = 0
-    """The end of the measured time. It increases while the level is running."""
+    """The monotonic time at which the measurement ended. While the measurement runs, it follows the
+    current time.
+    """
 
     @property
     def seconds(self) -> float:
@@ -96,7 +101,9 @@ class _Client:
         self.idle = 0
         """How many more operations can be submitted now."""
         self.failed = 0
-        """The number of failed operations, which are replaced at the next sweep."""
+        """The number of operations that have failed since the last periodic check (`SWEEP_US`). The
+        next check starts new ones in their place.
+        """
         self.due_us: int | None = None
         """The session's next deadline, at which it must run even if no datagram arrives; or
         None.
@@ -115,7 +122,9 @@ class LoadGenerator:
         _allow_descriptors(clients + OTHER_DESCRIPTORS)
         self._timeout_us = timeout_us
         self._is_woken = False
-        """Whether another thread has resolved a name."""
+        """Whether the lookup of a server's host name has ended on another thread. The next `_sweep`
+        then runs all clients.
+        """
         self._clients: list[_Client] = []
         self._by_descriptor: dict[int, _Client] = {}
         if IS_LINUX:
@@ -126,7 +135,9 @@ class LoadGenerator:
         self._operations: Iterator[LoadOperation] = iter(())
         self._level = Level(clients, 0)
         self._is_over = True
-        """Whether the time is over. Then only the current operations are completed."""
+        """Whether the measurement has ended, because its time is over or its operations are used
+        up. Pending operations are then completed, but no new ones are started.
+        """
         places = places_of(None, key_file)
         try:
             for _ in range(clients):

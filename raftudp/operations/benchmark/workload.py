@@ -17,7 +17,9 @@ a part of the prefix.
 """
 KEYS_DEFAULT: Final = 10_000
 CHOICES: Final = 8_192
-"""The number of choices between write and read that are made in advance, and then repeated."""
+"""The length of the random sequence of reads and writes that a mixed workload computes in advance,
+and then repeats.
+"""
 
 LoadOperation: TypeAlias = Put | Get
 

@@ -35,8 +35,9 @@ class Controls:
         self._lock = threading.Lock()
         self._isolated: list[str] = []
         self.done: deque[tuple[str, str, int]] = deque()
-        """The completed actions that are not recorded yet, as (server, event, time in
-        microseconds).
+        """The completed actions that the dashboard has not yet taken for its timeline. Each is a
+        tuple of the replica's name, an event name such as "killed", and the monotonic time in
+        microseconds.
         """
         self._actions: dict[str, Callable[[Sequence[str]], None]] = {
             "kill": self._kill,

@@ -35,20 +35,22 @@ _LOCK: Final = "lock"
 _KEY: Final = "key"
 _NEW: Final = ".new"
 _BEGUN: Final = {_LOCK, _KEY, _KEY + _NEW, _CLUSTER + _NEW}
-"""Files that may exist if the creation of a directory was interrupted."""
+"""The files that an interrupted first run of `raftudp up` may have left in its directory. A
+directory with only these files counts as unused.
+"""
 _OF_A_NEW_VOLUME: Final = {"lost+found", ".snapshot"}
 """Entries that file systems create in the root of an empty volume."""
 _FILE_BYTES_MAXIMUM: Final = 4 * KIB
 
 
 class Layout(NamedTuple):
-    """What each run of a cluster has in common."""
+    """The settings of `raftudp up` that are stored in its directory, and reused by later runs."""
 
     replicas: int = REPLICAS
     base_port: int = BASE_PORT
     """The port of the first replica."""
     machine: str | None = None
-    """The user's own state machine, as MODULE:CLASS."""
+    """The user's own state machine, as MODULE:CLASS; None if the cluster has none."""
 
 
 class KeptDirectory:

@@ -28,7 +28,9 @@ from raftudp.operations.local.temporary_directory import TemporaryDirectory, rem
 from raftudp.system.marker.file_marker import FileMarker
 
 TIMEOUT_S: Final = 30.0
-"""How long the cluster may take to reach a state that a caller waits for."""
+"""The default timeout for creating a `LocalCluster`, and for waiting until it has a leader or its
+replicas are ready.
+"""
 _QUESTION_TIMEOUT_S: Final = 0.5
 _POLL_INTERVAL_S: Final = 0.02
 ResultT = TypeVar("ResultT")
@@ -78,7 +80,9 @@ class LocalCluster:
         self.processes = ReplicaProcesses(
             Path(directory).absolute(), ports, has_disks=has_disks, machine=machine
         )
-        """The processes, for `raftudp up`."""
+        """The object that starts, signals and ends the replica processes. `raftudp up` uses it
+        directly.
+        """
         self._clients: list[Client] = []
         _CLUSTERS.add(self)
 
@@ -89,12 +93,12 @@ class LocalCluster:
 
     @property
     def key_file(self) -> Path:
-        """The key that clients need."""
+        """The path of the file with the cluster key, which clients need."""
         return self.processes.key_file
 
     @property
     def marker_file(self) -> Path:
-        """Records that the cluster was created."""
+        """The path of the marker file, which records that the cluster was created."""
         return self.processes.marker_file
 
     @property
@@ -161,8 +165,8 @@ class LocalCluster:
     # -- using the cluster ------------------------------------------------------------------------
 
     def client(self, *, timeout: float = CALL_TIMEOUT_S) -> Client:
-        """A new client of this cluster. `timeout`: of its calls, in seconds. It is closed at the
-        end of the block, if not before.
+        """Return a new client of this cluster. `timeout` is the timeout of its calls, in seconds.
+        The client is closed at the end of the cluster's `with` block, if not before.
         """
         client = self._new_client(timeout)
         self._clients.append(client)
@@ -297,7 +301,9 @@ def is_of_this_process(address: str) -> bool:
 
 
 def _clean_up(reserved: ReservedPorts, temporary: TemporaryDirectory | None, owner: int) -> None:
-    """Delete the temporary directory, but not in a process that was forked from the owner."""
+    """Release the reserved ports, and delete the temporary directory unless this process was forked
+    from the `owner` process.
+    """
     reserved.release()
     if temporary is not None and os.getpid() == owner:
         temporary.remove()

@@ -24,14 +24,14 @@ from raftudp.errors import RaftudpError
 
 _PIDFD_OPEN: Final = 434
 _PIDFD_GETFD: Final = 438
-"""The numbers of the system calls on every processor except Alpha (`<asm-generic/unistd.h>`). Some
-builds of Python have no `os.pidfd_open`.
+"""The numbers of Linux's system calls `pidfd_open` and `pidfd_getfd` on every processor except
+Alpha (`<asm-generic/unistd.h>`). Some builds of Python have no `os.pidfd_open`.
 """
 _SO_ATTACH_FILTER: Final = 26
 _SO_DETACH_FILTER: Final = 27
-"""The socket options for filters, from `<asm-generic/socket.h>`."""
+"""The socket options that attach and detach a BPF packet filter, from `<asm-generic/socket.h>`."""
 _LOAD_SENDER_PORT: Final = (0x28, 0, 0, 0)
-"""The filter instruction that loads the sender's port: the first two bytes of a UDP datagram."""
+"""The BPF instruction that loads the sender's port: the first two bytes of the UDP header."""
 _IF_EQUAL: Final = 0x15
 _RETURN: Final = 0x06
 _ALL_BYTES: Final = 0xFFFF_FFFF
@@ -45,8 +45,8 @@ class Partition:
     def __init__(self, ports: Mapping[str, int]) -> None:
         self._ports = ports
         self._group_of: dict[str, int] = {}
-        """The group number of each replica, by name. Replicas without an entry form a group of
-        their own. Empty: there is no partition.
+        """Maps a replica's name to the number of its side of the partition. All replicas without an
+        entry together form one more side. Empty if there is no partition.
         """
 
     def change(

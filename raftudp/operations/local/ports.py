@@ -10,8 +10,8 @@ from raftudp.errors import ConfigurationError, RaftudpError
 
 HOST: Final = "127.0.0.1"
 _FREE_PORTS: Final = range(10_000, 30_000)
-"""The range from which ports are chosen. It is below the ports that systems give to clients.
-Otherwise a client could get the port of a replica that is not running.
+"""The range from which the replicas' ports are chosen. It is below the usual ephemeral ports, so
+that a client does not get the port of a replica that is not running.
 """
 
 

@@ -12,14 +12,14 @@ from raftudp.limits import KIB
 from raftudp.server.runtime.log.log_messages import FINAL_EVENTS
 
 _END_BYTES: Final = 64 * KIB
-"""How much of a log is read, from its end."""
+"""The amount that is read from the end of a replica's log to find out why its process failed."""
 
 
 class ProcessFailure(NamedTuple):
     """How a process ended by itself or by a signal, and why."""
 
     exit_status: int
-    """The exit status of the process. A negative status is the number of a signal."""
+    """The exit status of the process, or -N if signal N killed it."""
     reason: str
     """The error that ended the process. Empty if it printed none."""
 

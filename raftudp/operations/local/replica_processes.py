@@ -25,17 +25,21 @@ from raftudp.server.runtime.stopping.parent_death_signal import PARENT_VARIABLE
 from raftudp.server.runtime.stopping.stop_intent import ALL_STOP_SIGNAL
 
 STOP_TIMEOUT_S = 0.5
-"""How long a stopping replica waits for the others. It is short, because the person at the shell
-may stop a majority.
+"""The --stop-timeout of local replicas: how long one waits for permission to stop before it stops
+anyway. It is short, because the user of the shell may stop a majority.
 """
 END_TIMEOUT_S = 3.0
-"""How long replicas may take to end together, before SIGKILL."""
+"""How long `ReplicaProcesses.end` waits in total for all replicas to exit, before it sends SIGKILL
+to the remaining ones.
+"""
 ANSWER_TIMEOUT_S = 20.0
 """The time limit from the start of a replica to its first answer. Python starts slowly on a busy
 machine.
 """
 RECOVERY_TIMEOUT_S = 300.0
-"""Like `ANSWER_TIMEOUT_S`, for a replica that must read its data from disk."""
+"""The time limit from the start of a replica with a data directory to its first answer. It is long,
+because the replica must first read its data from disk.
+"""
 _LOG_LINES_SHOWN = 5
 
 
@@ -80,7 +84,9 @@ class ReplicaProcesses:
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
         self._paused: set[str] = set()
         self._killed: set[str] = set()
-        """The replicas whose processes were ended by `kill`, which is no failure."""
+        """The names of the replicas that were killed on purpose and not started since. `failures`
+        does not report them.
+        """
         self._partition = Partition({replica.name: replica.port for replica in self.replicas})
         self._thread = ThreadPoolExecutor(1, "raftudp-replicas")
 

@@ -26,9 +26,11 @@ from raftudp.operations.systemd.machine_files import (
 from raftudp.system.disk.durability import sync
 
 HIDDEN: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108  # nothing is put there
-"""The units hide these directories from the services."""
+"""The directories that raftudp's systemd units hide from their services, so raftudp and Python must
+not be installed there.
+"""
 SERVICE_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"
-"""Where a service of systemd finds programs."""
+"""The PATH in which a systemd service looks for programs."""
 
 
 def require_suitable_machine(programs: Path) -> None:

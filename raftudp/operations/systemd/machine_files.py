@@ -29,9 +29,11 @@ COMMANDS: Final = "usr/local/bin"
 PROGRAMS_IN_UNITS: Final = "/opt/raftudp/bin"
 ETCD: Final = "etcd-api"
 OTHER_SETTINGS: Final = ("http", ETCD, "backup")
-"""The names of the files of settings that are not those of a replica."""
+"""The names, without `.env`, of the settings files of the gateways and the backup job in
+/etc/raftudp. Any other `.env` file there is taken to be a replica's.
+"""
 GATEWAY_UNITS: Final = {"http": "raftudp-http.service", ETCD: "raftudp-etcd.service"}
-"""The gateways, by the name of their settings."""
+"""Maps the name of each gateway's settings file, without `.env`, to its systemd unit."""
 ETCD_PORT: Final = 2379
 TOKEN_BYTES: Final = 32
 SECRET_MODE: Final = 0o640
@@ -54,7 +56,7 @@ _COMMAND_HEADER: Final = (
 
 
 class MachineSettings(NamedTuple):
-    """What the administrator asks for."""
+    """The configuration of one machine, as requested with the options of `raftudp setup`."""
 
     name: str
     servers: Mapping[str, str]
@@ -62,7 +64,9 @@ class MachineSettings(NamedTuple):
     programs: Path
     """The directory of the program `raftudp`."""
     key: str | None = None
-    """The text of the cluster key. None: the one that the machine has."""
+    """The content of the cluster's key file. None keeps the machine's existing key, or creates one
+    if there is none and `may_create_key` is set.
+    """
     may_create_key: bool = False
     metrics: str | None = None
     has_gateway: bool = False
@@ -72,7 +76,9 @@ class MachineSettings(NamedTuple):
     etcd_port: int | None = None
     """The port of the etcd gateway. None keeps the machine's present port, or uses `ETCD_PORT`."""
     restic: str | None = None
-    """The text of restic's settings. None: those that the machine has, if any."""
+    """The environment variables for restic, as lines of NAME=VALUE. None leaves the machine's
+    restic settings, if any, unchanged.
+    """
 
     @property
     def gateways(self) -> dict[str, bool]:
@@ -91,7 +97,9 @@ class MachineSettings(NamedTuple):
 
 
 class MachineFile(NamedTuple):
-    """A file to write. It belongs to root and to the group of the services."""
+    """The content and mode of a file to write. It belongs to root, and gets the group of the
+    services unless all users may read it.
+    """
 
     text: str
     mode: int = 0o644

@@ -46,7 +46,9 @@ class _FollowedFile(io.RawIOBase):
         self._name = name
         self._file = file
         self._last = b""
-        """The last bytes that were read. If the file no longer has them there, it was truncated."""
+        """The most recently read bytes, up to `_COMPARED_BYTES`. If the file no longer has them
+        just before the read position, it was truncated.
+        """
 
     def readable(self) -> bool:
         return True

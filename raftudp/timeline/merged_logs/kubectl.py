@@ -19,7 +19,9 @@ from raftudp.server.runtime.log.text_lines import printable
 
 POLL_S: Final = 0.25
 _OWN_LOG_LINE: Final = re.compile(r"[IWE]\d{4} \d\d:")
-"""Matches kubectl's own log lines, in which it repeats its error for each attempt."""
+"""Matches the start of kubectl's own diagnostic lines on standard error. kubectl repeats its error
+in such a line for each attempt.
+"""
 
 
 class KubectlError(RaftudpError):

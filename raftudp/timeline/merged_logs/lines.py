@@ -31,16 +31,24 @@ class MergedLine(NamedTuple):
     at: datetime
     server: str
     texts: list[str]
-    """The lines of text to print. Empty for a line that is not shown."""
+    """The lines of text to print for this log line: its message, then any indented advice. Empty if
+    the log line is filtered out.
+    """
     has_own_time: bool = True
     level: str = ""
     """The log level. Empty for other output, such as a traceback."""
     sentence: str = ""
-    """The message without details. It is empty for a line that must never be folded."""
+    """The log message without its `name=value` details, by which repetitions are recognised. Empty
+    for a line that must never be hidden as a repetition, such as an audit line.
+    """
     is_note: bool = False
-    """Whether the line tells what Kubernetes did. Its time is then exact only to a second."""
+    """Whether `raftudp logs` has generated this line to report on Kubernetes, such as a deleted
+    pod. Its time is then exact only to about a second.
+    """
     ready_server: str = ""
-    """The server that has become ready, also if the line is not shown."""
+    """The name of the server if this line reports its state as `ready`; otherwise empty. It is set
+    even if the line is filtered out.
+    """
     without_advice: list[str] | None = None
     """The lines of `texts` without the advice on what to do, or None if there is no advice. They
     are printed instead if the server became ready later.

@@ -14,13 +14,18 @@ from raftudp.timeline.merged_logs.repetitions import Repetitions
 from raftudp.timeline.merged_logs.rows import Rows
 
 PAST_WAIT_S: Final = 2.0
-"""How long all lines are held back after a line from the past has arrived. `kubectl logs` fetches
-the past of one pod after the other, with pauses.
+"""How long all output is delayed after a line arrives that is older than the start of `raftudp
+logs`. Earlier lines may still follow, because `kubectl logs` fetches the existing logs one pod
+after the other, with pauses.
 """
 NEW_WAIT_S: Final = 0.5
-"""How long a new line is held back, in case another pod wrote a line just before it."""
+"""The default delay before a log line is printed, so that a slightly earlier line from another
+server can still be sorted before it.
+"""
 QUIET_S: Final = 10.0
-"""Time without a line after which repetitions are over, and their count is shown."""
+"""The time without new lines to print after which all series of repeated lines are ended, and the
+counts of their hidden repetitions are printed.
+"""
 
 
 class LogMerger:
@@ -35,7 +40,9 @@ class LogMerger:
         columns: Callable[[], int] = lambda: 0,
         new_wait_s: float = NEW_WAIT_S,
     ) -> None:
-        """Lines from before `started` are the past."""
+        """Prepare the merging. A line dated before `started` delays all output by `PAST_WAIT_S`.
+        With `folds`, repeated lines are replaced by a count.
+        """
         self._started = started
         self._folds = folds
         self._new_wait_s = new_wait_s
@@ -45,7 +52,9 @@ class LogMerger:
         self._quiet_s = 0.0
         self._shown = NO_TIME
         self._ready: dict[str, datetime] = {}
-        """When each server last became ready. That makes the advice on earlier states obsolete."""
+        """Maps a server's name to the time of its latest log line with the state `ready`. Its
+        earlier lines about states are printed without their advice, which is obsolete.
+        """
         self._repetitions = Repetitions()
         self._rows = Rows(has_colours=has_colours, columns=columns)
 

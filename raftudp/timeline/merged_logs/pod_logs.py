@@ -25,7 +25,8 @@ from raftudp.timeline.merged_logs.pods import CONTAINER, SELECTOR, Pod, chosen_s
 from raftudp.timeline.merged_logs.sources import PastExpected, Sources
 
 NEW_WAIT_S: Final = 1.5
-"""How long a new line is held back. Kubernetes reports a change of a container about a second late.
+"""The delay before a log line from a pod is printed. Kubernetes reports a change of a container
+about a second late, and that report must still be sorted into the output.
 """
 RETRY_S: Final = 2.0
 _LIST: Final = ("get", "pods", f"--selector={SELECTOR}", "--output=json")
@@ -66,9 +67,11 @@ class PodLogs:
         """The latest state of each pod by its UID, including pods that are gone."""
         self._present: set[str] = set()
         self._known: set[str] = set()
-        """The containers that have or had a source."""
+        """The IDs of the containers for which a thread to read the log has been started."""
         self._spans: defaultdict[str, list[_Span]] = defaultdict(list)
-        """The spans that were delivered, by pod name. A pod's containers run one after the other.
+        """Maps a pod's name to the time ranges of its log that were already delivered, so that a
+        repeated `kubectl logs` adds no duplicates. One list per pod is enough, because its
+        containers run one after the other.
         """
 
     def read(self) -> None:

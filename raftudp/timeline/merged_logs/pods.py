@@ -10,7 +10,8 @@ from raftudp.timeline.merged_logs.kubectl import KubectlError
 
 CONTAINER: Final = "servidor"
 SELECTOR: Final = "statefulset.kubernetes.io/pod-name"
-"""The label that selects the pods. The chart and the plain manifests have no other label in common.
+"""The label selector with which pods are listed; it matches the pods of every StatefulSet. The
+chart and the plain manifests have no other label in common.
 """
 _KILLED: Final = 128 + 9
 
@@ -33,14 +34,20 @@ class Pod(NamedTuple):
     stateful_set: str
     release: str
     containers: Mapping[str, ContainerEnd | None]
-    """How the previous and the present container ended, by ID. None for one that still runs."""
+    """Maps the IDs of the pod's previous and current replica container to how each ended, or to
+    None if it still runs.
+    """
     previous: str
-    """The ID of the container whose log `kubectl logs --previous` prints."""
+    """The ID of the pod's previous replica container, whose log `kubectl logs --previous` prints.
+    Empty if there is none.
+    """
     waits_for: str
-    """Why no container runs, such as `CrashLoopBackOff`."""
+    """Kubernetes' reason why the replica's container is waiting to start, such as
+    `CrashLoopBackOff`. Empty if it is not waiting.
+    """
     is_pending: bool
     why_no_node: str
-    """What the scheduler says if it can't place the pod."""
+    """The scheduler's explanation of why it can't assign the pod to a node; otherwise empty."""
     deleted_at: datetime | None
     ready_at: datetime | None
 

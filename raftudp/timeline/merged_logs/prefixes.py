@@ -18,7 +18,9 @@ _KNOWN: Final = re.compile(
     rf"(?:(?P<stamp>{_STAMP}) (?:std(?:out|err) F )?)?"
 )
 _WORDS: Final = re.compile(rf"(?:(?:{_COLOUR})*[\w.:/@+-]+(?:{_COLOUR})* ){{1,5}}")
-"""The prefix of stern. It has no quotes or brackets, so it can't reach into a user's key."""
+"""Matches the prefix that the log viewer stern puts before a line: up to five words, possibly
+coloured. It allows no quotes or brackets, so it can't reach into a user's key in the message.
+"""
 _NAMES: Final = re.compile(r"[a-z][a-z0-9.-]*")
 _PREFIXES_MAXIMUM: Final = 256
 
@@ -27,7 +29,9 @@ class BareLine(NamedTuple):
     """A line as the server wrote it, and what the prefix said."""
 
     source: str
-    """The pod or the container. It is empty if the prefix names none."""
+    """The name of the pod or container that wrote the line, taken from the line's prefix. Empty if
+    the prefix names none.
+    """
     stamp: str
     text: str
 
@@ -37,8 +41,9 @@ class PrefixRemover:
 
     def __init__(self) -> None:
         self._sources: dict[str, str] = {}
-        """The pod that each prefix of stern names. Such a prefix is only words, so it is learnt
-        from the lines with a time.
+        """Maps each line prefix of the log viewer stern to the pod that it names. Such a prefix
+        looks like ordinary words, so it is learnt from lines in raftudp's text format, and then
+        also removed from other lines.
         """
 
     def remove(self, line: str) -> BareLine:

@@ -10,9 +10,13 @@ from typing import Final
 from raftudp.timeline.merged_logs.lines import DURATION, NO_TIME, MergedLine
 
 SHOWN: Final = 2
-"""Number of equal lines that are shown before the next ones are only counted."""
+"""The number of lines in a series of repeated log lines that are printed. Further ones are only
+counted.
+"""
 PERIOD: Final = timedelta(minutes=1)
-"""Longest time that one count covers, so that a lasting problem is shown again."""
+"""The longest time that one series of repeated log lines may span. A new series then begins, so
+that a lasting problem is printed again.
+"""
 _RUNS_MAXIMUM: Final = 100
 
 
@@ -22,10 +26,14 @@ class _Run:
 
     began: datetime
     slowest: MergedLine
-    """The line with the longest duration among those that are only counted."""
+    """The line that is printed with the count of hidden repetitions: the hidden one whose message
+    has the longest duration. Until a line is hidden, this is one of the printed lines.
+    """
     count: int = 0
     advice: set[str] = field(default_factory=set)
-    """The indented lines that were shown, in a text log."""
+    """The indented continuation lines, without their durations, that were already printed for this
+    series of repetitions. Only logs in text format fill this set.
+    """
 
 
 class Repetitions:
@@ -35,7 +43,9 @@ class Repetitions:
         self._runs: dict[tuple[str, str, str], _Run] = {}
         self._at = NO_TIME
         self._run: _Run | None = None
-        """The run to which the last line belongs."""
+        """The series of repetitions to which the latest timestamped line belongs. None if there is
+        no such line, or if it must never be hidden.
+        """
         self._folded: list[MergedLine] = []
         """The latest log line and its indented continuation lines, if they were hidden as a
         repetition. Empty if they were shown.

@@ -17,14 +17,18 @@ _LEVEL_COLOURS: Final = {"debug": _DIM, "warning": "33", "error": "31", "critica
 _UNSORTED: Final = "not sorted: these lines have no time in the log format json or text"
 _TEXT_COLUMNS_MINIMUM: Final = 20
 _PARAGRAPH: Final = re.compile(f"{INDENT}[A-Z][a-z]*[ :,]")
-"""The beginning of an indented sentence. Other indented lines are commands or tracebacks."""
+"""Matches the start of an indented sentence, which may be wrapped. Other indented lines are
+commands or tracebacks, and stay whole.
+"""
 
 
 class Rows:
     """Formats log lines as rows, and adds a note if the date changes or the time goes back."""
 
     def __init__(self, *, has_colours: bool, columns: Callable[[], int]) -> None:
-        """`columns` returns the terminal's present width, or 0 if the output is no terminal."""
+        """Prepare the formatting. `columns` returns the terminal's present width, or 0 if the
+        output is not a terminal.
+        """
         self._columns = columns
         self.width = 0
         """The width of the column for the server, in characters."""

@@ -49,7 +49,7 @@ def is_bolt(first_bytes: bytes) -> bool:
 
 
 Element: TypeAlias = tuple[bytes, bytes, int]
-"""A key, its value, and the offset of that value in the file."""
+"""An entry of a bbolt bucket: its key, its value, and the byte offset of that value in the file."""
 
 
 class _Meta(NamedTuple):

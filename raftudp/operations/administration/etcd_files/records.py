@@ -17,18 +17,21 @@ Fields: TypeAlias = list[Any]
 _NUMBER, _BYTES = 0, 2
 """The wire types of protobuf that etcd's records have."""
 _REVISION: Final = struct.Struct(">Qc8x")
-"""The name of a change's record: the main revision, `_`, and the number of the change in that
-revision. A deletion adds `t`.
+"""The layout of a key in etcd's bucket `key`, which has one record per change: the main revision,
+`_`, and the number of the change in that revision (skipped here). The key of a deletion has a `t`
+after that.
 """
 _VARINT: Final = rb"([\x80-\xff]{0,8}[\x00-\x7f])"
 _AFTER_KEY: Final = re.compile(rb"\x10%b\x18%b\x20%b\x2a%b" % ((_VARINT,) * 4))
-"""The fields between a key and its value: both revisions, the version and the value's size."""
+"""Matches the protobuf fields between the key and the value in one of etcd's records: the create
+revision, the modification revision, the version and the value's size.
+"""
 _AFTER_VALUE: Final = re.compile(rb"\x30" + _VARINT)
-"""The field after a key's value, which is the lease."""
+"""Matches the protobuf field after the value in one of etcd's records: the lease ID."""
 _KEY_TAG: Final = 0x0A
 _LEASE_S_MINIMUM: Final = 2
-"""The shortest time to live of a lease. etcd raises shorter ones to this value when it starts with
-its default settings.
+"""The shortest time to live that a lease from an etcd snapshot gets. Shorter ones are raised to
+this value, as etcd does when it starts with its default settings.
 """
 _ALARMS: Final = {1: "NOSPACE", 2: "CORRUPT"}
 
@@ -44,8 +47,9 @@ def revision_from(name: bytes) -> tuple[int, bool]:
 
 
 def change_from(record: bytes) -> Fields:
-    """A record of the bucket `key`: key, create revision, revision, version, value, lease, and the
-    position of the value in the record. That of a deletion has only the key.
+    """Decode a record of etcd's bucket `key` into a list: key, create revision, modification
+    revision, version, value, lease, and the value's offset in the record. The record of a deletion
+    has only the key.
     """
     if (fields := _usual_change(record)) is None:
         fields = _fields(record, [b"", 0, 0, 0, b"", 0])

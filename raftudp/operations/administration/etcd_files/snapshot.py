@@ -45,7 +45,9 @@ from raftudp.operations.administration.etcd_files.bolt import BoltFile
 from raftudp.operations.administration.known_programs import Folders, FolderSearch, possible_signs
 
 NAMES_MAXIMUM: Final = 20
-"""The largest number of keys that the error message names for each reason to refuse them."""
+"""The maximum number of keys that the error message about keys that raftudp can't store lists for
+each reason.
+"""
 _LARGEST_KEYS: Final = 5
 _TEXT_BYTES_MAXIMUM: Final = 64
 _NO_CLUSTER: Final = Cluster(b"", 0, b"")
@@ -68,9 +70,11 @@ _SCHEMA: Final = f"""
     CREATE TABLE possible_signs (key BLOB PRIMARY KEY) WITHOUT ROWID;
 """
 _Row: TypeAlias = tuple[bytes, int, int, int, int, int, int, int]
-"""A row of the table `keys`."""
+"""A row of the SQLite table `keys`: key, create revision, modification revision, version, lease ID,
+and the value's offset in the snapshot file, size and CRC-32.
+"""
 _VALUE_BYTES: Final = 6
-"""The position of the column `value_bytes` in a row."""
+"""The index of the column `value_bytes` in a `_Row`."""
 _REFUSED: Final = (
     (f"longer than {size_text(KEY_BYTES_MAXIMUM)}", f"length(key) > {KEY_BYTES_MAXIMUM}"),
     (
@@ -82,7 +86,9 @@ _REFUSED: Final = (
         f"key >= x'{RESERVED_PREFIX.hex()}' AND key < x'{prefix_end(RESERVED_PREFIX).hex()}'",
     ),
 )
-"""The kinds of keys that can't be stored, each as a text for people and a condition in SQL."""
+"""The kinds of etcd keys that raftudp can't store. Each is a pair of a description for the error
+message and an SQL condition on the table `keys`.
+"""
 
 
 @contextmanager
