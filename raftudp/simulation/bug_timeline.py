@@ -61,7 +61,7 @@ def _of_scene(scene: Scene) -> tuple[Timeline, str]:
 
 
 def _of_script(name: str, caught: Caught, title: str) -> Timeline:
-    """The timeline of a script."""
+    """Run the named script up to the failing check, and return its timeline."""
     # Such a script has no explanations, so each command is a step.
     blocks = [block.partition(SEPARATOR)[0] for block in read_script(name).split("\n\n")]
     stage, lines = SceneStage(caught.seed), "\n".join(blocks).splitlines()

@@ -49,7 +49,7 @@ class Failed(NamedTuple):
     check: str
     message: str
     recent_events: tuple[str, ...]
-    """The last events, as lines of text."""
+    """The last events before the failure, as lines of text."""
 
 
 def run_seed(settings: Settings, seed: int) -> RunResult | Failed:

@@ -100,7 +100,9 @@ FAULTS: Final = (
 """
 
 HARMLESS: Final = ("crowds", "long-round-trips", "slow-syncs")
-"""Faults that must not cause an election. A run that drew one begins with only these."""
+"""Faults that must not cause an election. A run that has one of them begins with a steady phase, in
+which the leader must stay. Faults such as crashes and partitions begin later.
+"""
 OF_PIECES: Final = ("bursts", "datagram-sizes", "interrupted-entries", "large-commands")
 _SLOW_TO_RUN: Final = (*OF_PIECES, "restores", "jobs", "bad-leader-disk")
 BASIC_FAULTS: Final = tuple(fault for fault in FAULTS if fault not in _SLOW_TO_RUN)
@@ -109,13 +111,17 @@ RARE["slow-processors"] = 0.3
 RARE["late-upgrade"] = RARE["restores"] = RARE["jobs"] = RARE["bad-leader-disk"] = 0.25
 RARE.update(dict.fromkeys(("datagram-sizes", "interrupted-entries", "large-commands"), 0.3))
 RARE.update(dict.fromkeys(HARMLESS, 0.15))
-"""The probability that a seed draws a fault, if all faults are allowed. The default is one half."""
+"""The probability that a run has a fault, by the name of the fault. It is one half for faults that
+are not listed, and for all faults if `Settings.faults` is neither `FAULTS` nor `BASIC_FAULTS`.
+"""
 BODY_BYTES: Final = 944
 """The largest body of a datagram that every path carries."""
 SHORT_HISTORY: Final = HistoryLimits(size_bytes=16_000, block_changes=4, single_deletions=1)
 BATCH_INTERVALS_US: Final = (1, 1_000)
 LARGE_SHARE: Final = 0.06
-"""The fraction of large values without the fault `large-commands`."""
+"""The fraction of the clients' values that are large, in runs that have neither the fault
+`large-commands` nor `interrupted-entries`.
+"""
 
 
 class Processor(NamedTuple):
@@ -139,17 +145,23 @@ class Settings(NamedTuple):
 
     servers: int = 3
     seconds: int = 20
-    """The length of the safety phase in simulated seconds."""
+    """The length of the safety phase, in which all of the run's faults occur, in simulated
+    seconds.
+    """
     rate: int = 50
-    """Operations per simulated second, for all clients together."""
+    """Operations per simulated second, for all `SimulatedClient`s together. Watchers and other
+    kinds of clients are not counted.
+    """
     faults: tuple[str, ...] = FAULTS
-    """The faults that a seed may draw."""
+    """The names of the allowed faults. Each run has a random subset, which depends on its seed."""
     machine: str | None = None
     """The user's own state machine that the replicas run, as MODULE:CLASS."""
     is_exhaustive: bool | None = None
-    """Whether to encrypt messages and to search for linearizability. None means for some seeds."""
+    """Whether to encrypt messages and to search for linearizability. With None, the seed
+    decides.
+    """
     uses_keyspace: bool | None = None
-    """Whether there are also clients of etcd's API. None means for some seeds."""
+    """Whether there are also clients of etcd's API. With None, the seed decides."""
 
 
 class DrawnFaults(NamedTuple):
@@ -163,7 +175,7 @@ class DrawnFaults(NamedTuple):
     doubling: float
     holding: float
     delay_us: int
-    """The longest delay. Most messages take much less."""
+    """The upper limit for the random part of a message's delay. Most messages take much less."""
     interval_us: int
     """The average time between two faults."""
     batch_interval_us: int
@@ -177,7 +189,9 @@ class DrawnFaults(NamedTuple):
     compaction: Compaction
     history_limits: HistoryLimits
     data_bytes_maximum: int
-    """The limit on the size of a server's store. Every second server has twice this limit."""
+    """The limit on the size of a server's store. Servers with an odd number have twice this
+    limit.
+    """
     disks: float
     """The probability that a server has a disk."""
     wants_encryption: bool
@@ -186,15 +200,21 @@ class DrawnFaults(NamedTuple):
     link: Uplink | None = None
     processor: Processor = Processor()
     large_share: float = LARGE_SHARE
-    """The fraction of the clients' values that need several datagrams."""
+    """The fraction of the clients' values that are made large. Most such values need several
+    datagrams.
+    """
     burst: float = 0.0
-    """The probability that a datagram takes as long as the one that left just before it."""
+    """The probability that a datagram gets the same delay as the previous one, if both were sent on
+    the same path at the same time. They then arrive together.
+    """
     switch_us: int = 0
-    """The longest time that is added to the switch of a restore. Each process draws its own
-    time.
+    """The longest time that is added to the last step of a restore, in which a replica switches to
+    the restored store. Each replica draws its own time. With 0, nothing is added.
     """
     heartbeat_ms: int | None = None
-    """A slower heartbeat than the default. Election timeouts are then three to six of them."""
+    """The heartbeat interval of the servers, or None for the default. If it is set, election
+    timeouts are three to six times this interval.
+    """
 
 
 def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:

@@ -12,7 +12,7 @@ from raftudp.simulation.network.transport import RequestPacket
 
 
 class Incident(NamedTuple):
-    """Something about a process that its core does not report."""
+    """An event of a simulated process that the Raft core does not report in its own trace."""
 
     name: str
     """The kind of incident: started, crashed, stopped, commit, lost (a message) or broken (a safety
@@ -23,7 +23,8 @@ class Incident(NamedTuple):
 
 
 TracedEvent: TypeAlias = tuple[int, str, object]
-"""The time in microseconds, the process, and a trace event, an incident, or a packet that arrived.
+"""An event of a run, as `(time in microseconds, process name, what happened)`. The last item is a
+`TraceEvent`, an `Incident`, or a packet that arrived.
 """
 
 

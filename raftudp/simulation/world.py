@@ -116,8 +116,8 @@ members.
 SLICE_US: Final = 100_000
 LAST_EVENTS: Final = 60
 DECODED_MAXIMUM: Final = 1_024
-"""Size of the cache for decoded commands in runs without encryption, because every replica applies
-every command.
+"""The number of decoded commands that are cached in runs without encryption. All replicas share the
+cache, because they apply the same commands.
 """
 
 
@@ -129,24 +129,28 @@ class Counts(NamedTuple):
     crashes: int = 0
     stops: int = 0
     returns: int = 0
-    """Members whose instance was replaced."""
+    """The number of committed membership changes that gave an existing member a new instance."""
     additions: int = 0
     removals: int = 0
     snapshots: int = 0
-    """Installed snapshots."""
+    """The number of snapshots that servers received from a leader and installed."""
     recoveries: int = 0
-    """Epochs that surviving replicas started."""
+    """The number of recoveries from a lost quorum. In each, a surviving replica started a new
+    epoch.
+    """
     commits_lost: int = 0
-    """Committed writes that a surviving replica did not have."""
+    """The number of committed commands and command parts that were lost in recoveries, because the
+    surviving replica did not have them.
+    """
     messages: int = 0
     messages_lost: int = 0
     operations: int = 0
     unknown: int = 0
     simulated_us: int = 0
     resumptions: int = 0
-    """Instances that continued with the data of their disks."""
+    """The number of process starts that found the data of an earlier process on the disk."""
     set_aside: int = 0
-    """Damaged disks whose servers restarted empty."""
+    """The number of times that a starting server found its disk damaged and set the data aside."""
     searched: int = 0
     """Histories that the full linearizability search checked."""
     undecided: int = 0
@@ -156,36 +160,46 @@ class Counts(NamedTuple):
     command_parts: int = 0
     """Committed entries of the kind `COMMAND_PART`."""
     piece_runs: int = 0
-    """Runs of an entry's pieces that followers got."""
+    """The number of times that a server received several consecutive pieces of a large log entry
+    together, as one `Run`.
+    """
     crashes_with_pieces: int = 0
-    """Processes that ended with an incomplete entry."""
+    """The number of processes that ended while they had only some pieces of a large log entry."""
     terms_with_pieces: int = 0
     """The number of times that a server changed its term or vote while it had only some pieces of
     an entry.
     """
     snapshots_with_pieces: int = 0
-    """Snapshots that servers with an incomplete entry installed."""
+    """The number of snapshots that a server installed while it had only some pieces of a large log
+    entry.
+    """
     pieces_of_other_terms: int = 0
-    """Pieces for the index of an incomplete entry that came from the leader of another term."""
+    """The number of pieces that arrived for the index of a partly received log entry, but came from
+    the leader of another term.
+    """
     pieces_of_other_sizes: int = 0
     """The number of pieces that arrived for an incomplete entry after the same leader had cut that
     entry into pieces of another size.
     """
     too_large: int = 0
-    """Datagrams that their path did not carry."""
+    """The number of datagrams that were dropped because they were too large for their network
+    path.
+    """
     restores_of_same_cluster: int = 0
     restores_of_other_cluster: int = 0
     restores_of_etcd: int = 0
-    """Finished restores of snapshots of etcd. The two fields above count the other kinds of
-    files.
-    """
+    """The number of finished restores whose file was a snapshot of etcd."""
     restores_into_empty: int = 0
-    """The finished restores during which reads were refused."""
+    """The number of finished restores into an empty cluster, which refused reads until the restore
+    ended.
+    """
     restores_resumed: int = 0
-    """The finished restores whose command found another restore pending."""
+    """The number of finished restores whose command found an unfinished restore in the cluster when
+    it began.
+    """
     restores_cancelled: int = 0
     disk_handovers: int = 0
-    """Transfers that leaders began because their disks were behind."""
+    """The number of leadership transfers that a leader began because its own disk was too slow."""
 
 
 class RunResult(NamedTuple):
@@ -207,7 +221,7 @@ class World:
         self.checks = Checks(lambda: self.schedule.now_us)
         self.steady_leader = SteadyLeader()
         self.extra_sync_us: dict[str, int] = {}
-        """How much longer each sync of a server takes at present, by name."""
+        """The time that faults currently add to each disk sync, by server name."""
         self._disk_handovers = 0
         self.network = Network(
             self.schedule, Random(random.getrandbits(64)), self.drawn_faults, self._deliver
@@ -221,9 +235,11 @@ class World:
             maxlen=None if keep_all_events else LAST_EVENTS
         )
         self._commit_indexes: dict[str, int] = {}
-        """The latest commit index of each server, if all events are kept."""
+        """The latest commit index of each server, by name. Empty without `keep_all_events`."""
         self._digest_input = array("Q")
-        """The events and their times as numbers, for the digest."""
+        """Numbers that encode the time and kind of each delivery and trace event. They are hashed
+        into `RunResult.digest`.
+        """
         self._keys = self._draw_keys()
         self._machine = None if settings.machine is None else find_tested_machine(settings.machine)
         self.pods = Pods(
@@ -246,7 +262,8 @@ class World:
         self._lockers: list[Locker] = []
         self._keyspace_users: list[KeyspaceUser] = []
         self.crowds: list[Crowd] = []
-        # The clocks of a run are too early to lift revisions above those of a lost advance.
+        # A recovery may lose an `AdvanceRevision`. The simulated time of day is too early to lift
+        # the revisions of the new epoch above the lost ones.
         self._observations = Observations(may_advance="disaster" not in self.drawn_faults.faults)
         self._resource = Resource(self.schedule, self.checks)
         self.administrators = Administrators(
@@ -445,7 +462,7 @@ class World:
         self.network.is_faulty = True
 
     def set_links(self, link: Uplink) -> Uplinks:
-        """Give each host such an uplink from now on."""
+        """Give each host an uplink with the properties of `link` from now on."""
         self.network.links = Uplinks(link, Random(self._random.getrandbits(64)), packet_bytes)
         return self.network.links
 
@@ -549,7 +566,8 @@ class World:
         deadline_us = self.schedule.now_us + HEALED_US
         while not self._is_settled():
             if self.schedule.now_us > deadline_us:
-                # A wrong answer can be the cause, and says more.
+                # Check the history first: a wrong answer can be the cause, and gives a better error
+                # message.
                 check_history(self._models(), [one for each in self._clients for one in each.done])
                 raise Stuck(self._describe_unsettled())
             self.administrators.restore_cluster()

@@ -22,9 +22,13 @@ class AnswerFaults:
     def __init__(self, random: Random, pods: Pods) -> None:
         self._random, self._pods = random, pods
         self._kept: dict[bytes, list[AnswerPacket]] = {}
-        """The kept answers, by the ID of the client's process."""
+        """The answers that will be delivered late or a second time, by the ID of the client's
+        process.
+        """
         self.share = 0.0
-        """The fraction of the answers that have a fault."""
+        """The probability that the answer to a read or write gets one of the faults in `KINDS`. 0
+        turns these faults off.
+        """
 
     def lets_pass(self, packet: AnswerPacket) -> bool:
         """Whether the client gets this answer now. Otherwise it must repeat its request."""

@@ -16,8 +16,8 @@ from raftudp.simulation.environment.event_queue import EventQueue
 from raftudp.simulation.environment.simulated_clock import MILLION
 
 ITERATION_US: Final = 10
-"""The simulated duration of one iteration. It keeps a program that never waits from stopping the
-simulated time.
+"""The simulated duration of one event-loop iteration. It keeps a program that never waits from
+stopping the simulated time.
 """
 LAST_ITERATIONS_MAXIMUM: Final = 10_000
 

@@ -12,7 +12,9 @@ RUNNING: Final = QUEUE + b"running/"
 CLAIMS: Final = QUEUE + b"claims/"
 FAILED: Final = QUEUE + b"failed/"
 RESULTS: Final = b"app/results/"
-"""`finish` writes a key with this prefix and the job's name."""
+"""The prefix of the keys that record the results of jobs. A worker writes this prefix plus the
+job's name when it calls `AsyncJob.finish`.
+"""
 COUNTER: Final = b"app/counter"
 
 
@@ -21,7 +23,7 @@ class JobKind(StrEnum):
 
     FINISHES = auto()
     RETURNS = auto()
-    """The function returns without calling `finish`."""
+    """The worker's function returns without calling `AsyncJob.finish`, so it writes no result."""
     FAILS_ONCE = auto()
     FAILS = auto()
 
@@ -41,11 +43,11 @@ class Records:
     """What all programs of a run have seen. A job's value is its name: its kind and a number."""
 
     acknowledged: list[str] = field(default_factory=list)
-    """The jobs whose `put` has returned."""
+    """The names of the jobs that a producer has added to the queue without an error."""
     finished: list[str] = field(default_factory=list)
-    """The jobs whose `finish` has returned true."""
+    """The names of the jobs for which `AsyncJob.finish` has returned true."""
     returned: set[str] = field(default_factory=set)
-    """The jobs of the kind `RETURNS` whose function has run to its end."""
+    """The names of the jobs of the kind `JobKind.RETURNS` that a worker has run to their end."""
     additions: dict[int, Addition] = field(default_factory=dict)
     """The calls that add to the counter, by amount. All amounts differ, so each change of the
     counter identifies its call.

@@ -34,7 +34,7 @@ from raftudp.simulation.environment.simulated_clock import MILLION
 from raftudp.simulation.servers.pods import Pods
 
 CONCURRENCIES: Final = (1, 1, 3)
-"""The number of jobs that each worker process runs at once."""
+"""The number of jobs that a worker process runs at once, with one item for each worker."""
 PRODUCERS: Final = 2
 ATTEMPTS: Final = 3
 TTLS_S: Final = (1, 3, 10)
@@ -43,7 +43,9 @@ BURST: Final = 6
 ADDITIONS_IN_A_ROW: Final = 30
 JOB_S_MAXIMUM: Final = 0.4
 INTERVAL_S_MAXIMUM: Final = 1.2
-"""The longest pause between the puts of a producer, and between its additions."""
+"""The longest pause of a producer before it adds more jobs to the queue, or adds to the counter
+again.
+"""
 FAULT_INTERVAL_US_MAXIMUM: Final = 4_000_000
 FAULTY_ANSWERS_SHARE: Final = 0.2
 _KINDS: Final = (*JobKind, *2 * (JobKind.FINISHES, JobKind.RETURNS))
@@ -93,11 +95,17 @@ class Service:
         self.workers: dict[ClientProcess, int] = {}
         """The current worker processes, each with the number of jobs that it runs at once."""
         self.holds_jobs = False
-        """While this is set, no function of a job ends by itself."""
+        """Whether all running jobs are kept from finishing. Their functions wait until the flag is
+        cleared.
+        """
         self.held_job = ""
-        """The ID of one job whose function does not end by itself, or an empty string."""
+        """The ID of a single job that is kept from finishing, as `holds_jobs` does for all. Empty
+        for none.
+        """
         self.running: dict[AsyncJob[str], ClientProcess] = {}
-        """The jobs whose function runs now, in the order of their starts, with their workers."""
+        """Maps each job that is running now to its worker process, in the order in which the jobs
+        started.
+        """
 
     # ---- processes
 

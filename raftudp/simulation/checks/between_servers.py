@@ -36,7 +36,9 @@ from raftudp.simulation.checks.membership_rules import MembershipChecks, majorit
 from raftudp.simulation.checks.violations import Violation, first_difference
 
 DIGEST_INTERVAL = 64
-"""State machines are compared at every multiple of this index."""
+"""The number of log entries between two comparisons of the replicas' state machines. They are
+compared after each command whose index is a multiple of this number.
+"""
 
 
 CAMPAIGNING = (Role.PRE_CANDIDATE, Role.CANDIDATE, Role.LEADER)
@@ -56,13 +58,17 @@ class Checks:
         self._adopted: dict[tuple[bytes, int], tuple[Cluster, ServerId]] = {}
         self._may_be_created: set[bytes] = set()
         self.newest: EpochRecord | None = None
-        """The newest epoch that is open to clients."""
+        """The record of the newest recovery epoch that was opened to clients. None until the first
+        cluster opens.
+        """
         self.is_level_forced = False
         """Whether the current step raises the feature level for a restore. The leader then need not
         wait for members whose level it does not know.
         """
         self.clock_jumped_us = -1
-        """When the clock of a server last jumped ahead. A leader may then let keys expire early."""
+        """When the clock of a server last jumped ahead, or -1 if none has. After a jump, a leader
+        may let keys expire early.
+        """
         self.membership_checks = MembershipChecks(self._durable_index, now_us, rules=rules)
         self.incomplete_entries = IncompleteEntries()
         self.leaders = 0

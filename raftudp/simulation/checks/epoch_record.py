@@ -61,16 +61,20 @@ class EpochRecord:
 
     cluster: Cluster
     parent: EpochRecord | None = None
-    """The previous epoch, from which a surviving replica started this one."""
+    """The record of the previous recovery epoch, from which a surviving replica started this one.
+    None for the first epoch of a cluster.
+    """
     inherited_index: Index = 0
-    """The surviving replica brought the entries up to this index from the parent epoch."""
+    """The index of the last log entry that the surviving replica brought from the parent epoch. 0
+    for the first epoch of a cluster.
+    """
     first_membership: Membership | None = None
     leaders: dict[Term, ServerId] = field(default_factory=dict)
     elected_with: dict[Term, tuple[Term, Index]] = field(default_factory=dict)
     """The term and index of each leader's last log entry at its election, by the leader's term."""
     entries: dict[tuple[Index, Term], tuple[Entry, Term]] = field(default_factory=dict)
-    """Every entry that was in any log and the term of the preceding entry, by the entry's index and
-    term.
+    """The entries that any server has appended in this epoch, committed or not. Maps `(index,
+    term)` to `(entry, term of the preceding entry)`.
     """
     committed: list[Entry] = field(default_factory=list)
     commit_terms: list[Term] = field(default_factory=list)
@@ -87,8 +91,8 @@ class EpochRecord:
     """For each instance, the index of the first committed membership that includes it."""
     digests: dict[Index, bytes] = field(default_factory=dict)
     machine_states: dict[Index, tuple[ServerId, bytes]] = field(default_factory=dict)
-    """The saved state of a user's own state machine, by log index, with the replica that saved it
-    first.
+    """Maps a log index to `(replica, saved state)`: the state of the user's own state machine at
+    that index, and the first replica that saved it. The other replicas must have the same state.
     """
     is_open: bool = False
 

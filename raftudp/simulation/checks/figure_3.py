@@ -1,7 +1,7 @@
 """The five properties of figure 3 of the Raft paper, checked word for word on whole logs.
 
-The other checks stop a run at the first wrong step, often before any property is broken. These let
-a scene go on until one is.
+The other checks stop a run at the first wrong step, often before any property is broken. With only
+the checks of this module, a scripted scene goes on until a property is broken.
 """
 
 from __future__ import annotations
@@ -37,7 +37,9 @@ PROTECTED_BY: Final = {
     "committed truncated": STATE_MACHINE_SAFETY,
     "state machine safety": STATE_MACHINE_SAFETY,
 }
-"""The property that a check of `between_servers` protects. The other checks have none."""
+"""Maps the name of a check in `between_servers` to the Raft property that it protects. Checks that
+are not listed concern none of the five properties.
+"""
 
 
 class ServerView(NamedTuple):
@@ -63,16 +65,16 @@ class Figure3:
 
     def __init__(self) -> None:
         self._leaders: dict[Term, tuple[str, Sequence[Entry]]] = {}
-        """The leader of each term, with its latest log."""
+        """Maps each term to the name of its leader and the last log that this server had as its
+        leader.
+        """
         self._committed: dict[Index, tuple[Entry, str, Term]] = {}
         """Each committed entry by index, with the server that committed it first, and that server's
         term.
         """
 
     def breach(self, servers: Mapping[str, ServerView]) -> Breach | None:
-        """The property that does not hold, if there is one. Call this after each step. None if all
-        properties hold.
-        """
+        """Return a property that does not hold, or None if all hold. Call this after each step."""
         found = [*self._of_commits(servers), *self._of_leaders(servers), *_of_logs(servers)]
         return found[0] if found else None
 

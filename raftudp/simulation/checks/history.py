@@ -132,26 +132,34 @@ class _Nothing(Enum):
 
 
 NOTHING: Final = _Nothing.NOTHING
-"""No statement about the value. It differs from None, which means "absent"."""
+"""A marker in the fields of `Effect`, which means no requirement or no change. It differs from
+None, which means that the key is absent.
+"""
 Content: TypeAlias = bytes | Literal[_Nothing.NOTHING] | None
-"""The value of a key. None if the key is absent."""
+"""The value of a key, None if the key is absent, or `NOTHING` if no value is specified."""
 
 
 class Effect(NamedTuple):
     """What an operation requires of the value and what it changes, if it took effect."""
 
     requires: Content
-    """The value that the key must have had before the operation."""
+    """The value that the key must have had before the operation. None means absent, and `NOTHING`
+    means that no particular value is required.
+    """
     refuses: Content
-    """A value that the key cannot have had before the operation."""
+    """A value that the key cannot have had before the operation. None means absent, and `NOTHING`
+    means that no value is ruled out.
+    """
     becomes: Content
-    """The new value."""
+    """The value of the key after the operation. None if the key is deleted, and `NOTHING` if it is
+    unchanged.
+    """
 
 
 def effect(recorded: Recorded) -> Effect:
     """What the operation requires and changes, if it took effect.
 
-    For an operation of unknown outcome: if it changed anything.
+    For an operation of unknown outcome, the result assumes that it succeeded.
     """
     is_unknown = recorded.outcome is KnownEffect.UNKNOWN
     argument, result = recorded.argument, recorded.result

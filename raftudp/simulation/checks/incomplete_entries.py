@@ -1,4 +1,5 @@
-"""The memory of followers for the pieces of entries, and counts of what interrupts an entry.
+"""Checks the memory in which followers keep the pieces of large log entries, and counts the events
+that interrupt the transfer of such an entry.
 
 What the joined entries contain is checked like any entry, in `between_servers`.
 """
@@ -22,10 +23,12 @@ class IncompleteEntries:
 
     def __init__(self) -> None:
         self.counts: Counter[str] = Counter()
-        """The counts of events that concern pieces, by the field names of `Counts`."""
+        """The counts of events that concern partly received log entries. The keys are field names
+        of `world.Counts`.
+        """
 
     def before_message(self, state: State, received: object) -> None:
-        """Called when a server is about to get this message or run."""
+        """Called when a server is about to get a message, or a `Run` of several pieces."""
         piece = message_of(received)
         if type(piece) is not EntryPiece:
             return

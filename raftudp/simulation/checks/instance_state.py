@@ -34,9 +34,9 @@ class Moment(NamedTuple):
     """A moment of the run: the newest open epoch and its committed length."""
 
     cluster: Cluster | None
-    """The newest epoch that was open to clients."""
+    """The newest recovery epoch that was open to clients. None if no cluster had opened yet."""
     committed: Index
-    """The number of committed entries in that epoch."""
+    """The number of committed entries in the epoch `cluster`."""
 
 
 @dataclass(slots=True)
@@ -58,9 +58,13 @@ class InstanceState:
     leader of `term`.
     """
     reads: dict[Hashable, Moment] = field(default_factory=dict)
-    """The moment at which each pending read was requested, by its token."""
+    """The newest epoch and its number of committed entries when each pending read was requested, by
+    `ReadRequested.token`.
+    """
     hard_state: HardState | None = None
-    """The durable term and vote. The fields below are durable too."""
+    """The term and vote that are durable in the instance's storage. None before the first such
+    write.
+    """
     durable_base: Index = 0
     durable: list[Entry] = field(default_factory=list)
 

@@ -47,11 +47,13 @@ from raftudp.simulation.checks.history import (
 )
 
 STATES_MAXIMUM: Final = 1_000_000
-"""Limit of configurations for one key. Each takes about 15 microseconds and up to 200 bytes."""
+"""The largest number of search states (operations ordered so far, and current value) that are
+visited for one key. Each takes about 15 microseconds and up to 200 bytes.
+"""
 SHRINKING_STATES_MAXIMUM: Final = 50_000
-"""Limit of configurations that are searched to shorten the explanation of a failure."""
+"""The largest number of search states that are visited to shorten the explanation of a failure."""
 LINES_MAXIMUM: Final = 30
-"""Limit of operations in an explanation."""
+"""The largest number of operations that are listed as the shortened history of a failure."""
 
 
 class SearchResult(StrEnum):
@@ -60,7 +62,9 @@ class SearchResult(StrEnum):
     LINEARIZABLE = "linearizable"
     VIOLATED = "not linearizable"
     UNDECIDED = "undecided"
-    """The search reached its limit."""
+    """The search reached its limit of states before it found a valid order or ruled out all
+    orders.
+    """
 
 
 class Verdict(NamedTuple):
@@ -70,7 +74,9 @@ class Verdict(NamedTuple):
     keys: int
     operations: int
     states: int
-    """The number of configurations that the search visited, for all keys together."""
+    """The number of search states (operations ordered so far, and current value) that were visited,
+    for all keys together.
+    """
     explanations: tuple[str, ...]
     """An explanation of several lines for each key that is not linearizable or undecided."""
 
@@ -113,10 +119,14 @@ def _judge(operations: Sequence[Recorded], states_maximum: int) -> tuple[SearchR
 # ---- the search
 
 _NONE: Final = -1
-"""No value. In lists of counters, this index counts operations that need no particular value."""
+"""The number that stands for no value (`NOTHING`) or for no operation. In a list of counts by value
+number, it is the index of the last item, which counts `NOTHING`.
+"""
 _ABSENT: Final = 0
 _OTHER: Final = 1
-"""Any value that no result and no compare contains. Other values have the numbers 2, 3, ..."""
+"""The value number shared by all values that no read returned and no compare expects. The remaining
+values have the numbers 2, 3, ...
+"""
 
 
 class _Problem:
@@ -150,7 +160,9 @@ class _Problem:
         for i in range(self.completed, len(ordered)):
             classes[self.requires[i], self.becomes[i]].append(i)
         self.classes = list(classes.values())
-        """The unknown operations, grouped by effect."""
+        """The numbers of the operations with an unknown outcome, in groups that require and write
+        the same values. Each group is in the order of invocation.
+        """
 
     def counted(self, numbers: Sequence[int]) -> list[int]:
         """Count the occurrences of each value number in `numbers`. The result is indexed by value
@@ -170,7 +182,7 @@ class _Search:
         self._states_maximum = states_maximum
         self._value = _ABSENT
         self._order: list[int] = []
-        """The placed operations, in order."""
+        """The numbers of the operations that the search has put in order so far."""
         # The remaining completed operations, as a doubly linked ring. The last index is its head.
         self._after = [*range(1, completed + 1), 0]
         self._before = [completed, *range(completed)]
@@ -187,7 +199,9 @@ class _Search:
         self._writers = problem.counted(problem.becomes)
         self._refusers_left = completed - self._refusers[_NONE]
         self._wanted = problem.counted(problem.requires[completed:])
-        """The number of compares with an unknown outcome that expect each value."""
+        """The number of compares with an unknown outcome that expect a value, indexed by value
+        number.
+        """
         self._visited: dict[tuple[int, int, int], list[int]] = {}
         self._best: tuple[int, list[int], int, list[int]] = (-1, [], _ABSENT, [])
         """The longest order so far: its number of completed operations, its operations, the value

@@ -31,11 +31,11 @@ class MemberCall:
     removes: bool
     began: Moment
     ended: Moment | None = None
-    """The moment at which the call ended as done. None while the call is running, and if its
-    outcome is unknown.
+    """The newest epoch and its number of committed entries when the call succeeded. None while the
+    call is running, and if it was refused or its outcome is unknown.
     """
     is_refused: bool = False
-    """The administrator was told that the change was not done."""
+    """Whether the call ended with `NotDone`, which promises that it has no effect."""
 
     def may_have_caused(self, epoch_record: EpochRecord, index: Index) -> bool:
         """Whether this call may have caused the change that was committed at `index`."""

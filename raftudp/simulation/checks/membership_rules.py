@@ -44,9 +44,10 @@ class MembershipChecks:
         self._rules = rules
         self._died_us: dict[ServerId, int] = {}
         self.counts: Counter[str] = Counter()
-        """The number of committed changes, by kind."""
+        """The number of committed membership changes, by `MemberChange.kind`."""
         self.raced: list[Membership] = []
-        """Memberships that were appended when a required member had just died.
+        """The memberships that had no running majority when a leader appended them, because a
+        member had just died.
 
         The cluster may then be unable to continue, although no rule was broken.
         """

@@ -13,7 +13,7 @@ class Told(NamedTuple):
 
     revision: int
     is_change: bool
-    """Whether the call has changed a key, so that the revision is its own."""
+    """Whether the call created a new revision, which must then be higher than all earlier ones."""
     invoked_us: int
     returned_us: int
     call: object

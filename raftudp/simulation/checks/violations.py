@@ -12,7 +12,9 @@ class Violation(Exception):
         super().__init__(f"{check}: {message}")
         self.check = check
         self.server = ""
-        """The server in whose step the violation was found, if any."""
+        """The name of the server in whose Raft step the violation was found. Empty if it was found
+        elsewhere.
+        """
         self.trace: Sequence[object] = ()
         """The trace events of the step that broke the rule. The outputs of that step are never
         processed.

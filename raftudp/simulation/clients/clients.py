@@ -83,9 +83,13 @@ LARGE_VALUE_BYTES: Final = 2_500
 of the right length.
 """
 LARGE_VALUE_BYTES_RANGE: Final = (700, 12_000)
-"""The sizes of the other large values. Small sizes are more frequent."""
+"""The lower and upper limit for the size of those large values that do not have
+`LARGE_VALUE_BYTES`. Small sizes are more frequent.
+"""
 SMALL_BYTES: Final = 256
-"""A command of this size always fits into one datagram."""
+"""The total size of commands up to which a write request is sure to fit into one datagram. Such a
+request need not be encoded to find out its size.
+"""
 DONE: Final = (Written, Deleted, Swapped, Transacted, Renewed, Found, Replied)
 
 SimulatedOperation: TypeAlias = WriteOperation | Get | AskMachine
@@ -97,11 +101,11 @@ class Invocation(NamedTuple):
     operation: SimulatedOperation
     invoked_us: int
     moment: Moment
-    """The state of the run when the operation was invoked."""
+    """The newest open epoch and its number of committed entries when the operation was invoked."""
 
 
 class Done(NamedTuple):
-    """A finished operation, for the witness and the history."""
+    """A finished client operation, as recorded for the checks at the end of a run."""
 
     client: str
     operation: SimulatedOperation
@@ -116,11 +120,12 @@ class Done(NamedTuple):
     """The number of entries that were committed when the operation was invoked, in the epoch that
     answered.
 
-    0 if that epoch was not open yet. `committed_after` is the same for the return.
+    0 if that epoch was not open yet, or if the outcome is not "done". `committed_after` is the same
+    for the return.
     """
     committed_after: int
     cluster: Cluster | None = None
-    """The epoch that answered, or None."""
+    """The cluster and recovery epoch that answered. None unless the outcome is "done"."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -319,10 +324,15 @@ class SimulatedClient(SimulatedCaller):
         self._last = 0
         self._is_last_done = False
         self._is_store_full = False
-        """Whether the last write was refused because the store was full."""
+        """Whether the latest attempt at the final write (see `finish`) was refused because the
+        store was full.
+        """
         self._last_values: list[bytes] = []
         self._known: dict[bytes, tuple[bytes, int]] = {}
-        """What this client knows of some keys: value and revision."""
+        """The `(value, revision)` that this client last saw, for up to `KNOWN_MAXIMUM` keys.
+        Conditions of later operations use them. Some revisions are deliberately replaced by a log
+        index.
+        """
         self.done: list[Done] = []
         self._schedule.after(self._random.randrange(interval_us), self._ask)
 

@@ -22,18 +22,22 @@ can be behind.
 PAUSE_US: Final = 100_000
 """The pause from a failed request to the next one."""
 RESUMED_SHARE: Final = 0.05
-"""After this share of the answers, another process continues the watch at its position."""
+"""The probability that, after an answer, a new client process takes over the watch at its current
+position.
+"""
 
 
 @dataclass
 class Watched:
-    """Everything that a watch yielded from its start until changes were lost."""
+    """Everything that a watch yielded from its start until `ChangesLost` or the end of the run."""
 
     watcher: str
     prefix: bytes
     cluster: Cluster
     committed_before: int
-    """The number of committed entries when the watch was started."""
+    """The number of committed entries when the watch requested its initial contents. 0 if the
+    answer came from another epoch than the one that was newest then.
+    """
     begun_at: int
     """The revision of the contents with which the watch began."""
     contents: tuple[Change, ...]

@@ -28,7 +28,7 @@ class SimulatedFile:
         self.data = bytearray(data)
         self.durable = bytearray(data)
         self.dirty: set[int] = set()
-        """Sectors written since the last sync."""
+        """The numbers of the sectors that were written since the last sync."""
 
     def read(self, offset: int, length: int) -> bytes:
         """Read what was written last, whether or not it was synced."""

@@ -12,7 +12,9 @@ from typing import Any, Final
 from raftudp.simulation.checks.violations import Stuck
 
 EVENTS_MAXIMUM: Final = 3_000_000
-"""The largest number of events in one call of `run_until`. No ordinary run comes near it."""
+"""The largest number of events in one call of `run_until`. More events raise `Stuck`. No ordinary
+run comes near this limit.
+"""
 
 
 class EventQueue:

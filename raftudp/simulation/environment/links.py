@@ -15,7 +15,9 @@ class Uplink(NamedTuple):
     """The round trip between two hosts, while their queues are empty."""
     bytes_per_second: int
     queue_us: int = 100_000
-    """A packet that would wait longer for the link is dropped."""
+    """The longest time that a packet may wait for the link. A packet that would wait longer is
+    dropped.
+    """
     loss: float = 0.0
     """The share of packets that are lost at random, in each direction."""
 
@@ -31,7 +33,7 @@ class Uplinks:
         self._random = random
         self._size_of = size_of
         self._free_ns: dict[str, int] = {}
-        """When the queue of each host is empty."""
+        """The time at which each host's uplink will have sent all queued packets, by host name."""
         self.sent_bytes: Counter[str] = Counter()
         """The bytes that each host has sent, including the packets that were lost."""
 

@@ -12,11 +12,12 @@ from raftudp.simulation.servers.pods import Pods
 PERIOD_US: Final = (12_000_000, 18_000_000)
 SLOW_SYNCS_US: Final = (3_000_000, 6_000_000)
 """The possible additional durations of a slow sync. A disk is up to two syncs behind, so only the
-longer duration causes a handover.
+longer duration makes the leader transfer its leadership.
 """
 HEAD_STARTS_US: Final = (2_000_000, 9_000_000, 10_000_000, 10_000_000)
 """The possible delays from the start of this fault to the start of the other faults. Few leaders
-survive 10 s of crashes and partitions, so the other faults mostly begin near the handover.
+survive 10 s of crashes and partitions, so the other faults mostly begin near the time at which the
+leader transfers its leadership because of its disk.
 """
 
 

@@ -15,8 +15,8 @@ from raftudp.simulation.environment.event_queue import EventQueue
 from raftudp.simulation.network.network import HELD_MAXIMUM, HeldPacket, Network, message_in
 
 FAULT_US_MAXIMUM: Final = 300_000
-"""The longest time from the follower's report to the fault. The leader appends more meanwhile, so
-that a later leader has commands at the same indexes.
+"""The longest time from a follower's report that it has some pieces of an entry to the fault that
+follows. The leader appends more meanwhile, so that a later leader has commands at the same indexes.
 """
 LASTS_US: Final = 4_000_000
 
@@ -39,7 +39,9 @@ class EntryInterrupter:
         self._network = network
         self._cause_fault = cause_fault
         self._parity = random.randrange(2)
-        """Whether the even or the odd pieces are held back."""
+        """Selects the pieces of an entry that are held back: 0 for those with even numbers, 1 for
+        those with odd numbers.
+        """
         self._is_for_all = random.random() < 0.6
         """Whether pieces are held back from all followers. Otherwise only one follower is affected,
         and the entry can be committed.

@@ -1,4 +1,6 @@
-"""Checks when long times to live end, by true time. It knows nothing of the log's clock."""
+"""Checks that long times to live expire neither early nor late. It uses the simulator's time, and
+not the clock that the replicas keep in the log.
+"""
 
 from __future__ import annotations
 
@@ -19,11 +21,11 @@ LIFETIME: Final = "lifetime"
 FIRST_CHANGE_US: Final = 60 * MILLION
 FURTHER_CHANGE_US: Final = 15 * MILLION
 """The delay of an expiry that is allowed for each change of leader after the first. It is less than
-the promised minute. Otherwise a few elections would excuse any delay.
+the minute that the product promises, because otherwise a few elections would excuse any delay.
 """
 TOLERANCE_US: Final = 3 * MILLION
-"""The time by which an end may be late. It covers the commit of an expiry, and the time until it is
-seen. An early end has no tolerance.
+"""The time by which the expiry of a key or lease may be late. It covers the commit of the expiry,
+and the time until the check sees it. An early expiry has no tolerance.
 """
 
 
@@ -55,7 +57,9 @@ class LongTimer:
     promised_us: int = 0
     """The simulated time until which the key, counter or lease must exist."""
     began: LedTime = field(default_factory=LedTime)
-    """The latest moment at which the time to live can have begun."""
+    """The value of `ExpiryBounds.now` at the latest moment at which the time to live can have
+    started or restarted. The deadline for the expiry is counted from there.
+    """
     exists: bool = False
     has_ended: bool = False
     is_leased: bool = False
@@ -75,8 +79,9 @@ class ExpiryBounds:
         self.timers: list[LongTimer] = []
         self.now = LedTime()
         self.wrong_answers: list[Violation] = []
-        """The violations for wrong answers about the remaining time. They are raised last, so that
-        a run also shows whether an end was wrong.
+        """The violations for answers that reported a wrong remaining time to live. The first is
+        raised only at the end of the run, so that an early or late expiry is reported in
+        preference.
         """
 
     def _shortest_us(self, measured_us: int) -> int:

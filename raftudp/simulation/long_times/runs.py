@@ -31,8 +31,9 @@ EVENTS: Final = ("transfer", "crash", "pause", "partition", "restart", "restore"
 HEARTBEAT_MS: Final = 1_000
 SAMPLE_US: Final = 250_000
 BACKUP_S, RENEWALS_S, EVENTS_S = 70, 240, 380
-"""The times of the backup, of the end of renewals and of the end of events, in seconds. Events
-occur only after the backup.
+"""The times, in seconds from the start of the client, at which the backup is made (`BACKUP_S`) and
+the client stops renewing (`RENEWALS_S`). The run's events, such as crashes, are planned between
+`BACKUP_S` and `EVENTS_S`.
 """
 OUTAGE_S_MAXIMUM: Final = 40
 WAIT_S_MAXIMUM: Final = 120

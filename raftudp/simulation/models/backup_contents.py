@@ -1,4 +1,4 @@
-"""The data in the slices of a backup, as plain dictionaries."""
+"""Collects the data of a backup from its slices (decoded parts) into plain containers."""
 
 from __future__ import annotations
 
@@ -14,16 +14,20 @@ from raftudp.core.store.machine_slice import MachineSlice
 
 @dataclass
 class Contents:
-    """What a backup has, or what the blocks of a restore have."""
+    """The keys, leases and state machine in a backup file, or in the data that a restore has
+    uploaded.
+    """
 
     keys: dict[bytes, KeyValue] = field(default_factory=dict)
     timed: set[bytes] = field(default_factory=set)
-    """The keys that have a time to live of their own."""
+    """The keys that have a time to live of their own, as opposed to a lease."""
     windows: set[bytes] = field(default_factory=set)
-    """The keys in `timed` that are counters. A backup marks them with the log index 1."""
+    """The keys in `timed` whose time to live was set by an increment, as for the window of a rate
+    limit. In a backup, their `renewed_at` is 1.
+    """
     leases: list[int] = field(default_factory=list)
     machine: bytes | None = None
-    """The state of the user's own state machine."""
+    """The saved state of the user's own state machine. None if the backup has none."""
 
 
 def contents_of(slices: Iterable[object]) -> Contents:

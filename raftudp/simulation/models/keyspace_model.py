@@ -62,18 +62,22 @@ class KeyspaceModel:
         None if the key is absent.
         """
         self.executions: dict[int, Execution | None] = {}
-        """The result of each transaction, by log index. None if the transaction failed."""
+        """The result of each transaction, by log index. None if the transaction ended with an
+        error, such as an unknown lease, and for a `RevokeLease` that was not permitted.
+        """
         self.sums: dict[int, int] = {}
-        """The result of each successful increment, by log index."""
+        """The new value of the counter after each successful increment, by log index."""
         self.indexes: dict[str, int] = {}
-        """The log index of each command, by the ID of its request."""
+        """The log index at which each keyspace command of a client was executed, by the ID of its
+        request.
+        """
         self.expiries: dict[int, list[int]] = {}
-        """The log indexes at which each lease has expired. There can be several, because a restore
-        may bring a lease back.
+        """The log indexes at which each lease has expired, by lease ID. There can be several,
+        because a restore may bring a lease back.
         """
         self.switches: list[Switched] = []
         self.replaced_leases: set[int] = set()
-        """The leases that a restore has ended."""
+        """The IDs of the leases that a restore has ended."""
         self.offsets = [(0, 0)]
         """Pairs of log index and offset. From that index on, the revision of a change is its log
         index plus the offset.
@@ -82,9 +86,13 @@ class KeyspaceModel:
         self.offset = 0
         self.epoch = 1
         self.leases: dict[int, int] = {}
-        """The log index of the grant or latest renewal of each lease, by lease ID."""
+        """The log index at which each existing lease was last granted, renewed or restored, by
+        lease ID.
+        """
         self._lease = 0
-        """The lease of the key that is being written."""
+        """The lease ID that `note_change` attaches to the key that is being written. 0 means no
+        lease.
+        """
         self._keeps_version = False
         self._written_at: dict[bytes, int] = {}
 

@@ -1,4 +1,6 @@
-"""A model of restores, for the witness. It shares no rule with the store."""
+"""A model of restores, for `witness.Model`. It implements their rules independently of the
+store.
+"""
 
 from __future__ import annotations
 
@@ -43,12 +45,14 @@ class Switched:
     command: SwitchRestore
     contents: Contents
     earlier: dict[bytes, KeyValue]
-    """The keys just before the switch."""
+    """The store's items, by key, just before it switched to the restored data."""
     earlier_timed: frozenset[bytes]
     """The keys in `earlier` that had a time to live of their own."""
     was_closed: bool
     revoked: frozenset[bytes]
-    """The tokens that were deleted during the restore."""
+    """The keys of the access tokens that were deleted while the restore was pending. The restore
+    must not bring them back.
+    """
     living: frozenset[int]
     """The IDs of the leases that existed just before the store switched to the restored data."""
 
@@ -167,7 +171,7 @@ class RestoreModel:
         self.has_machine = False
         self.switches: list[Switched] = []
         self.outcomes: list[tuple[int, RestoreOperation, Outcome]] = []
-        """Each executed command with its log index."""
+        """The executed restore commands, as `(log index, command, outcome)`."""
 
     @property
     def _is_closed(self) -> bool:
@@ -214,7 +218,8 @@ class RestoreModel:
         """The `AdvanceEpoch` of a recovery, with its minimum revision raised if a pending restore
         requires that.
         """
-        # A recovery from this epoch passes the revisions of a switch that it may have lost.
+        # A recovery may have lost the entry that finished this restore. The new epoch must begin
+        # above the revisions that this entry would have created.
         begin, clock = self._pending, advance.minimum - 2**20 * advance.epoch
         if begin is None or (least := _revision_minimum(begin, next_revision, 0)) is None:
             return advance

@@ -76,9 +76,13 @@ class Model:
 
     def __init__(self, log: Sequence[Entry]) -> None:
         self.changes: dict[bytes, list[tuple[int, bytes | None]]] = {}
-        """The log index and the value of every change, in order, by key."""
+        """The changes of each key in order, as `(log index, new value)`. The value is None for a
+        deletion.
+        """
         self.applied: dict[int, tuple[Operation, Outcome]] = {}
-        """Each operation and its result, by the log index at which it was first executed."""
+        """The executed writes of clients, as `(operation, outcome)` by log index. Repetitions,
+        restore commands and the commands that `keyspace` executes are not included.
+        """
         self.indexes: dict[str, int] = {}
         """The log index of each operation in `applied`, by the ID of its request."""
         self.unified_at = len(log) + 1
@@ -94,10 +98,12 @@ class Model:
         self._level = 0
         """The log's feature level. Commands that need a higher level have no effect."""
         self._renewals: dict[bytes, int] = {}
-        """For each key with a time to live, the index of its latest renewal."""
+        """For each key with a time to live of its own, the log index at which that time was last
+        set or renewed.
+        """
         self._windows: set[bytes] = set()
-        """The keys whose current time to live was set by an increment, as for the window of a rate
-        limit.
+        """The keys whose latest time to live was set by an increment, as for the window of a rate
+        limit. The set may still contain keys that no longer have a time to live.
         """
         self._latest_token = 0
         self.keyspace = KeyspaceModel(self._change)
@@ -105,8 +111,8 @@ class Model:
             self.keyspace.keys, self._renewals, self.keyspace.leases, self._switch
         )
         self.restored_revisions: dict[tuple[bytes, int], int] = {}
-        """The revision of each restored key, by key and log index of the switch. The keys of etcd
-        keep their revisions.
+        """The revision that a restore gave to a key, by `(key, log index at which the restore
+        finished)`. Keys from a snapshot of etcd keep their original revisions.
         """
         self.first_expiries: dict[int, int] = {}
         """The log index of the first command that expires a key or lease, by the log index at which

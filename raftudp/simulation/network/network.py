@@ -22,7 +22,9 @@ SPREAD_US: Final = 2_000
 fault. Most packets get much less.
 """
 HELD_MAXIMUM: Final = 64
-"""The number of messages that are held back at a time. Beyond it, a random one is released."""
+"""The largest number of messages that a fault holds back at a time. Beyond this number, `Network`
+releases a random one.
+"""
 HELD_US_MAXIMUM: Final = 5_000_000
 
 
@@ -35,7 +37,9 @@ class HeldPacket(NamedTuple):
 
 
 class EncryptedPacket(NamedTuple):
-    """An encrypted datagram. `content` is its content, for the trace of the run."""
+    """An encrypted datagram. `content` is the unencrypted message for the trace of the run, or None
+    for an answer to a client.
+    """
 
     source: str
     data: bytes
@@ -78,15 +82,15 @@ class Network:
         self._held_packets: list[HeldPacket] = []
         self._batch_interval_us = drawn_faults.batch_interval_us
         self._arriving: dict[tuple[str, int], list[tuple[int, Any]]] = {}
-        """Packets with their times of arrival, by destination and by the time at which the
-        destination handles them.
+        """The packets in transit that are delivered in batches. Maps `(destination, time at which
+        it handles the batch)` to a list of `(arrival time, packet)`.
         """
         self.handle_loss: Callable[[str, str, object], None] | None = None
         """Called for each lost packet, with the source, the destination and the packet."""
         self.is_faulty = True
         self.links: Uplinks | None = None
-        """The uplinks of the hosts. With None, packets arrive within milliseconds, however many
-        there are.
+        """The uplinks of the hosts, which limit their sending rate and add a delay. With None, the
+        rate is unlimited.
         """
         self.path_sizes: PathSizes | None = None
         """The size limits of the paths, which stay when the faults end. With None, packets of any

@@ -35,7 +35,8 @@ Send = Callable[[str, str, object], None]
 def address_of(name: str, moves: int = 0) -> str:
     """The address of a replica in memberships and client settings.
 
-    Each move gives it another port, but all ports lead to the same replica.
+    `moves` is the number of times that the replica has changed its address. Each change gives it
+    another port, but all ports lead to the same replica.
     """
     return f"{name}:{PORT + moves}"
 
@@ -149,7 +150,9 @@ class EncryptedTransport:
         self._process = process
         self._send = send
         self._content: object = None
-        """The message that is being sent."""
+        """The message between servers that is being sent, or None. `send_batch` attaches it to the
+        encrypted packets, for the trace of the run.
+        """
         self._transport = DatagramTransport(
             process.process_id,
             keys,

@@ -45,7 +45,9 @@ class RunRecorder:
         self._samples = ServerSamples()
         self._links = Links()
         self._paused: dict[str, Event] = {}
-        """The role of each paused server, which it has again when it continues."""
+        """For each paused server, by name, an event with the role that it had when it was paused.
+        The event is added to the timeline when the server continues.
+        """
         self._faults: list[Event] = []
 
     def events(self) -> list[Event]:

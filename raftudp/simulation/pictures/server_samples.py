@@ -12,7 +12,9 @@ from raftudp.timeline.events import OBSERVED, Event
 from raftudp.timeline.lanes import FOLLOWER, JOINING
 
 LOG_ENTRIES: Final = 5
-"""The number of entries that are recorded from the end of each log. The page shows fewer."""
+"""The number of entries that are recorded from the end of each server's log. The timeline page
+shows fewer.
+"""
 
 
 class _Timer(NamedTuple):

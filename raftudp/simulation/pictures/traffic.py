@@ -53,7 +53,9 @@ class Traffic:
         be equal to the first one.
         """
         self._unanswered: dict[tuple[str, str, str], list[_Journey]] = defaultdict(list)
-        """Requests that arrived, by sender, receiver and class."""
+        """The requests that have arrived and are not answered yet, by `(sender's name, receiver's
+        name, message name)`.
+        """
         self._sent_before: set[Hashable] = set()
 
     def sent(self, at_us: int, addressed: AddressedMessage) -> None:

@@ -1,4 +1,6 @@
-"""Planted bugs in what a restore keeps, and in the early answers during its switch."""
+"""Planted bugs in what a restore keeps, and in the answers that a leader gives in advance during
+the switch, the restore's last step, in which the restored store replaces the present one.
+"""
 
 from __future__ import annotations
 

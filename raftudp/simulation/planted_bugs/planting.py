@@ -25,15 +25,19 @@ from raftudp.simulation.world import World
 
 SEEDS_MAXIMUM: Final = 400
 ASSERTION: Final = "assertion"
-"""The name of the check for the core's own invariants."""
+"""The check name that is reported when a run ends with an `AssertionError`, for example from the
+core's own invariants.
+"""
 STUCK: Final = "stuck"
 CRASH: Final = "crash"
-"""The name of the check for any other exception. No bug may be caught by it."""
+"""The check name that is reported when a run ends with an exception other than `Violation`, `Stuck`
+or `AssertionError`. No bug may list it in `caught_by`.
+"""
 
 SHORT: Final = Settings(seconds=5, faults=BASIC_FAULTS, is_exhaustive=False)
 """The default settings of the runs with a planted bug. Many short runs find more than a few long
-ones. Restores, jobs and the faults of pieces would only make them slower: the bugs that need these
-have scripts or settings of their own.
+ones. Restores, jobs, the faults in `OF_PIECES` and `bad-leader-disk` would only make the runs
+slower: the bugs that need these have scripts or settings of their own.
 """
 
 
@@ -41,7 +45,7 @@ class Patch(NamedTuple):
     """A function, method or name that is replaced while the bug is planted."""
 
     owner: object
-    """The module or class that has the name."""
+    """The module or class whose attribute `name` is replaced."""
     name: str
     replacement: object
 
@@ -54,16 +58,26 @@ class PlantedBug(NamedTuple):
 
     name: str
     caught_by: tuple[str, ...]
-    """The checks that are meant to find the bug. Any of them may be the first."""
+    """The names of the checks that are meant to find the bug. The bug counts as caught when any of
+    them fails.
+    """
     changes: Patches
     settings: Settings = SHORT
-    """The servers and faults of the random runs that show the bug."""
+    """The settings of the random runs that search for the bug. They are not used if there is a
+    `script`.
+    """
     script: Callable[[int], object] | None = None
-    """A scripted schedule that always shows the bug, for bugs that random runs rarely find."""
+    """A function that takes a seed and runs a scripted scenario that shows the bug. It is for bugs
+    that random runs rarely find. With None, random runs are used.
+    """
     script_name: str = ""
-    """The name of that schedule, if it is a text in `schedules/scripts`."""
+    """The name of the text script in raftudp/simulation/schedules/scripts that `script` runs,
+    without `.txt`. Empty if `script` is None or is written in Python.
+    """
     timeline_settings: Settings | None = None
-    """A schedule in Python has no timeline. Random runs with these settings give the bug one."""
+    """The settings of the random runs from which the bug's timeline is made if `script` is written
+    in Python, because such a script records no timeline. With None, such a bug has no timeline.
+    """
 
 
 class Caught(NamedTuple):
@@ -81,7 +95,9 @@ class Missed(NamedTuple):
 
     seeds: int
     otherwise: tuple[tuple[str, int], ...]
-    """The other checks that stopped runs, with the number of runs."""
+    """The checks outside `PlantedBug.caught_by` that failed, as `(check name, number of runs that
+    it stopped)`.
+    """
 
 
 @contextmanager
@@ -172,8 +188,8 @@ UNGUARDED: Final = (
     Patch(invariants, "check_state", do_nothing),
     Patch(invariants, "check_step", do_nothing),
 )
-"""Switch the core's own invariants off, so that the consequence of a bug shows and not its
-cause.
+"""The patches that switch the core's own invariants off, so that a run continues until a check of
+the simulator sees the consequence of the bug.
 """
 
 

@@ -43,7 +43,9 @@ from raftudp.simulation.planted_bugs.planting import (
 from raftudp.simulation.schedules import restore_schedules as schedules
 
 WRONG_DATA: Final = ("backup", "one moment", "stale read", "store")
-"""The checks that compare keys with the model."""
+"""The names of the checks that compare the keys in a backup, an answer or a store with the
+model.
+"""
 EACH_KIND: Final = schedules.restore_of_each_kind
 _apply = ReplicatedState._apply_for_restore
 _begin = RestoreSteps._begin
@@ -214,14 +216,18 @@ _LOCKS = PlantedBug(
     (Patch(switch, "is_kept", _keeping_all_but(LOCK_PREFIX)),),
     script=EACH_KIND,
 )
-"""A second client gets a lock on which the first one still relies."""
+"""The planted bug in which a restore drops the current locks. A second client then gets a lock on
+which the first one still relies.
+"""
 _ACCESS = PlantedBug(
     "restore-gives-access-back",
     WRONG_DATA,
     (Patch(switch, "is_kept", _keeping_all_but(ACCESS_PREFIX)),),
     script=EACH_KIND,
 )
-"""The records of ended access are replaced like data."""
+"""The planted bug in which a restore replaces the records of revoked tokens and ended logins like
+user data, so that the access is valid again.
+"""
 
 
 @bug("restore-drops-saved-sign-outs", WRONG_DATA, script=EACH_KIND)

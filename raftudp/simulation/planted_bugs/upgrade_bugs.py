@@ -35,7 +35,9 @@ _index_of = Revisions.index_of
 _SERVED = PlantedBug(
     "served-below-the-floor", ("floor",), (Patch(availability, "SERVING_LEVEL", 0),), CROWDED
 )
-"""A replica answers stale reads and watches before it has applied the serving level."""
+"""The planted bug in which a replica answers stale reads and watches before its store has reached
+the feature level `SERVING_LEVEL`.
+"""
 
 
 @bug("floor-only-in-new-clusters", ["floor"], settings=LATE)

@@ -44,7 +44,9 @@ BLOCK_BYTES: Final = 300
 POLL_US: Final = 10_000
 RENEWAL_US: Final = 400_000
 THINKING_US: Final = 300_000
-"""The longest time until the administrator confirms the preview."""
+"""The longest time that the simulated administrator takes to confirm that a restore may replace the
+present data.
+"""
 
 
 @dataclass
@@ -58,7 +60,7 @@ class SentCommand:
     outcome: Outcome | None = None
     """The result of the command. None if it is unknown, or if the command was not executed."""
     cluster: Cluster | None = None
-    """The epoch that answered."""
+    """The cluster and recovery epoch that answered the command. None if no answer is recorded."""
 
 
 class SimulatedCommand(CoroutineCaller):
@@ -68,11 +70,14 @@ class SimulatedCommand(CoroutineCaller):
         super().__init__(name, environment)
         self._checks = checks
         self.steps = 0
-        """The number of steps that the process has passed. There is one before each request, and
-        one while the request is on its way.
+        """The number of steps that the process has passed. A step is a point at which it can be
+        killed or paused. Each backup, group of restore commands and release of the lock has two:
+        one before the request is sent, and one shortly afterwards.
         """
         self.at_step: dict[int, Callable[[], None]] = {}
-        """The function that is called at a step, such as a kill or a pause, by step number."""
+        """The planned interruptions of the command: maps a step number (see `steps`) to the
+        function that is called there, such as a kill or a pause.
+        """
         self.sent: list[SentCommand] = []
         self.fetched: list[SimulatedBackup] = []
         self._open: dict[int, SentCommand] = {}
@@ -185,10 +190,12 @@ class CommandOptions(NamedTuple):
     that planner and of `RestoreSteps`.
     """
     window: int = 1
-    """The number of blocks that are on their way at once."""
+    """The largest number of `RestoreBlock` commands, each with a part of the backup, that are sent
+    before the command waits for their answers.
+    """
     omits_block: bool = False
-    """Whether the command is faulty and leaves out one block. The replicas must then refuse its
-    switch.
+    """Whether the command is deliberately faulty and leaves out one `RestoreBlock` of the backup.
+    The replicas must then refuse to switch to the restored data.
     """
 
 
@@ -208,9 +215,12 @@ class RestoreCommand(SimulatedCommand):
         self.restore_id = 1 + self._random.getrandbits(62)
         self.has_succeeded = False
         self.saved: SimulatedBackup | None = None
-        """The earlier data, which the administrator keeps."""
+        """The backup of the cluster's own data that the command made before replacing that data.
+        None if it has made none.
+        """
         self.before_expiry: Moment | None = None
-        """A moment of the run at which no restored key or lease may have expired yet. It is None
+        """The newest epoch and its number of committed entries just under a second after the
+        command sent `SwitchRestore`. No restored key or lease may have expired by then. It is None
         until it is recorded, and stays None if a server's clock has jumped meanwhile.
         """
         self._restore: restore_steps.RestoreSteps | None = None

@@ -30,13 +30,17 @@ from raftudp.simulation.servers.pods import Pods
 from raftudp.simulation.servers.process import TIME_OF_DAY_US
 
 INTERVAL_US: Final = 1_500_000
-"""The longest time between two decisions whether to start a command."""
+"""The longest time between two random decisions whether to start a backup, a restore or a
+cancellation.
+"""
 PAUSE_US: Final = 3_000_000
 """The longest time for which a restore command is paused. This is long enough for the command's
 lock to expire.
 """
 STEPS: Final = 18
-"""The number of steps at which a command may be killed or paused. A restore has about as many."""
+"""The exclusive upper limit for the random step (see `SimulatedCommand.steps`) at which a restore
+command is killed or paused. A restore has about this number of steps.
+"""
 KEPT_PREFIXES: Final = (b"e", b"e1", b"g", b"k1", b"q/", b"r", b"t", b"x-")
 _COUNTED_AS: Final = {
     Source.SAME_CLUSTER: "restores_of_same_cluster",
@@ -74,7 +78,9 @@ class Restores:
         self._latest: RestoreCommand | None = None
         self.commands: list[SimulatedCommand] = []
         self.counts: Counter[str] = Counter()
-        """The counts of restores, by the field names of `Counts`. `check` fills them in."""
+        """The counts of finished and cancelled restores. The keys are field names of
+        `world.Counts`. Empty until `check` has run.
+        """
 
     # ---- processes
 
@@ -161,7 +167,8 @@ class Restores:
 
     def _restore_somehow(self, file: files.SimulatedBackup) -> None:
         random, newest = self._random, self._checks.moment().cluster
-        # The model can't tell whether a user's machine is new, which only another cluster asks.
+        # Backups of other clusters are restored with `keys_only`. Such a restore depends on whether
+        # the user's state machine is still unused, which the model can't tell.
         is_own = newest is not None and newest.cluster_id == file.facts.cluster.cluster_id
         command = self.restore(
             file,

@@ -19,8 +19,8 @@ from raftudp.simulation.models.restore_model import LOGINS, TOKENS, logins_value
 from raftudp.simulation.users.lockers import LOCK
 
 SLICE_KEYS: Final = 4
-"""The largest number of keys in a slice. Slices are short, so that even a small store needs several
-blocks.
+"""The largest number of keys in one `RecordsSlice` of a simulated backup. It is small, so that even
+the restore of a small store needs several `RestoreBlock` commands.
 """
 LEASED_KEY: Final = b"x-leased"
 TIMED_KEY: Final = b"x-timed"
@@ -28,15 +28,20 @@ TIMED_KEY: Final = b"x-timed"
 this key or `LEASED_KEY`, so both must expire.
 """
 LEASE: Final = 2**41
-"""The ID of the lease in invented files. It is above the lease IDs of clients."""
+"""The ID of the one lease in randomly generated backups and etcd snapshots. It is above the lease
+IDs of clients.
+"""
 LOGINS_KEY: Final = LOGINS + b"user"
 TOKEN_KEY: Final = TOKENS + b"token"
 ETCD_NAME: Final = "snapshot"
-"""The prefix of the values in invented snapshots of etcd."""
+"""The prefix of the values in randomly generated snapshots of etcd, by which the checks recognise
+these values.
+"""
 _CLIENT_KEYS: Final = (*(b"k%d" % number for number in range(KEYS)), b"c1", b"c4", b"e1", b"e2")
 _REVISIONS: Final = (400_000, 900_000)
-"""The range of the revisions of invented files. It is above the log indexes of a run, and below its
-revisions after an advance.
+"""The lowest and highest revision of a randomly generated backup or etcd snapshot. The range is
+above the log indexes of a run, and below the run's revisions once they have jumped ahead, as in a
+recovery.
 """
 _TIME_TO_LIVE: Final = (1).to_bytes(8) + TTL_MS_MINIMUM.to_bytes(8)
 

@@ -1,4 +1,6 @@
-"""Clients that keep renewing a lock. During a long switch, the leader answers them in advance."""
+"""Clients that keep renewing a lock. While the leader is switching to a restored store, it answers
+their renewals before it has applied them.
+"""
 
 from __future__ import annotations
 
@@ -25,19 +27,23 @@ from raftudp.simulation.users.keyspace_users import KeyspaceUser
 TTL_S: Final = 2
 TTL_MS: Final = 1_000 * TTL_S
 RENEWAL_US: Final = 300_000
-"""The longest time between two renewals."""
+"""The longest pause of a client between two renewals of its lock."""
 
 
 class RenewingUser(KeyspaceUser):
     """Takes a lock, and renews it."""
 
     is_steady = False
-    """Whether the client keeps its lock. Otherwise it now and then gives the lock up."""
+    """Whether the client keeps renewing its lock until it loses the lock or the run ends. Otherwise
+    it stops at a random time.
+    """
     renewed_us = 0
     """The time at which the client sent the latest renewal that was confirmed."""
     paused_until_us = 0
     losses = 0
-    """How often a renewal has failed."""
+    """The number of times that a renewal showed that the client had lost its lock. Errors such as
+    timeouts are not counted.
+    """
 
     @abstractmethod
     async def _act(self) -> None:
@@ -124,7 +130,7 @@ class LockHolder(RenewingUser):
 
     @property
     def key(self) -> bytes:
-        """The key of its lock."""
+        """The key of this client's lock."""
         return LOCK_PREFIX + self.name.encode()
 
     async def _act(self) -> None:

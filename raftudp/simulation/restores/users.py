@@ -59,7 +59,7 @@ class Reader(RestoreUser):
 
     _pause_us = 100_000
     has_read = False
-    """Whether a read was answered without an error."""
+    """Whether at least one read of this client has succeeded."""
 
     async def _act(self) -> None:
         server = self._random.choice((None, *self._servers))

@@ -52,7 +52,9 @@ def snapshots_under_crowds(seed: int) -> None:
 
 
 class CrowdedWorld(ScriptedWorld):
-    """A cluster with tiny shares, short logs and short histories. A script sends the crowds."""
+    """A cluster with a tiny work budget per iteration, short logs and a short history of changes.
+    The script decides when the `Crowd` clients send their requests.
+    """
 
     def _draw_faults(self, random: Random) -> DrawnFaults:
         drawn = super()._draw_faults(random)

@@ -74,7 +74,9 @@ class HolderWorld(RestoreWorld):
         self.run_until(lambda: all(one.is_switching for one in replicas), step_us=1_000)
 
     def end_switch(self, *processes: Process) -> None:
-        """Let the switch end at these replicas, or else at all."""
+        """Let these replicas finish their switch to the restored data, or all replicas if none is
+        given.
+        """
         for process in processes or self.pods.running():
             process.state_machine.switch_work = 0
 
@@ -148,7 +150,9 @@ def only_a_prefix_stays(seed: int) -> None:
 
 
 def long_switch(seed: int) -> None:
-    """The switch takes longer than the locks live. All holders keep them."""
+    """The switch to the restored data takes longer than the time to live of the locks. All clients
+    must keep their locks.
+    """
     with HolderWorld(seed) as world:
         world.begin_switch()
         world.require_holding(TTL_S + 1)

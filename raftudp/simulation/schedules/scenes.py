@@ -13,8 +13,8 @@ from raftudp.simulation.schedules.stage import SceneStage
 
 _LARGEST_ENTRY: Final = Entry(0, EntryKind.COMMAND, bytes(LARGE_COMMAND_BYTES))
 BODY_BYTES: Final = APPEND_ENTRIES_OVERHEAD_BYTES + entry_bytes(_LARGEST_ENTRY)
-"""The size of a datagram's body in scenes. It is so small that an entry of `propose-large` travels
-alone.
+"""The size of a datagram's body in scenes. It is so small that an entry of `propose-large` fills a
+datagram by itself.
 """
 
 
@@ -55,5 +55,5 @@ BUG_SCENES: Final = {
     ),
 }
 """The scenes that show planted bugs, by the bug's name. With the bug, each breaks a property of
-figure 3. Without it, none does.
+figure 3 of the Raft paper. Without the bug, no scene does.
 """

@@ -35,8 +35,8 @@ SCRIPTS: Final = Path(__file__).with_name("scripts")
 SEPARATOR: Final = "\n----\n"
 REPETITIONS_MAXIMUM: Final = 200
 LARGE_COMMAND_BYTES: Final = 768
-"""The default size of a command of `propose-large`. One such entry fits into the smallest datagram,
-but not two.
+"""The default size of the log command that the script command `propose-large` proposes. One such
+entry fits into the smallest datagram, but not two.
 """
 
 _CLUSTER_COMMANDS: Final[dict[str, Callable[..., object]]] = {
@@ -72,7 +72,9 @@ _CLUSTER_COMMANDS: Final[dict[str, Callable[..., object]]] = {
     "time-out": ScriptedCluster.time_out,
     "written": ScriptedCluster.persist,
 }
-"""Commands that are one call. Each of the others is a method `Script._do_...`."""
+"""The script commands that need only one call, by name. Each function takes the cluster and the
+command's arguments. Every other command is a method `Script._do_...`.
+"""
 
 _FACTS: Final[dict[str, Callable[[Machine], object]]] = {
     "asked-for-votes": lambda m: any(event.action is Action.PRE_CAMPAIGN for event in m.trace),

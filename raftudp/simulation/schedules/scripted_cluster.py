@@ -87,23 +87,29 @@ class Machine:
         self.identity = server.state.identity
         self.store = WatchedStateMachine(self.identity, server.checks)
         self.log: list[Entry] = []
-        """The log according to the outputs. It starts at index 1, also after a snapshot."""
+        """A copy of the server's log, built from the outputs of its steps. It starts at index 1,
+        also after a snapshot.
+        """
         self.clock_ahead_us = 0
         self.persists_at_once = True
         self.unwritten: list[tuple[Outputs, list[AddressedMessage]]] = []
-        """Outputs that are not durable yet, and the messages that wait for them."""
+        """The outputs of the steps whose writes are not durable yet, each with the messages that
+        are sent once they are.
+        """
         self.proposals: dict[Hashable, Proposal] = {}
         self.reads: dict[Hashable, ReadGrant] = {}
         self.trace: list[TraceEvent] = []
         self.damaged_snapshots = 0
         self.is_leaving = False
-        """Whether the server was told to leave. Its process then ends together with the
-        instance.
+        """Whether the server was told to leave the cluster. If so, no new, empty instance is
+        started when this one ends.
         """
         self._outgoing = OutgoingSnapshots(self.store, 0, piece_bytes)
         self._incoming = IncomingSnapshots(lambda: ReplicatedState(decode_command))
         self._pieces: list[tuple[ServerId, int, int]] = []
-        """Sender, snapshot and number of each piece of the snapshot that it is receiving."""
+        """The pieces received so far of the latest incoming snapshot, as `(sender, snapshot number,
+        piece number)`. They show whether the core hands over a piece twice.
+        """
 
     @property
     def committed(self) -> list[Entry]:
@@ -196,7 +202,7 @@ class ScriptedCluster:
         lost.
         """
         self.history: list[tuple[str, Outputs]] = []
-        """The outputs of each step, with the name of the server."""
+        """The steps of all servers so far, in order, as `(machine name, outputs)`."""
         self._seed = seed
         # Feature levels have tests of their own.
         self._settings: dict[str, Any] = {"body_bytes": BODY_BYTES, "level": 0, **settings}

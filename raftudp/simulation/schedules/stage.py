@@ -30,11 +30,13 @@ from raftudp.timeline.events import Event
 from raftudp.timeline.page import Note, Timeline
 
 FLIGHT_US: Final = 2_000
-"""The shortest time for which a message is on its way."""
+"""The shortest time on a scene's timeline from the sending of a message to its arrival or loss."""
 ARRIVAL_US: Final = 250
-"""The time between two arrivals."""
+"""The shortest time on a scene's timeline from the previous event to the arrival of a message."""
 ACTION_US: Final = 1_000
-"""The time before a step that no message causes."""
+"""The time that a scene's timeline adds before an action of the script, such as a start, a crash or
+a proposal.
+"""
 WAIT_US: Final = 2_500
 """The time that a scene adds before a step without inputs, so that the page shows the election
 timer running.
@@ -64,7 +66,9 @@ class _Recording:
         self.traffic = Traffic()
         self.samples = ServerSamples()
         self.breach: Breach | None = None
-        """The first property of figure 3 that was broken, in a scene without the other checks."""
+        """The first safety property of figure 3 of the Raft paper that was broken. None if all have
+        held, and in scenes that run with the ordinary checks.
+        """
 
     def add(self, name: str, *happened: object) -> None:
         self.events += timeline_events((self.now_us, name, each) for each in happened)
@@ -81,7 +85,7 @@ class _RecordedCluster(ScriptedCluster):
         self._steps_recorded = 0
         self._has_discovery = settings.pop("discovery", 1)
         self.arrivals_us: dict[str, int] = {}
-        """When each server last got a message."""
+        """The time on the scene's timeline at which each server last got a message, by name."""
         self.travelling: list[AddressedMessage] = []
         """The messages that were sent since the last call of `_record_losses`, or that were
         still on their way then.
@@ -195,7 +199,7 @@ class SceneStage(Script):
 
     @property
     def breach(self) -> Breach | None:
-        """The first property of figure 3 that was broken."""
+        """The first safety property of figure 3 of the Raft paper that was broken, or None."""
         return self._recording.breach
 
     def new_cluster(self, names: Sequence[str], seed: int, **settings: int) -> ScriptedCluster:
@@ -203,7 +207,7 @@ class SceneStage(Script):
         return _RecordedCluster(self._recording, names, seed, **settings)
 
     def explain(self, text: str, verdict: str = "") -> None:
-        """Begin a step."""
+        """Begin a new step of the scene's page, with `text` as its explanation."""
         notes = self._recording.notes
         if not self._is_quiet:
             self._end_step()

@@ -1,4 +1,6 @@
-"""Lets the switch of a small store take as long as that of a large one."""
+"""Slows down the last step of a restore, the switch to the restored store, so that it takes as long
+for a small store as for a large one.
+"""
 
 from __future__ import annotations
 
@@ -15,10 +17,12 @@ _STEP_WORK: Final = 256
 
 
 class LongSwitchState(ReplicatedState):
-    """The real state machine, with additional work in each switch."""
+    """The real state machine, with additional work in each switch to a restored store."""
 
     switch_work = 0
-    """The work, in keys, that is added to each switch. A schedule may change it during a switch."""
+    """The units of work (one unit corresponds to one key) that are added to each switch to a
+    restored store. A scripted scenario may change the value during a switch.
+    """
 
     @property
     def is_switching(self) -> bool:
@@ -38,7 +42,8 @@ class LongSwitchState(ReplicatedState):
                     yield _STEP_WORK
         except StopIteration as end:
             outcome: Outcome = end.value
-        # Clients would rarely notice, because tokens also rise with the time of day.
+        # Check here that the counter of fencing tokens did not go back. Clients would rarely notice
+        # that, because tokens also rise with the time of day.
         if outcome is Outcome.DONE and (token := self.ttls.latest_token) < least:
             raise Violation("token", f"the switch at {index} has a counter of {token}, not {least}")
         return outcome

@@ -54,7 +54,9 @@ class PathSizes:
         return [destination for one, destination in self._known if one == source]
 
     def carries(self, source: str, destination: str, packet: object) -> bool:
-        """Whether the packet is small enough. Nobody is told of one that is not."""
+        """Whether the packet is small enough for its path. A larger packet is counted in
+        `too_large`, but its sender is not notified.
+        """
         if (source, destination) not in self._carried:
             self.change(source, destination)
         if self._body_bytes_of(packet) <= self._carried[source, destination]:

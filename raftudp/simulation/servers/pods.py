@@ -41,15 +41,21 @@ class Pods:
         self._make = new_process
         self._return_us = return_us
         self.wanted: list[str] = list(names)
-        """The names that should run, in order."""
+        """The names of the servers that should be running. Only these are restarted when they
+        end.
+        """
         self.latest: dict[str, Process] = {}
         """The latest process of each name, running or not."""
         self.twins: dict[str, Process] = {}
         self.outdated: set[str] = set()
-        """Names whose next process runs the previous release, if it can."""
+        """The names of the servers whose next process runs the previous release, unless that
+        release cannot read their disk.
+        """
         self.crashes = self.stops = 0
         self.last_loss_us = 0
-        """The last time at which data was lost without a leader's permission to stop."""
+        """The last time at which a server's disk was damaged, or a server without a disk ended
+        without a valid permission to stop from its leader. 0 if neither has happened.
+        """
 
     # ---- starting and stopping
 
@@ -76,7 +82,7 @@ class Pods:
         self.twins[name].jump_clock(0)
 
     def running(self) -> list[Process]:
-        """The running processes by name, without duplicates."""
+        """The running processes, without those that `start_duplicate` added under the same name."""
         return [process for process in self.latest.values() if process.is_alive]
 
     def all_running(self) -> list[Process]:
@@ -176,7 +182,8 @@ class Pods:
         return not all(_has_quorum(membership, alive) for membership in self._in_force(cluster))
 
     def _instances_with_data(self) -> set[ServerId]:
-        """The running instances that no leader has permitted to stop.
+        """The instances whose data counts for a quorum: those that are running or will restart from
+        a disk, unless they are ending or a leader has permitted them to stop.
 
         An instance that was heard again after its permission has restarted with its disk, or did
         not stop.

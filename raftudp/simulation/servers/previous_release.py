@@ -1,4 +1,4 @@
-"""The previous release, as far as the others can tell.
+"""The previous release, as far as other replicas and clients can observe it.
 
 Its replicas and clients run the present code, with its feature levels. What that release can't
 decode never reaches them. The rest of the simulator knows it only through this module.

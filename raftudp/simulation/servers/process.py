@@ -72,11 +72,17 @@ DATAGRAM_US: Final = 10
 SLOW_STORAGE_US_MAXIMUM: Final = 30_000
 STOP_TIMEOUT_US: Final = 8_000_000
 PAGE_KEYS: Final = 3
-"""The number of keys in a page of a list. Pages are short, so that keys change between them."""
+"""The largest number of keys in one page of a key listing. Pages are short, so that keys change
+between two pages of a listing.
+"""
 TIME_OF_DAY_US: Final = 10**15
-"""The time of day at the beginning of a run."""
+"""The wall-clock time at the beginning of a run, in microseconds since 1970. Runs with both
+`restores` and `disaster` begin at twice this value.
+"""
 VERSION: Final = "999.0.0"
-"""Stands for the present version, so that a release does not change the runs."""
+"""The version that simulated replicas of the current release report. It is fixed, so that a new
+version number does not change the runs.
+"""
 _WITH_DATA: Final = frozenset(
     {wire.ReadAnswer, wire.RangePage, wire.TxnAnswer, wire.WatchPage, wire.EventsAnswer}
 )
@@ -109,7 +115,9 @@ class Environment(DiskEnvironment):
 
     drawn_faults: DrawnFaults
     note: Callable[[str, TraceEvent], None]
-    """Called with every trace event and the name of the process."""
+    """The callback for every trace event. Its arguments are the name of the process and the
+    event.
+    """
     make_transport: Callable[[Process], ProcessTransport]
     crashed: Callable[[Process], None]
     """Called when a process ends."""
@@ -120,17 +128,23 @@ class Environment(DiskEnvironment):
     process.
     """
     may_lose: Callable[[Process], bool]
-    """Whether the fault model allows to lose the data of this process now."""
+    """A function that tells whether the given process may lose its data now, which means that the
+    cluster keeps a quorum without it.
+    """
     peers: Callable[[str], tuple[tuple[str, str], ...]]
-    """The peers in the settings of a process with this name."""
+    """A function that returns the configured peers of the named server, as `(name, address)`
+    pairs.
+    """
     decode: Callable[[bytes], Command]
-    """How stores decode commands."""
+    """The function with which the state machines decode the commands in log entries."""
     machine: TestedMachine | None
-    """The user's own state machine that is tested."""
+    """The user's own state machine that the replicas run, or None if none is tested."""
     disk_of: Callable[[str], Disk | None]
-    """The disk of a name, or None."""
+    """A function that returns the disk of the named server, or None if that server has no disk."""
     runs_previous_release: Callable[[str], bool]
-    """Whether a process that starts now under this name runs the previous release."""
+    """A function that tells whether a process that starts now under the given name runs the
+    previous release.
+    """
     path_sizes: PathSizes | None
 
 
@@ -200,16 +214,20 @@ class Process:
         self.is_paused = False
         self._paused_since_us = 0
         self.crash_after: int | None = None
-        """The number of crash points before the crash that the nemesis has planned."""
+        """The number of calls of `pass_crash_point` that the process survives before its planned
+        crash. None if no crash is planned.
+        """
         self.must_lose_data = False
-        """Whether the planned crash also empties the disk, and happens even if the fault model
-        would not allow the loss of this data.
+        """Whether the planned crash also empties the disk, and happens even if the cluster then
+        loses its quorum.
         """
         self.shutdown: GracefulShutdown | None = None
-        """Set when the process was told to stop."""
+        """The state of the graceful shutdown. None until the process is told to stop."""
         self.stopping_since_us = 0
         self.is_ending = False
-        """Whether the process has announced its end. Nothing can cancel its stop then."""
+        """Whether the process has told its clients that it is about to end. Its stop can then no
+        longer be cancelled.
+        """
         self.was_stop_cancelled = False
         """Whether the process had permission to stop, but had to stay after other data was lost.
 
@@ -218,7 +236,9 @@ class Process:
         self._has_asked = False
         self._inbox: list[object] = []
         self._durable = 0
-        """The number of writes that became durable while the process was busy."""
+        """The number of writes that became durable while the process was busy, and that are not yet
+        reported to the replica.
+        """
         self._busy_until_us = 0
         self._is_iteration_planned = False
         self._late_us = 0
@@ -227,11 +247,15 @@ class Process:
         """
         self._timer_us = -1
         self._timer_due_us = NEVER
-        """The time of the process's own clock at which the timer fires."""
+        """The time of the process's own clock at which the timer fires, or `NEVER` if the timer
+        must be set again.
+        """
         self.runs_previous_release = environment.runs_previous_release(name)
         self.transport: ProcessTransport = environment.make_transport(self)
         self.identity: ServerId
-        """The identity of the current instance. The next fields belong to it too."""
+        """The identity of the current instance. `state` and `state_machine` belong to the same
+        instance.
+        """
         self.state: State
         self.state_machine: WatchedStateMachine
         self.disk = environment.disk_of(name)
@@ -248,7 +272,7 @@ class Process:
             self.note_path(name)
 
     def note_path(self, name: str) -> None:
-        """Tell the process the size of datagrams to this name."""
+        """Tell the replica the largest datagram body that it may send to the named server."""
         self.replica.note_path(name, self._body_bytes_to(name))
 
     def _body_bytes_to(self, name: str) -> int:
@@ -288,7 +312,8 @@ class Process:
     def _time_of_day_us(self) -> int:
         """The time of day at this process."""
         # A recovery may lose a restore, and with it a jump of revisions and tokens. Only the time
-        # of day keeps them rising then, if some minutes have passed. So such runs have a fast one.
+        # of day keeps them rising then, if some minutes have passed. So the time of day runs 1,000
+        # times as fast in such runs.
         if "restores" in self._drawn.faults and "disaster" in self._drawn.faults:
             return 2 * TIME_OF_DAY_US + 1_000 * self._schedule.now_us
         return TIME_OF_DAY_US + self._schedule.now_us
@@ -540,7 +565,7 @@ class Process:
 
     @property
     def figures(self) -> dict[str, int]:
-        """The figures that the process's transport reports in a diagnosis."""
+        """The named values that the process reports in a `DiagnosisAnswer`."""
         supported = {SUPPORTED_LEVEL: self.state.configuration.level}
         return {"pause_us": 0} | level_figure(self.state.log.level) | supported
 

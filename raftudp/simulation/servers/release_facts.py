@@ -1,5 +1,5 @@
-"""What the simulator knows of earlier releases. It checks the rest of this folder, so it shares no
-rule with it.
+"""Facts about earlier releases: their feature levels and the messages that they decode. They are
+stated here independently of the product's compatibility code, which the simulator checks.
 """
 
 from __future__ import annotations
@@ -24,11 +24,15 @@ PREVIOUS_FLOOR: Final = 8
 PART_BYTES: Final = 768
 """The size of a command's parts in old logs, where a larger command was several entries."""
 LEVEL_OF_VERSIONS: Final = 5
-"""From this level on, keys count their versions."""
+"""The lowest feature level at which each key has a version, which counts the writes to the key."""
 LEVEL_OF_REVISIONS: Final = 6
-"""Below this level, clients were told log indexes."""
+"""The lowest feature level at which clients get today's revisions. Below it, they got log indexes
+as revisions.
+"""
 LEVEL_OF_WINDOWS: Final = 10
-"""Below this level, a counter that expires gets a lease."""
+"""The lowest feature level at which a counter that expires needs no lease. Below it, such a counter
+gets a lease.
+"""
 _LEVELS: Final[dict[type, int]] = {
     Transaction: 1,
     **dict.fromkeys((PutWithTtl, RenewTtl, ExpireKey), 2),
@@ -92,11 +96,13 @@ _FIELDS: Final = {
     "WriteAnswer": 2,
     "WriteRefused": 5,
 }
-"""The requests and answers of 0.10.0, with the number of their fields."""
+"""The number of fields of each request and answer that release 0.10.0 knows, by class name."""
 
 
 def as_read(message: Any) -> Any:
-    """A request or answer without the fields that 0.10.0 ignores. None if it lacks the type."""
+    """A request or answer without the fields that 0.10.0 ignores. None if that release does not
+    know the type of the message.
+    """
     if isinstance(message, Run):
         return message
     count = _FIELDS.get(type(message).__name__)

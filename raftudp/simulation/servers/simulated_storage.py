@@ -57,7 +57,7 @@ class DiskEnvironment:
     checks: Checks
     is_storage_slow: bool
     extra_sync_us: dict[str, int]
-    """How much longer each sync of a server takes at present, by name."""
+    """The time that faults currently add to each disk sync, by server name."""
     is_superseded: Callable[[StoredInstance], bool]
     """Whether the data on a disk belongs to an earlier epoch, according to the marker file."""
 
@@ -91,11 +91,17 @@ class Disk:
     def __init__(self) -> None:
         self.files = SimulatedFiles()
         self.holds: ServerId | None = None
-        """The instance whose durable data is on the disk, if it has not ended."""
+        """The instance whose durable data is on the disk. None if there is no such data, or if the
+        instance has ended for good.
+        """
         self.is_damaged = False
-        """The disk was damaged, so its data may be lost."""
+        """Whether a fault has damaged the disk since it was last opened. The next process is then
+        allowed to start empty.
+        """
         self.pending: tuple[tuple[ServerId, Outputs], ...] = ()
-        """Unfinished writes of the last process. Any first part of them may be on the disk."""
+        """The writes that were unfinished when the last process ended, as `(instance, outputs to
+        write)`. Any prefix of them may be on the disk.
+        """
         self.damages = 0
         """How often damaged data was set aside."""
         self.resumptions = 0
@@ -118,7 +124,9 @@ class SimulatedWriter:
         self._batch_maximum = BATCH_MAXIMUM
         self._streams = 0
         self.announced: tuple[ServerId, Outputs] | None = None
-        """The instance and the outputs of the next write."""
+        """The instance and the Raft outputs to which the next call of `write` belongs. The storage
+        sets them before each call, and the checks get them when the write is durable.
+        """
 
     # ---- what the storage calls
 

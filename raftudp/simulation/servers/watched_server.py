@@ -31,7 +31,7 @@ class WatchedServer(Server):
         super().__init__(configuration, random, now_us, kept)
         self.checks = checks
         self.state = self._state
-        """The whole state. Only the simulator reads it."""
+        """The server's private Raft state, exposed for the simulator."""
         register = checks.watch if kept is None else checks.resume
         register(configuration.identity, self.state)
 

@@ -22,10 +22,14 @@ class MachineReplay:
 
     def __init__(self, machine: TestedMachine) -> None:
         self._error: Exception | None = None
-        """The latest exception of the machine, apart from `Rejected`."""
+        """The latest exception that the user's state machine raised, apart from `Rejected`. None if
+        there was none.
+        """
         self._runner = machine.in_use(self._remember)
         self._other = machine.in_use()
-        """A second state machine, which loads the final state."""
+        """A second object of the user's state machine. It loads the final saved state, to check
+        that it then saves the same bytes.
+        """
         self._name = self._runner.latest.name
         self._answers: dict[int, CallAnswer] = {}
         self._state = self._save()

@@ -19,7 +19,9 @@ COMMANDS: Final = 300
 MISTAKES: Final = frozenset(
     {"deterministic", "exception", "half-done change", "save and load", "read", "machine"}
 )
-"""The checks that find mistakes in the user's class. The others find mistakes in raftudp."""
+"""The names of the checks (`Violation.check`) whose failure means a mistake in the user's class. A
+failure of any other check means a mistake in raftudp.
+"""
 
 
 def try_machine(machine: TestedMachine) -> None:

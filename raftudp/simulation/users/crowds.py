@@ -1,5 +1,5 @@
 """Crowds: client processes that ask for much more at once than a replica can do in an iteration.
-And a bystander, whose small requests must be served meanwhile.
+The module also has `Bystander`, a client whose small requests must be served meanwhile.
 
 They write only keys that begin with `c`. Like the users of etcd's API, they leave a check for each
 answer.
@@ -51,28 +51,32 @@ from raftudp.simulation.models.witness import Model, check_changes
 
 KEYS: Final = tuple(b"c%d" % number for number in range(8))
 QUIET_KEY: Final = b"cq"
-"""A key that the bystander writes only once."""
+"""A key that `Bystander` writes once and no other client writes. It is used to test watches of a
+key that does not change.
+"""
 PREFIXES: Final = (b"c", *KEYS, b"k1", b"t0", QUIET_KEY, b"unused")
 RANGES: Final = ((b"c", b"d"), (b"c2", b"c6"), (b"\0", b"\0"))
 FIRST_LEASE: Final = 2**40
-"""The first lease ID of the crowds. It is above the lease IDs of other clients."""
+"""The lowest lease ID that `Crowd` clients use. It is above the lease IDs of other clients."""
 LEASES: Final = 4
 LEASE_NAMES: Final = b"".join(lease_name(FIRST_LEASE + n) for n in range(LEASES))
 LEASE_MS: Final = 1_000
 REQUESTS: Final = 32
-"""The number of watches or small reads that one process sends at once."""
+"""The number of watches or small reads that a `Crowd` client sends at once. It sends a quarter as
+many long reads or lease renewals.
+"""
 LONG_COMMANDS: Final = 10
 FIRST_KEYS: Final = GetRange(b"c", b"d", 2, True)
 LONG_READ: Final = Txn((), (FIRST_KEYS,) * 8, ())
 VERY_LONG_READ: Final = Txn((), (FIRST_KEYS,) * 64, ())
 PAUSE_US: Final = 50_000
-"""The pause between two requests of the bystander."""
+"""The pause of a `Bystander` client between an answer and its next request."""
 SERVED_US: Final = 400_000
-"""The longest time that the bystander may wait for an answer."""
+"""The time within which each request of a `Bystander` client must be answered, or the run fails."""
 
 
 class Rush(Enum):
-    """What a crowd asks for."""
+    """The kind of requests that a `Crowd` sends in one burst."""
 
     WATCHES = auto()
     READS = auto()
@@ -82,7 +86,7 @@ class Rush(Enum):
 
 
 class Crowd(SimulatedCaller):
-    """One process of a crowd."""
+    """A client process that overloads the replicas with bursts of requests."""
 
     def __init__(self, name: str, environment: CallerEnvironment, checks: Checks) -> None:
         super().__init__(name, environment)
@@ -92,15 +96,17 @@ class Crowd(SimulatedCaller):
         self._written_at: dict[Cluster | None, int] = {}
         """The revision of this process's latest put in each epoch."""
         self._revision = 0
-        """The latest revision that this process has seen through etcd's API."""
+        """The store's revision in the latest successful answer to a `ReadRange` of this process. 0
+        before the first one.
+        """
         self.answer_checks: list[tuple[Cluster, Callable[[Model], None]]] = []
-        """The checks of the received answers. Each needs the committed log of the epoch that
-        answered.
+        """The checks of the received answers, as `(epoch that answered, check)`. At the end of the
+        run, each check is called with the model of that epoch's committed log.
         """
 
     @property
     def has_finished(self) -> bool:
-        """Whether all its requests have ended."""
+        """Whether all requests of this process have ended."""
         return not self._open
 
     def read_very_long(self, server: str) -> None:
@@ -267,7 +273,9 @@ class Bystander(SimulatedCaller):
         super().__init__(name, environment)
         self._until_us = until_us
         self._waiting: tuple[ClientOperation, int] | None = None
-        """The open request, and when it was sent."""
+        """The latest request and the time in microseconds at which it was sent. None before the
+        first one.
+        """
         self._submit(Put(QUIET_KEY, name.encode()))
 
     def _submit(self, operation: ClientOperation) -> None:

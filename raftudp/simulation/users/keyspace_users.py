@@ -52,17 +52,23 @@ _Check: TypeAlias = Callable[[KeyspaceModel], None]
 
 @dataclass
 class Observations:
-    """What all users have seen."""
+    """The answers that all `KeyspaceUser`s of a run have got, kept for the checks at its end."""
 
     highest: dict[bytes, int] = field(default_factory=dict)
-    """The highest revision, by the ID of the cluster."""
+    """The highest revision that any `KeyspaceUser` has seen so far, by cluster ID."""
     checks: list[tuple[Cluster, _Check]] = field(default_factory=list)
     log_checks: list[tuple[Cluster, Callable[[Model], None]]] = field(default_factory=list)
-    """The checks that need the whole model of the log, and not only its keyspace."""
+    """Checks that run at the end, as `(epoch that answered, check)`. Unlike those in `checks`, they
+    get the whole `Model` of the epoch's log, and not only its keyspace.
+    """
     may_advance: bool = False
-    """Whether a user may still advance the revisions, as the previous release's restore does."""
+    """Whether a client may still send `AdvanceRevision`, which makes the revisions jump ahead, as
+    restores of earlier releases did. The first `KeyspaceUser` to send it clears the flag.
+    """
     told: list[Told] = field(default_factory=list)
-    """The revisions in the answers, for the comparison with the revisions of all other clients."""
+    """The revision and the times of each answered call. `check_rising` compares them with those of
+    the other clients.
+    """
     stale_renewals: list[Violation] = field(default_factory=list)
     """The violations for answers about leases that had an outdated revision. They are raised last,
     so that a run also shows whether a lease has ended early.
@@ -103,13 +109,19 @@ class KeyspaceUser(CoroutineCaller):
         self._space = api.Keyspace(self._result_of, self._timeout_s, lambda: self.cluster)
         self._is_finishing = False
         self._answered_by: list[Cluster | None] = []
-        """The epochs that have answered the requests of the current call."""
+        """The epoch that answered each request since the latest `_observe` began, in order. An item
+        is None if the request ended without an answer.
+        """
         self._request_id = ""
-        """The request ID of the current call's command."""
+        """The request ID of the latest write that was executed since `_observe` last began. Empty
+        if there is none.
+        """
         self._count = 0
         self._lease = 0
         self._granted: tuple[int, Cluster | None] = (0, None)
-        """The latest lease that is known to have existed, with the epoch that confirmed it."""
+        """The ID of the lease that this client last granted or renewed successfully, and the epoch
+        that confirmed it. `(0, None)` before the first grant.
+        """
 
     def finish(self) -> None:
         """Make no more calls."""

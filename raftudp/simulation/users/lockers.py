@@ -27,19 +27,23 @@ from raftudp.simulation.environment.simulated_clock import SimulatedClock
 LOCK: Final = key_of("shared")
 TTL_MS: Final = 1_500
 USE_US: Final = 100_000
-"""The time from one use of the resource to the next."""
+"""The time between two uses of the protected `Resource` by the client that holds the lock."""
 USES_MAXIMUM: Final = 40
-"""The limit for the number of times that a client uses the resource before it releases the lock."""
+"""The exclusive upper limit for the random number of times that a client plans to use the protected
+`Resource` before it releases the lock.
+"""
 STANDSTILL_US: Final = 4_000_000
-"""The longest time for which a client stands still."""
+"""The longest time for which a client is paused while it holds the lock."""
 STANDSTILL_SHARE: Final = 0.05
-"""The probability, at each use of the resource, that a client stands still, before it looks at the
-clock or after it.
+"""The probability, at each use of the protected `Resource`, that the client is paused after it has
+checked its lock and before it uses the resource.
 """
 LINE_UP_SHARE: Final = 0.5
-"""The probability that a client that had the lock lets others go first."""
+"""The probability that a client, after it has released the lock, queues behind the waiting clients
+for its next attempt.
+"""
 REST_US: Final = 300_000
-"""The longest time between a release and the next attempt."""
+"""The longest time between a client's release of the lock and its next attempt to acquire it."""
 RATES_PPM: Final = (920_000, 1_100_000)
 """The lowest and highest rate of a client's clock, in microseconds per simulated second. A server's
 clock is then at most a fifth faster than a client's, which is the margin that a leader allows.
@@ -64,9 +68,11 @@ class Resource:
         self._grants: dict[int, _Grant] = {}
         """All grants of the lock, by fencing token."""
         self.highest_granted = 0
-        """The highest token that any client got."""
+        """The highest fencing token that any client got with the lock. 0 before the first grant."""
         self.unserved: set[str] = set()
-        """The clients that have not had the lock since the faults ended."""
+        """The names of the clients that must still get the lock once after the faults have ended.
+        Empty until the faults end.
+        """
 
     @property
     def newest_cluster(self) -> Cluster | None:
@@ -128,10 +134,14 @@ class Locker(SimulatedCaller):
         )
         self._progress: LockProgress | None = None
         self._earlier: LockProgress | None = None
-        """The lock that this client released last, if it lets other clients go first now."""
+        """The state of this client's previous use of the lock, if its next attempt is to queue
+        behind the waiting clients. Otherwise None.
+        """
         self._handle = 0
         self._earlier_token = 0
-        """The highest token that was given out when this client sent its latest request."""
+        """The highest fencing token that any client had got when this client sent its latest
+        request to acquire or renew the lock.
+        """
         self._uses_left = 0
         self._has_token = False
         self._is_still = False

@@ -38,7 +38,7 @@ from raftudp.system.marker.content import MarkerContent, MarkerState
 STALL_US_MAXIMUM: Final = 8_000_000
 TIMEOUT_S: Final = 30.0
 OperatorWork: TypeAlias = Callable[["Operator"], object]
-"""An administrator's command."""
+"""A function that runs an administrator's command, such as `init`, through the given `Operator`."""
 
 
 class Killed(BaseException):
@@ -105,10 +105,12 @@ class Operator(SimulatedCaller):
         self._failure: BaseException | None = None
         self.has_ended = False
         self.ends_before: MarkerState | None = None
-        """The state of the marker file before whose write the process ends. Schedules set it."""
+        """If not None, the process is killed just before it would change the marker file to this
+        state. Scripted scenarios set this field.
+        """
         self.pauses_after: MarkerState | None = None
-        """The state of the marker file after whose write the process pauses for
-        `STALL_US_MAXIMUM`.
+        """If not None, the process pauses for `STALL_US_MAXIMUM` after each attempt to change the
+        marker file to this state.
         """
         self.opening: type[OpenCluster | OpenForRestore] = OpenCluster
         """The type of the request with which the operator opens a cluster."""

@@ -28,7 +28,9 @@ class StaleReader(CoroutineCaller):
     def __init__(self, name: str, environment: CallerEnvironment) -> None:
         super().__init__(name, environment)
         self._seen: dict[Cluster | None, int] = {}
-        """The highest revision of each recovery epoch."""
+        """The highest revision that this client has read in each recovery epoch. Reads that name
+        their server are not counted.
+        """
         self._is_directed = False
 
     async def _run(self) -> None:
