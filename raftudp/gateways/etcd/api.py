@@ -145,7 +145,8 @@ class EtcdApi(Application):
         self, method: Method, caller: EtcdCaller, call: MessageStream
     ) -> None:
         """Answer a call that may stay open."""
-        # Such a call takes no slot, so it can't keep out the call for which it waits.
+        # Such a call does not count against the limit on running calls, so it can't keep out the
+        # call for which it waits.
         origin = caller.origin
         if method.needs_token:
             caller.accept(await caller.identify())

@@ -58,7 +58,9 @@ class _EtcdConnection(Connection):
         super().__init__(connections)
         self._api = connections.api
         self._start: bytes | None = b""
-        """The first bytes, until there are enough to know the protocol."""
+        """The connection's first bytes, collected until they show whether it uses HTTP/1.1 or
+        HTTP/2. None afterwards.
+        """
         self._http2: Http2Socket | None = None
         self._latest: tuple[Head, CallOrigin] | None = None
         """Headers and origin of the latest gRPC call. The next one often has the same headers."""

@@ -28,7 +28,7 @@ class EtcdMetrics(Collector):
         self._use: DataUse | None = None
 
     async def follow(self) -> None:
-        """Keep the figures up to date, until this is cancelled."""
+        """Keep the metrics up to date, until the task is cancelled."""
         while True:
             await self._update()
             await asyncio.sleep(INTERVAL_S)
@@ -47,7 +47,7 @@ class EtcdMetrics(Collector):
         self._use = data_use(diagnoses.get(address)) or self._use
 
     def collect(self) -> Iterator[Metric]:
-        # The sizes are missing until a leader has told them.
+        # The size metrics are omitted until a leader has reported them.
         yield GaugeMetricFamily(
             "etcd_server_has_leader", "1 if this gateway reaches a leader.", self._has_leader
         )

@@ -29,7 +29,7 @@ CORRUPT, and a gateway is never a learner.
 
 
 def probe_routes(gateway: Gateway) -> list[Route]:
-    """The routes. They need no token."""
+    """The routes of etcd's version and health checks. They need no token."""
     return [
         open_route("/version", GET=_version),
         open_route("/health", GET=partial(_health, gateway)),

@@ -16,7 +16,9 @@ from raftudp.system.network.addresses import HostPort
 
 PORT: Final = 2379
 ANSWER_BYTES_MINIMUM: Final = 8 * MIB
-"""Smallest allowed memory for answers. It holds the largest key in every format."""
+"""Smallest allowed value of `--answer-bytes-maximum`. It has room for the largest key with its
+value, in protobuf and in JSON.
+"""
 _URL: Final = re.compile(r"https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}")
 
 
@@ -36,13 +38,19 @@ class EtcdSettings:
     """The settings of one gateway."""
 
     anonymous_token: str | None = None
-    """The name of the token whose rights callers without credentials have."""
+    """The name of the user or token whose rights apply to callers without credentials, or with an
+    unknown certificate. None if `--anonymous-token` is not given.
+    """
     advertise_urls: tuple[str, ...] = ()
-    """URLs for the list of members, in place of the addresses that the gateways announce."""
+    """The URLs that `MemberList` returns. If empty, it returns the addresses that the gateways have
+    announced in the store.
+    """
     answer_bytes_maximum: int = field(default_factory=default_answer_bytes)
     """Memory limit for all large answers that are being built or sent."""
     listen: HostPort | None = None
-    """Where the gateway listens, if it is to announce that to the others."""
+    """The address on which the gateway listens, which it announces to the other gateways for
+    `MemberList`. Nothing is announced if this is None, or if `advertise_urls` is set.
+    """
     client_cert_auth: bool = False
     """Whether each call needs a client certificate."""
     operations_maximum: int = ETCD_OPERATIONS_MAXIMUM

@@ -37,7 +37,7 @@ class LockClaim(NamedTuple):
 
     name: bytes
     token: int
-    """The fencing token."""
+    """The fencing token that the caller got when it took the lock."""
 
 
 class PageWanted(NamedTuple):

@@ -42,9 +42,13 @@ class RequestArrival(NamedTuple):
     key: bytes
     """The key of the request's idempotency record in the store."""
     request: str
-    """A hash of all that the request asks for."""
+    """A hash of the request's method, URL, conditions and body. It detects the reuse of an
+    `Idempotency-Key` for a different request.
+    """
     claim: bytes
-    """The value of the record while this attempt runs."""
+    """The value that the idempotency record has while this attempt executes the request: JSON with
+    the request's hash and a random ID of the attempt.
+    """
 
 
 def new_attempt(token_name: str, idempotency_key: bytes, *request: bytes) -> RequestArrival:

@@ -18,7 +18,9 @@ if TYPE_CHECKING:
     from raftudp.gateways.shared.gateway import Gateway
 
 CODE_S: Final = 7 * 24 * 3_600
-"""How long a sign-in code is valid. The link that `raftudp up` prints may be needed much later."""
+"""How long the code in a link from `LocalGateway.sign_in_url` is valid. This is long, because the
+link that `raftudp up` prints may be needed much later.
+"""
 
 
 class LocalGateway(GatewayThread):

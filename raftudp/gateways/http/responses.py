@@ -30,8 +30,8 @@ from raftudp.gateways.shared.responses import (
 
 EVENT_STREAM: Final = "text/event-stream"
 RECONNECT: Final = b"retry: 1000\n"
-"""Tells a browser to connect again one second after the end of a stream. It is a line of the first
-event, because some libraries handle an event without data wrongly.
+"""The line of an event stream that tells a browser to reconnect one second after the stream ends.
+It is sent as part of the first event, because some libraries mishandle an event without data.
 """
 
 

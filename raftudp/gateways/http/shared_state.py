@@ -22,7 +22,9 @@ from raftudp.limits import (
 )
 
 LISTS_MAXIMUM: Final = 32
-"""Maximum number of list pages that are read at a time. Each may have a MiB."""
+"""Maximum number of pages of keys, locks or leases that the gateway reads at a time. Each page may
+take a MiB of memory.
+"""
 
 
 class HttpState:

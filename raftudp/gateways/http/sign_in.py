@@ -22,15 +22,18 @@ from raftudp.limits import CODE_PREFIX, HTTP_CODES_MAXIMUM
 CODE_S: Final = 300
 SESSION_S: Final = 12 * 3_600
 SESSION_LEAD_S: Final = 300
-"""The most by which a new session is extended to give it an unused expiry time. That time must be
-unique, because it is also the session's ID.
+"""Maximum time by which a new browser session is extended so that it expires after earlier sessions
+of the same name. The expiry time should be unique, because it is also the session's ID. To pass the
+ID of a signed-out session, this limit may be exceeded.
 """
 SIGN_OUT_AGE_S: Final = 1.0
-"""Maximum age of this gateway's copy of the sign-outs. Beyond it, a request waits for a new copy.
+"""Age of the cached list of signed-out sessions beyond which a request with a cookie waits for it
+to be read again. If the cluster does not answer in time, the old list is used.
 """
 STORE_TIMEOUT_S: Final = 2.0
-"""Timeout for codes and sign-outs at the cluster. If the cluster does not store a code within this
-time, the gateway keeps one in its memory.
+"""How long the gateway waits for the cluster when it stores or reads a sign-in code, or checks the
+cookie of a sign-out. If a code is not stored in time, the gateway issues another one, which it
+keeps only in its own memory.
 """
 _SIGNED: Final = re.compile(r"([A-Za-z0-9._~%-]+):([0-9]{1,12}):[0-9a-f]{64}")
 _COOKIE: Final = "cookie"
@@ -45,7 +48,9 @@ class _Issued(NamedTuple):
     name: str
     expires_s: float
     signed: str | None
-    """The signed name of the caller that the code signs in. None if the cluster stores it."""
+    """The signed text that names the user or token which the code signs in. None if that text is in
+    the cluster's store instead.
+    """
 
 
 class SignIn:
@@ -55,9 +60,13 @@ class SignIn:
         self._client = client
         self._authenticator = authenticator
         self._issued: dict[bytes, _Issued] = {}
-        """The codes that this gateway has made, by their keys in the store."""
+        """The sign-in codes that this gateway has issued and not redeemed, by the store key that is
+        derived from the code's hash. `new_code` drops the expired ones.
+        """
         self._latest_session: dict[str, int] = {}
-        """The latest session ID of each name, kept while a new session could get the same ID."""
+        """The ID (which is the expiry time) of the latest browser session, by user or token name.
+        An entry is needed only while a new session could get the same ID.
+        """
 
     async def new_code(self, identity: ValidToken) -> str:
         """A code for all gateways. Without a quorum, it works only at this one."""

@@ -34,7 +34,8 @@ _HARMLESS: Final = {
     (b"content-encoding", b"utf-8"),  # a common mistake of callers, which means the same
 }
 _IGNORED_BY_READS: Final = {b"if-none-match", b"if-modified-since", b"if-range", b"range"}
-"""Headers of caches and browsers that reads ignore. The whole, current answer is correct for them
+"""Conditional and range headers that a GET or HEAD may have even where the gateway does not
+evaluate them. Caches and browsers send them, and the whole, current answer is a correct response
 (RFC 9110).
 """
 _OF_ETAGS: Final = {b"if-match", b"if-none-match"}

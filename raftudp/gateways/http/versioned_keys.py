@@ -27,7 +27,9 @@ from raftudp.limits import KEY_BYTES_MAXIMUM, LIST_BYTES_MAXIMUM, TTL_MS_MAXIMUM
 from raftudp.server.replica.expiry.ttl_expiry import MARGIN_DIVISOR
 
 Expectation: TypeAlias = bytes | int | Position | None
-"""What a condition expects of a key: a value, a revision, a version, or None for its absence."""
+"""What a condition expects of a key: a value (`bytes`), a revision (`int`), the version from an
+ETag (`Position`), or that the key is absent (None).
+"""
 _Read: TypeAlias = tuple[bytes, int | None, bool]
 """The arguments of a read: the key, the revision (None for the current one), and whether the value
 may be stale.
@@ -49,7 +51,7 @@ class VersionedPage(NamedTuple):
     items: list[Item]
     more: bool
     position: Position
-    """The position at which the keys were read."""
+    """The cluster, recovery epoch and revision at which the keys were read."""
 
 
 class Lifetime(NamedTuple):

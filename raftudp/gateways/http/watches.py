@@ -35,21 +35,25 @@ from raftudp.limits import HTTP_BUFFER_BYTES_MAXIMUM, HTTP_SMALL_BYTES, KIB
 
 UNSENT_BYTES_PER_WATCHER: Final = 64 * KIB
 UNSENT_BATCHES_MAXIMUM: Final = 64
-"""Number of unsent batches at which a watcher leaves its feed. It also leaves beyond
-`UNSENT_BYTES_PER_WATCHER` times the number of the feed's watchers, which share the batches.
+"""Number of unsent batches of changes at which a slow watcher leaves the shared change feed, and
+reads from the replicas by itself. It also leaves if their size exceeds `UNSENT_BYTES_PER_WATCHER`
+times the number of the feed's watchers, which share the batches.
 """
 PAUSE_S_PER_WATCHER: Final = 0.002
 PAUSE_S_MAXIMUM: Final = 2.0
-"""Longest pause of a feed after a batch. The pause grows with the number of watchers. So 1,000
-watchers get about 500 batches per second at most, however fast keys change. A change after a quiet
-time is sent at once.
+"""Upper limit of the pause that a change feed makes when it has delivered all pending changes. The
+pause is `PAUSE_S_PER_WATCHER` for each watcher of the gateway. So 1,000 watchers together get about
+500 batches per second, unless there is a backlog. A change after a quiet time is sent at once.
 """
 EMPTY_PAUSE_S_MAXIMUM: Final = 0.01
-"""Longest pause of a feed after an empty batch. Keys between the prefixes of a token may change all
-the time.
+"""Upper limit of a change feed's pause after a read with no changes for its watchers. Such reads
+may be frequent: the feed watches the common prefix of all its prefixes, which covers other keys
+too. A long pause would then delay the wanted changes.
 """
 HEARTBEAT_S: Final = 10.0
-"""Interval at which a quiet stream gets its position. That also keeps proxies from closing it."""
+"""Time without changes after which a watch gets a `position` event with the current revision. That
+event also keeps proxies from closing the stream.
+"""
 STARTS_MAXIMUM: Final = 4
 """Maximum number of new watchers that read their initial keys and values at the same time."""
 INCOMPLETE: Final = "incomplete"
@@ -184,8 +188,8 @@ class SharedWatches:
         self._client = client
         self._turns = turns
         self._feeds: WeakValueDictionary[tuple[KeySet, Cluster], ChangeFeed] = WeakValueDictionary()
-        """The feeds, one for each set of keys and cluster. With a feed of all keys, the replicas
-        would send every write, also if the watchers want only a setting.
+        """The shared change feeds, by watched set of keys and cluster. With a single feed of all
+        keys, the replicas would send every write, even if the watchers want only one key.
         """
         self._watchers = 0
         self._starts = asyncio.Semaphore(STARTS_MAXIMUM)

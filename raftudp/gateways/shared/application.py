@@ -26,11 +26,13 @@ DEFAULT_HEADERS: Final = {
     b"cross-origin-resource-policy": b"same-origin",
     b"cache-control": b"no-store",
 }
-"""Headers that every answer gets, unless it sets them itself."""
+"""Headers that every HTTP/1.1 answer of `Application` gets, unless the answer sets them itself."""
 _DEFAULT_PAIRS: Final = tuple(DEFAULT_HEADERS.items())
 _METHODS: Final = ("GET", "HEAD", "PUT", "POST", "DELETE")
 SendWhole: TypeAlias = Callable[[int, list[tuple[bytes, bytes]], bytes], None]
-"""Sends the status, the headers and the body of an answer that states its length."""
+"""A function that sends the status, headers and body of an answer in one call. The headers must
+state the length of the body.
+"""
 
 
 class Application:
@@ -46,7 +48,9 @@ class Application:
     async def __call__(
         self, scope: Scope, receive: Receive, send: Send, send_whole: SendWhole | None = None
     ) -> None:
-        """Answer one request. `send_whole` saves ASGI's messages if the answer is no stream."""
+        """Answer one request. If `send_whole` is given, it sends a `BytesResponse` directly, which
+        avoids the cost of ASGI's messages.
+        """
         scope["app"] = self
         state: dict[str, Any] = {
             "gateway": self.gateway,
@@ -87,7 +91,7 @@ class Application:
         await send(message)
 
     def is_urgent(self, scope: Scope) -> bool:
-        """Whether a request goes before new work."""
+        """Whether a request is served ahead of other waiting requests, as health probes are."""
         return scope["path"] in ("/livez", "/readyz")
 
     def response_to(self, request: Request, error: Exception) -> Response:

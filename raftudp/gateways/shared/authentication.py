@@ -38,12 +38,12 @@ RECORD_AGE_US_MAXIMUM: Final = 500_000
 record was requested from the cluster to the start of the check.
 """
 CHECK_AGE_US_MAXIMUM: Final = 50_000
-"""Time after a token check in which a request does not repeat it. In a slow cluster, each
-repetition would need a read.
+"""Time for which a request relies on its last token check instead of checking again. In a slow
+cluster, each check would need a read of the token's record.
 """
 CHECK_INTERVAL_S: Final = 0.4
-"""How often a waiting request checks its token. Together with `RECORD_AGE_US_MAXIMUM` and
-`CHECK_AGE_US_MAXIMUM`, this is less than 1 s.
+"""Interval at which a waiting request checks its token again. The sum with `RECORD_AGE_US_MAXIMUM`
+and `CHECK_AGE_US_MAXIMUM` is less than 1 s, so that a removed token stops working within that time.
 """
 READS_MAXIMUM: Final = 65_536
 """Maximum number of cached reads of token records, and of cached accepted tokens."""
@@ -63,12 +63,14 @@ _LOGIN_ENDED: Final = (
 
 
 class CallerNames(NamedTuple):
-    """What gives rights to a caller that sends no token."""
+    """The names that determine the rights of a caller that sends no token."""
 
     common_name: str
     """The common name of the caller's verified certificate, or ''."""
     default: str | None
-    """The user or token whose rights apply if `common_name` is unknown. None refuses the caller."""
+    """The user or token whose rights apply if `common_name` has never had rights of its own. If
+    None, such a caller is refused.
+    """
 
 
 class ValidToken(NamedTuple):
@@ -77,20 +79,28 @@ class ValidToken(NamedTuple):
     name: str
     rights: Rights
     sha256: bytes
-    """The SHA-256 of the token, or of the slow hash of a user's password."""
+    """The SHA-256 of the token, or for a user the fingerprint of its password (see
+    `Users.fingerprint`). Empty if the caller was identified by `names`.
+    """
     names: CallerNames | None = None
-    """The names by which the caller was identified, if it has sent no token."""
+    """The certificate name and the default name by which the caller was identified. None if it has
+    sent a token, a password or a cookie.
+    """
     session: int = 0
-    """The ID of the caller's browser session, if it has sent a cookie."""
+    """The ID of the browser session in the caller's cookie; 0 if no cookie identified the
+    caller.
+    """
 
 
 class _Read(NamedTuple):
-    """The result of a linearizable read of a record."""
+    """The result of a linearizable read of a token's record."""
 
     record: TokenRecord | None
     asked_us: int
     is_known: bool
-    """Whether the name has a record, also a damaged one, or had one."""
+    """Whether the name has a token record, even a damaged one. If the gateway accepts client
+    certificates, a record that was removed counts too.
+    """
 
 
 class _Accepted(NamedTuple):
@@ -104,8 +114,9 @@ class _Accepted(NamedTuple):
 
 
 class Authenticator:
-    """Knows the administrator's token and the users. It reads the records of other tokens when they
-    are used. A user hides the token with its name.
+    """Identifies callers. It holds the administrator's token and the users, and reads the records
+    of other tokens when they are used. A token is refused ("hidden") while a user has the same
+    name.
     """
 
     def __init__(
@@ -124,22 +135,22 @@ class Authenticator:
         self.users: Final = Users(settings.users_file, keys, self.login_records)
         self.read_users_file()
         self._latest: OrderedDict[str, _Read] = OrderedDict()
-        """The latest read of each token's record, by name. Invented names take no memory: each had
-        a record or has a certificate.
+        """The latest read of each token's record, by name. A name is cached only if it had a record
+        or came from a verified certificate, so callers can't fill the cache with invented names.
         """
         self._accepted: dict[bytes, _Accepted] = {}
-        """The tokens that were accepted, by their hashes."""
+        """The cached successful token checks, by the SHA-256 of the token."""
         self._reading: dict[str, asyncio.Task[_Read | ClientError]] = {}
         self._administrator = TokenRecord(ADMINISTRATOR, ALL_RIGHTS, ())
 
     def read_token_file(self) -> None:
-        """Take the present tokens of the administrator. Raises ConfigurationError."""
+        """Load the administrator's tokens from the token file. Raises ConfigurationError."""
         hashes = tuple(TokenHash(hash_of(token)) for token in read_token_file(self._token_file))
         self._administrator = TokenRecord(ADMINISTRATOR, ALL_RIGHTS, hashes)
         self._accepted.clear()
 
     def read_users_file(self) -> None:
-        """Take the present users. Raises ConfigurationError."""
+        """Load the users from the users file. Raises ConfigurationError."""
         self.users.read()
         self.limited.add_users(self.users.by_name)
 
@@ -220,7 +231,9 @@ class Authenticator:
         return ValidToken(name, found[0].rights, found[1])
 
     def login_of(self, user: ValidToken) -> str:
-        """What a user sends in place of its password. It ends when the password changes."""
+        """The login token that a user sends in place of its password. It becomes invalid when the
+        password changes.
+        """
         return self._logins(user.name, user.sha256)[0]
 
     def _logins(self, name: str, fingerprint: bytes) -> list[str]:
@@ -278,8 +291,8 @@ class Authenticator:
                 raise HttpError(503, _UNCHECKED) from error
 
     async def _token_named(self, name: str) -> ValidToken | None:
-        """The token with this name. A token that a user has hidden does not count: it may allow
-        more than that user had.
+        """The token with this name, or None. Raises HttpError if a former user of the same name had
+        disabled that token: the token may allow more than the user had.
         """
         found = await self._find_token(name, lambda _: True)
         if found is not None and self.limited.was_user(name):

@@ -65,13 +65,19 @@ class Certificate:
         outlasts an authority.
         """
         self.has_rules = bool(settings.client_crl_file or settings.client_hostnames)
-        """Whether clients of a trusted authority can be refused."""
+        """Whether a revocation list or a list of allowed host names is configured. Either can
+        refuse a client certificate that a trusted authority has signed.
+        """
         self.loads = 0
-        """Number of successful loads. When it rises, open connections must be checked again."""
+        """Number of times that the certificates or the revocation lists were loaded successfully.
+        When it rises, open connections must be checked again.
+        """
         self._revoked: Revoked = {}
         self._parsed_authorities: list[x509.Certificate] = []
         self.expiries: dict[str, Expiry] = {}
-        """The earliest expiry in each of the files `certificate` and `authority`."""
+        """The earliest expiry in the gateway's certificate chain (key `certificate`), and among the
+        authorities for client certificates (key `authority`).
+        """
 
     def load(self) -> None:
         """Read the files. After a ConfigurationError, the last ones stay in use."""
@@ -170,7 +176,7 @@ class Certificate:
         return [block.der for block in chain]
 
     def _read(self, path: Path, labels: tuple[str, ...]) -> list[pem.PemBlock]:
-        """The blocks of one kind. Raises OSError or PemError."""
+        """The PEM blocks of a file that have one of `labels`. Raises OSError or PemError."""
         blocks = read_blocks(path)
         has_list = any(block.label == pem.REVOCATION_LIST for block in blocks)
         if has_list and not is_same_file(path, self._settings.client_crl_file):

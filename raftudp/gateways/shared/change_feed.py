@@ -23,15 +23,16 @@ from raftudp.gateways.shared.turns import PIECE_WORK, Share, pieces
 
 LATE_BATCHES_MAXIMUM: Final = 64
 READERS_PER_LATE_BATCH: Final = 4
-"""Number of readers that extend by one the limit `LATE_BATCHES_MAXIMUM` on consecutive batches that
-a feed may read without catching up.
+"""Number of readers for which a feed may read one more batch without catching up with the cluster,
+in addition to `LATE_BATCHES_MAXIMUM` consecutive batches.
 
-Beyond the limit, the feed removes its readers. Each then needs one request to skip the changes of
+Beyond that limit, the feed removes its readers. Each then needs one request to skip the changes of
 other keys, so a feed with many readers goes on for longer.
 """
 FAR_REVISIONS: Final = STEP // 2
-"""Distance in revisions at which a reader is too far ahead to be in its feed. When the feature
-level rises, the changes of a prefix may get numbers that are higher by `STEP` or more.
+"""Number of revisions by which a reader must be ahead of its feed to be kept out of it. Such a gap
+means that revisions were renumbered: when the cluster's feature level rises, the revisions of a
+prefix may jump by `STEP` or more.
 """
 OVERHEAD_BYTES: Final = 128
 """The memory that is counted for a change or a message besides its key and values."""
@@ -56,11 +57,15 @@ def bytes_of(change: KeyChange) -> int:
 
 @dataclass(slots=True, eq=False)
 class Reading:
-    """One answer of a replica. Its batches share their changes."""
+    """One answer of a replica to a watch. The batches that are made from it share its change
+    objects.
+    """
 
     has_more: bool
     size_bytes: int = 0
-    """Total size of the answer's changes that are in any batch."""
+    """Estimated memory of the answer's changes that are in a `Batch`. A change that is in several
+    batches counts once.
+    """
 
 
 class Batch:
@@ -72,8 +77,8 @@ class Batch:
         self.reading: Final = reading
         self.changes: Final[list[KeyChange]] = []
         self.encodings: Final[list[Encodings]] = []
-        """The encodings of each change. The batches of other ranges that have this change share
-        them.
+        """The cached encodings of each item of `changes`, in the same order. Batches of other key
+        ranges that contain the same change share its cache.
         """
         self.size_bytes = 0
         """About how much memory the changes take."""
@@ -114,14 +119,16 @@ class FeedReader(ABC):
     __slots__ = ("feed", "is_in_feed", "is_stopped", "key_range", "revision")
 
     may_change_numbers = True
-    """Whether the revisions of the reader's changes can jump. See `FAR_REVISIONS`."""
+    """Whether the revisions of the reader's changes can jump when the cluster's feature level
+    rises. See `FAR_REVISIONS`.
+    """
 
     def __init__(self, feed: ChangeFeed, key_range: KeyRange, revision: int) -> None:
         self.feed: Final = feed
         self.key_range: Final = key_range
         self.revision = revision
-        """The revision up to which changes were posted. While the reader is in the feed, those up
-        to the feed's revision were posted too.
+        """The revision up to which changes were queued for the caller. While the reader is in the
+        feed, the changes up to the feed's revision were queued too, even if this value is lower.
         """
         self.is_in_feed = self.is_stopped = False
 
@@ -204,20 +211,25 @@ class ChangeFeed:
         self._share = share
         self._pause_s = pause_s
         self.revision = 0
-        """The readers have all changes up to this revision."""
+        """The revision up to which the feed has passed all changes to its readers."""
         self._read_up_to: float = 0
-        """The revision up to which the feed has read. It is above `revision` while a batch is given
-        out, of which a new reader would miss a part.
+        """The revision up to which the feed has read changes; infinite once its reading has failed
+        or fallen too far behind. It is above `revision` while a batch is being distributed. A
+        reader with a lower revision can't join, because it would miss changes.
         """
         self.advanced = asyncio.Event()
-        """Wakes those who wait for a revision, or for a reader to join."""
+        """An event that is set and at once cleared whenever the feed has distributed an answer, or
+        a reader has joined.
+        """
         self._readers: dict[KeyRange, dict[FeedReader, None]] = {}
         self.reader_count = 0
         self._index = RangeIndex()
         self._task: asyncio.Task[None] | None = None
 
     def add(self, reader: FeedReader, current: int | None) -> bool:
-        """See `FeedReader.join`."""
+        """Add a reader if it can join the feed, and return whether it did. See
+        `FeedReader.join`.
+        """
         if self._task is None:
             if current is None:
                 return False

@@ -55,7 +55,9 @@ _STATUS_LINES: Final = {
     status.value: f"HTTP/1.1 {status.value} {status.phrase}\r\n".encode() for status in HTTPStatus
 }
 _FRAMING_BYTES_MAXIMUM: Final = 2 * HTTP_HEAD_BYTES_MAXIMUM
-"""Maximum size of a head with its spaces and line ends, or of what lies between two chunks."""
+"""Maximum size of a request line and its headers, including spaces and line ends. It also limits
+the bytes between two chunks of a body.
+"""
 _TCP_INFO: Final = struct.Struct("120xQ16xI")
 """`tcpi_bytes_acked` and `tcpi_notsent_bytes` in Linux's `tcp_info`."""
 
@@ -75,7 +77,7 @@ class Connections:
         return Connection(self)
 
     async def close(self, timeout_s: float) -> None:
-        """Give the running requests this time to end. Then close all connections."""
+        """Give the running requests `timeout_s` to end. Then close all connections."""
         self.is_closing = True
         for connection in [*self.open]:
             connection.close_if_idle()
@@ -149,11 +151,13 @@ class Connection(asyncio.Protocol):
         self._framing_bytes = 0
         """Number of bytes parsed since the last complete head or part of a body."""
         self._body_bytes_left = 0
-        """The bytes that have yet to arrive, if the body is not chunked."""
+        """Number of bytes of the current request's body that are not parsed yet; 0 for a chunked
+        body.
+        """
         self._discarded_bytes = 0
         self._running: _Exchange | None = None
         self._receiving: _Exchange | None = None
-        """The running request, while its body is arriving."""
+        """The running request while its body is still arriving, otherwise None."""
         self._is_reading = True
         self.task_to_cancel: asyncio.Task[Any] | None = None
         """The task that is cancelled if the connection ends."""
@@ -332,8 +336,8 @@ class Connection(asyncio.Protocol):
     # -- state ------------------------------------------------------------------------------------
 
     def source(self, address: str) -> AttemptSource:
-        """Where the request comes from, for the limits on passwords. `address` is the caller's,
-        which a proxy may have told.
+        """Where the request comes from, for the limits on password attempts. `address` is the
+        caller's address, possibly as a proxy has reported it.
         """
         return AttemptSource(address, self.common_scope["client"], self.is_connected)
 
@@ -511,7 +515,7 @@ class _Exchange:
         """The part of the body that has arrived, and that the application has not read."""
         self.has_whole_body = False
         self.error: HttpError | None = None
-        """Why the rest of the body can't be read."""
+        """The error that `receive` raises if the rest of the body is invalid, otherwise None."""
         self.is_answered = False
         self._was_asked_for_body = False
         self.is_body_begun = False

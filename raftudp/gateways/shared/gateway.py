@@ -74,11 +74,13 @@ class Gateway:
         """Bytes written since the start, by token name. They show who has filled the store."""
         self.stopping = asyncio.Event()
         self.is_ready = False
-        """Whether any replica answers, and there is no `version_problem`. Without a quorum, the
-        gateway still says what is wrong.
+        """Whether any replica answered the latest status check, and there is no `version_problem`.
+        A quorum is not required, so that the gateway can still tell callers what is wrong.
         """
         self.version_problem = ""
-        """What to do, if the replicas are too old for this gateway."""
+        """The error message, with advice, if the replicas' versions are too old for this gateway.
+        Empty otherwise.
+        """
         self.readiness_changed = asyncio.Event()
         self.statuses: dict[str, StatusAnswer] = {}
         """The status of each replica that has answered the latest check, by address."""

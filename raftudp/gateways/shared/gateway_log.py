@@ -1,4 +1,4 @@
-"""The log of a gateway. Each change has a line in it, so that line is made with little work."""
+"""The log of a gateway. Each write request has an audit line, so those lines have a fast path."""
 
 from __future__ import annotations
 
@@ -17,13 +17,15 @@ from raftudp.limits import KIB
 from raftudp.server.runtime.log.telemetry import is_console, new_logger, standard_output
 
 OTHER_BYTES_MAXIMUM: Final = 128 * KIB
-"""Size of the log's backlog from which all lines but audit lines are dropped."""
+"""Size of the unwritten log output at or above which new lines are dropped, except for audit
+lines.
+"""
 URGENT_BYTES_MAXIMUM: Final = 512 * KIB
 STALLED: Final = "this gateway can't write its audit log: check the reader of its standard output"
 
 
 class _OtherLines:
-    """A file for the lines that may be lost."""
+    """A file-like object for all lines but audit lines. It drops them if the backlog is large."""
 
     def __init__(self, backlog: LogBacklog) -> None:
         self._backlog = backlog
@@ -55,7 +57,8 @@ class GatewayLog:
     def is_behind(self, *, is_urgent: bool = False) -> bool:
         """Whether a request that needs an audit line must wait for `drain` before it begins.
 
-        `is_urgent`: for a sign-in or the renewal of a lock, which readers and holders depend on.
+        An urgent request (a sign-in or the renewal of a lock) waits only if more than
+        `URGENT_BYTES_MAXIMUM` are unwritten, because readers and lock holders depend on it.
         """
         return self._has_info and self._backlog.size_bytes > is_urgent * URGENT_BYTES_MAXIMUM
 

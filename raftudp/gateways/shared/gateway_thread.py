@@ -23,7 +23,7 @@ STOP_TIMEOUT_S: Final = 2.0
 
 class GatewayThread:
     """A gateway on 127.0.0.1 during a `with` block. Its token and log are in the cluster's
-    directory. Entering the block does not wait: early connections do.
+    directory. Entering the block returns at once; connections wait until the gateway has started.
     """
 
     def __init__(self, cluster: LocalCluster, api: Api, *, port: int, name: str) -> None:

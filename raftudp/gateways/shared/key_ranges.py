@@ -22,7 +22,9 @@ class RangeIndex:
         self._keys: set[bytes] = set()
         self._by_prefix: dict[bytes, set[KeyRange]] = {}
         self._lengths: Counter[int] = Counter()
-        """How many ranges have a prefix of each length."""
+        """Number of ranges in `_by_prefix`, by the length of the prefix under which they are
+        filed.
+        """
 
     def add(self, key_range: KeyRange) -> None:
         """Add a range that is not in the index."""

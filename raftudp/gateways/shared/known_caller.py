@@ -22,8 +22,8 @@ from raftudp.gateways.shared.responses import DONE, NOT_DONE, UNKNOWN, HttpError
 from raftudp.gateways.shared.turns import MESSAGE_WORK
 
 WRITERS_MAXIMUM: Final = 4_096
-"""Maximum number of names whose written bytes are counted. At the limit, the half that wrote least
-is dropped.
+"""Maximum number of token or user names in `Gateway.written_bytes`. At the limit, the half that
+wrote least is dropped.
 """
 
 
@@ -44,9 +44,11 @@ class KnownCaller:
         self._executed: tuple[tuple[bytes, ...], int] | None = None
         self._log_deadline_s: float | None = None
         self.may_have_changed = False
-        """Whether a change was made, or may still be made."""
+        """Whether a write of this request has succeeded, or has ended with an unknown outcome."""
         self.finishes_changes = False
-        """Whether a change that has begun goes on after the connection has ended."""
+        """Whether a write that has begun continues when the caller's connection closes. If False,
+        the request's task is cancelled then.
+        """
 
     async def wait_for_end(self) -> None:
         """Raise HttpError as soon as the request's token ends or the gateway stops."""
@@ -90,9 +92,10 @@ class KnownCaller:
     def audited(
         self, operation: str, *keys: bytes, size_bytes: int = 0, has_waited: bool = False
     ) -> AbstractAsyncContextManager[None]:
-        """Make a change in this block. `size_bytes`: the keys and values that it writes.
+        """A context manager around one write, which logs an audit line when it exits. `size_bytes`
+        is the size of the keys and values to be written.
 
-        The block begins with `wait_for_log`, unless `has_waited` says that this was just called.
+        It first calls `wait_for_log`, unless `has_waited` says that this was just done.
         """
         return _Change(self, operation, keys, size_bytes, has_waited=has_waited)
 
@@ -125,7 +128,7 @@ class KnownCaller:
 
 
 class _Change:
-    """The block of `KnownCaller.audited`. It ends with an audit line."""
+    """The context manager of `KnownCaller.audited`. It writes an audit line when it exits."""
 
     __slots__ = ("_caller", "_has_waited", "_keys", "_operation", "_size_bytes")
 

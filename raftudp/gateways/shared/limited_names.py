@@ -49,7 +49,7 @@ class LimitedNames:
             self._add(_hidden_mark(token.sha256))
 
     def was_hidden(self, sha256: bytes) -> bool:
-        """Whether a user has hidden this token."""
+        """Whether this token was ever disabled because a user had the same name."""
         return _hidden_mark(sha256) in self._marks
 
     def add_token(self, name: str) -> None:

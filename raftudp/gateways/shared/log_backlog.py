@@ -16,10 +16,14 @@ from raftudp.common.system import IS_LINUX
 from raftudp.limits import MIB
 
 POLL_MS: Final = 50
-"""How often the writing thread checks whether the gateway ends."""
+"""Interval at which the writing thread, while the output is blocked, checks whether `finish` was
+called.
+"""
 END_S: Final = 1.0
 LAST_BUFFER_BYTES: Final = MIB
-"""The largest pipe that Linux allows by default."""
+"""The size to which the output pipe is enlarged at exit, to make room for the unwritten log lines.
+It is the largest that Linux allows by default.
+"""
 
 
 class LogBacklog:
@@ -36,7 +40,9 @@ class LogBacklog:
         self._room.register(descriptor, select.POLLOUT)
         self._lock = threading.Lock()
         self._waiting: deque[tuple[bytes, float]] = deque()
-        """The lines that wait, each with the time of its arrival."""
+        """The log lines that are not written yet, each with the monotonic time at which it was
+        queued.
+        """
         self._position = 0
         """How many bytes have left the backlog since the start."""
         self._events: dict[int, tuple[asyncio.AbstractEventLoop, asyncio.Event]] = {}

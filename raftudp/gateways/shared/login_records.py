@@ -23,7 +23,9 @@ StartTask: TypeAlias = Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]]
 PATIENCE_S: Final = 1.0
 """How long a request waits for a login record to be synchronised with the cluster."""
 OUTAGE_S: Final = 5.0
-"""How long requests stop waiting for the cluster after a login record failed to synchronise."""
+"""Time after a failed synchronisation of a login record during which requests use the local copy
+without waiting for the cluster.
+"""
 IDLE_S: Final = 60.0
 """How long an empty local copy of a login record is kept without being synchronised."""
 

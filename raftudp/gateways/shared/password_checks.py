@@ -28,26 +28,34 @@ from raftudp.gateways.shared.responses import HttpError
 
 FREE_FAILURES: Final = 5
 PAUSE_S: Final = 0.5
-"""Time between the attempts of one address for one user, once its free failures are used up."""
+"""Minimum interval between the password attempts of one address for one user, after a burst of
+`FREE_FAILURES` wrong ones.
+"""
 REMEMBERED_S: Final = 60.0
-"""How long a correct password is accepted without hashing it again. This is also how long a
-connection stays marked after a failed attempt.
+"""How long a correct password is accepted without hashing it again. This is also how long
+`WAITING_MAXIMUM` applies to a connection after a failed attempt.
 """
 WAITING_MAXIMUM: Final = 4
-"""Maximum number of queued attempts of a connection that has failed. Further ones are refused."""
+"""Maximum number of concurrent password attempts on a connection whose last attempt failed. While
+there are more, each attempt that reaches the head of the queue is refused.
+"""
 WAIT_S_MAXIMUM: Final = 10.0
-"""Time after which an attempt that waits behind wrong passwords is refused."""
+"""Waiting time after which a queued password attempt is refused. It is checked whenever an attempt
+of the same address for the same user fails.
+"""
 THREADS_MAXIMUM: Final = 2
 _NOBODY: Final = Password(b"", b"", is_plain=False)
 """A password that nothing matches. With it, unknown users take as long to check as known ones."""
 
 
 class AttemptSource(NamedTuple):
-    """Where an attempt comes from. A proxy's connection has several addresses."""
+    """Where a password attempt comes from. One connection of a proxy can carry the attempts of
+    several addresses.
+    """
 
     address: str
     peer: Hashable
-    """The host and port of the attempt's connection."""
+    """The remote host and port of the TCP connection, which may be those of a proxy."""
     is_connected: Callable[[], bool]
 
 
@@ -55,7 +63,9 @@ class _Waiter(NamedTuple):
     number: int
     since_s: float
     turn: asyncio.Future[bool]
-    """Becomes True when the attempt has its turn, or False if it has waited for too long."""
+    """A future that becomes True when the password attempt acquires the queue's lock, or False if
+    it has waited for too long.
+    """
 
 
 class _Queue:
@@ -63,7 +73,7 @@ class _Queue:
 
     def __init__(self) -> None:
         self.length = 0
-        """Number of attempts in the queue, including the one that has its turn."""
+        """Number of password attempts that hold this lock or wait for it."""
         self.wrong: deque[bytes] = deque(maxlen=8)
         """The latest wrong passwords. Repeating one does not count as a new guess, because many
         programs may share one outdated password.
@@ -73,7 +83,7 @@ class _Queue:
         self._numbers = count()
 
     async def enter(self) -> None:
-        """Wait for the turn. Raises HttpError."""
+        """Acquire the lock. Raises HttpError if `prefer_newest` refuses the attempt."""
         if not self._is_taken:
             self._is_taken = True
             return
@@ -89,7 +99,7 @@ class _Queue:
             raise
 
     def leave(self) -> None:
-        """Give the turn to the next attempt."""
+        """Release the lock, and pass it to the next waiting attempt."""
         while self._waiters:
             if not (turn := self._waiters.popleft().turn).done():
                 turn.set_result(True)
@@ -118,12 +128,16 @@ class PasswordChecks:
         """
         self._failed: dict[Hashable, asyncio.TimerHandle] = {}
         self._recent: dict[Password, bytes] = {}
-        """The text that has recently matched each password."""
+        """The plain text that matched each declared password within the last `REMEMBERED_S`. That
+        text is accepted without hashing it again.
+        """
         self._digests: dict[Password, bytes] = {}
-        """The slow hashes of plain passwords."""
+        """The scrypt hash of each declared password that has been hashed. Only passwords declared
+        as plain text need it; the others contain their hash.
+        """
 
     def keep_only(self, passwords: Collection[Password | None]) -> None:
-        """Forget the hashes of other passwords."""
+        """Drop the cached hashes of all passwords that are not in `passwords`."""
         self._digests = {one: self._digests[one] for one in self._digests if one in passwords}
 
     async def digest_of(self, password: Password) -> bytes:
@@ -174,8 +188,8 @@ class PasswordChecks:
         return password in self._recent and hmac.compare_digest(self._recent[password], text)
 
     async def _hash(self, password: Password, text: bytes) -> bool:
-        """Whether the text is right. Then it is remembered, also if the caller gives up: it will
-        try again.
+        """Hash `text` in a thread, and return whether it matches `password`. A match is cached even
+        if the caller gives up, because the caller will try again.
         """
         loop, finished = asyncio.get_running_loop(), asyncio.Event()
 

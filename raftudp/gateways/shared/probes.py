@@ -37,18 +37,18 @@ BOUNDS_S: Final = Histogram.DEFAULT_BUCKETS
 
 
 class Gauges(NamedTuple):
-    """Functions that say what an API is doing now."""
+    """The sources of the metrics that the HTTP API and the etcd API each supply."""
 
     watches: Callable[[], int]
     shared_watches: Callable[[], int] = int
     waiting_locks: Callable[[], int] = int
     answer_memories: tuple[Memory, ...] = ()
     others: Collector | None = None
-    """Metrics that only this API has."""
+    """The collector of the metrics that are specific to one API, or None if it has none."""
 
 
 class _Durations:
-    """The durations of some answers."""
+    """A histogram of the request durations for one route, method and status."""
 
     def __init__(self) -> None:
         self.created_s = time.time()

@@ -40,7 +40,9 @@ class ProblemReports:
         self._logged_s = self._renewed_s = 0.0
 
     async def follow(self) -> None:
-        """Report until this is cancelled. Then take the reports back."""
+        """Keep the reports in the store up to date until the task is cancelled. Then delete
+        them.
+        """
         certificate = self._gateway.certificate
         try:
             while True:

@@ -74,7 +74,7 @@ def is_https(request: Request) -> bool:
 
 
 def _forwarded(request: Request, name: bytes, valid: re.Pattern[str]) -> str:
-    """What the first proxy has said; empty if that is missing or not valid."""
+    """The first value of an `X-Forwarded-*` header; empty if it is missing or not valid."""
     value = _first(request, name).partition(",")[0].strip()
     return value if value and valid.fullmatch(value) else ""
 

@@ -15,7 +15,9 @@ from raftudp.gateways.shared.stall_timer import StallTimer
 from raftudp.limits import HTTP_PROGRESS_BYTES, HTTP_SMALL_BYTES, HTTP_TRANSFER_TIMEOUT_S
 
 BODY: Final = "raftudp.body"
-"""The key of the whole body in a scope. A connection may set it if the body is small."""
+"""The key under which a request's ASGI scope holds its complete body. `read_body` sets it; the
+connection may set it earlier if the body is small.
+"""
 
 
 def gateway_of(request: Request) -> Gateway:

@@ -16,7 +16,7 @@ OpenHandler: TypeAlias = Callable[[Request], Awaitable[Response]]
 
 
 def open_route(path: str, **handlers: OpenHandler) -> Route:
-    """A route without a token, as in `open_route("/livez", GET=live)`. It checks no token."""
+    """A route that checks no token, as in `open_route("/livez", GET=live)`."""
     methods = [*handlers]
     if "GET" in handlers:
         handlers["HEAD"] = handlers["GET"]
@@ -52,7 +52,7 @@ class Endpoint:
     """The handlers of one path."""
 
     name: str
-    """The label in metrics."""
+    """The path pattern, which is the value of `route` in metrics and log lines."""
     handlers: dict[str, OpenHandler]
 
     def __call__(self, request: Request) -> Awaitable[Response]:

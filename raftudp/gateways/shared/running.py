@@ -26,7 +26,9 @@ from raftudp.system.network.addresses import HostPort
 from raftudp.version import __version__
 
 Api: TypeAlias = Callable[[Gateway], Connections]
-"""Creates the handler of connections for a gateway: that for HTTP, or that for etcd."""
+"""A function that creates a gateway's connection handler, and so decides whether it serves the HTTP
+API or etcd's API.
+"""
 _BACKLOG: Final = 2_048
 YOUNG_OBJECTS_MAXIMUM: Final = 10_000
 """Number of new objects after which the garbage collector runs."""

@@ -25,7 +25,7 @@ _PACKAGES: Final = ("httptools", "starlette", "uvloop")
 
 
 class TokenLimits(NamedTuple):
-    """How much each token may use of something."""
+    """Per-token limits on one resource, such as open watches."""
 
     default: int | None
     """The limit of tokens that are not in `by_name`, except the administrator's. None: no limit."""
@@ -52,7 +52,9 @@ class GatewaySettings:
     timeout_s: float = TIMEOUT_S
     """How long a request waits for the cluster."""
     allowed_hosts: frozenset[str] = frozenset()
-    """More names under which callers reach the gateway, in lower case."""
+    """Host names, each with an optional port, that are also accepted in the headers `Host` and
+    `Origin` (`--allow-host`). They are in lower case.
+    """
     tls_certificate_file: Path | None = None
     tls_key_file: Path | None = None
     trusted_proxies: tuple[IpNetwork, ...] = ()

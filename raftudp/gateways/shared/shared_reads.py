@@ -21,14 +21,18 @@ class SharedReads(Generic[RequestT, ResultT]):
     """
 
     def __init__(self, ask: Callable[[RequestT], Awaitable[ResultT]], wait_s: float = 0) -> None:
-        """A request waits for up to `wait_s` while an equal one runs, so that more can join it."""
+        """`ask` sends a request to the cluster. A request is delayed for up to `wait_s` while an
+        equal one runs, so that more callers can join it.
+        """
         self._ask = ask
         self._wait_s = wait_s
         self._sent: dict[RequestT, asyncio.Task[None]] = {}
         self._unsent: dict[RequestT, tuple[asyncio.Task[None], _Callers[ResultT]]] = {}
         self._alone: set[RequestT] = set()
         self._popular: RequestT | None = None
-        """The last shared request, if it had several callers."""
+        """The latest request that `read` has sent, if several callers shared it; otherwise None.
+        `read_short` shares the next equal request too.
+        """
 
     async def read(self, request: RequestT) -> ResultT:
         """The result of `ask`. A read ends when all its callers have gone."""

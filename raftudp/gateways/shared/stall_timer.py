@@ -9,8 +9,8 @@ from typing import Any, Final
 
 CHECKS_PER_TIMEOUT: Final = 6
 PAUSE_S: Final = 2.0
-"""How late a timer check must be for the gateway to assume that its own process was paused. What
-the caller has sent meanwhile is not read yet.
+"""How late a timer must fire for the gateway to assume that its own process was paused. Such a
+pause does not count against a caller's timeout, because the caller's data may be waiting unread.
 """
 
 

@@ -22,13 +22,13 @@ from raftudp.gateways.shared.tls_alerts import AlertWriter
 from raftudp.gateways.shared.tls_refusals import WITHOUT_TLS, TlsRefusal, TlsRefusals, refusal_of
 
 LINGER_S: Final = 1.0
-"""How long the connection of a refused client stays open. The client may still be sending. A close
-would cause a reset, which discards the alert.
+"""How long the connection stays open after a refused TLS handshake. If the client is still sending,
+an immediate close would cause a TCP reset, and the client would lose the TLS alert.
 """
 ACCEPT_PAUSE_S: Final = 1.0
 _SHUTDOWN_TIMEOUT_S: Final = 86_400
-"""Timeout for the shutdown of TLS. The default of 30 s would cut off the last answer to a slow
-reader. `Connection` ends stalls.
+"""Timeout for the shutdown of TLS. It is very long, because the default of 30 s would cut off the
+last answer to a slow reader. `Connection` closes stalled connections by itself.
 """
 _USE_TLS: Final = b"This port needs TLS: use a URL with https://\n"
 _PLAIN_ANSWER: Final = (

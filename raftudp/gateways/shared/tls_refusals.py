@@ -11,8 +11,8 @@ from raftudp.gateways.shared.gateway_log import GatewayLog
 
 LOG_INTERVAL_S: Final = 60
 LOGGED_ADDRESSES_MAXIMUM: Final = 10
-"""Maximum number of addresses that are logged for each reason and interval. Anybody who reaches the
-port can cause these lines.
+"""Maximum number of client addresses that are logged for each `TlsReason` within `LOG_INTERVAL_S`.
+The limit is needed because anybody who reaches the port can cause refusals.
 """
 _TIME_ERRORS: Final = (9, 10)
 _ISSUER_ERRORS: Final = (2, 7, 18, 19, 20, 21)

@@ -18,20 +18,24 @@ from typing import Final, TypeVar
 from raftudp.limits import KIB
 
 ITERATION_WORK: Final = 3_072
-"""The units of work that each budget allows per event-loop iteration. One unit is the cost of
-handling one key, about 2 µs.
+"""The budget of a `Turns` scheduler for one event-loop iteration, in units of work. One unit is the
+cost of handling one key, about 2 µs.
 """
 _RENEWED_BELOW: Final = ITERATION_WORK * 3 // 4
-"""Remaining work below which a budget is renewed. A budget with more left is carried into the next
-iteration, which saves a callback.
+"""Number of remaining units of work below which a scheduler refills its budget for the next
+event-loop iteration. A larger remainder is carried over instead, which saves a callback.
 """
 PIECE_WORK: Final = 1_024
 CALL_WORK: Final = 96
 """The units of work that are charged for the start of a request, and again for its answer."""
 SMALL_CALL_WORK: Final = 16
-"""Like `CALL_WORK`, for a call in gRPC that needs no task."""
+"""The units of work that are charged instead of `CALL_WORK` for a simple gRPC call, which is
+answered without an asyncio task of its own.
+"""
 CREDIT_WORK: Final = 4 * CALL_WORK
-"""The head start, in units of work, with which a quiet caller goes before all busy ones."""
+"""The maximum head start, in units of work, that a caller gains in the fair queue by being idle. It
+lets a few small requests go before those of busy callers.
+"""
 MESSAGE_WORK: Final = 8
 """The units of work that are charged for a message of a stream, or for a key in JSON."""
 BYTES_PER_WORK: Final = KIB

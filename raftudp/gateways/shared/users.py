@@ -22,7 +22,9 @@ from raftudp.gateways.shared.password_checks import PasswordChecks
 _LOGIN: Final = re.compile(r"raftudp-login\.([\w.~%-]+)\.([0-9a-f]{64})", re.ASCII)
 _PURPOSE: Final = b"raftudp logins of users"
 REFRESH_S: Final = 5.0
-"""How often the record of an active user is read. A gateway can miss a short change of its file."""
+"""How often the login record of an active user is read from the cluster. The record tells of logins
+that other gateways have ended, as after a brief change of the users file that this gateway missed.
+"""
 
 
 class LoginKeys:
@@ -44,7 +46,7 @@ class LoginKeys:
         return self._keys or (self._other_key(),)
 
     def logins(self, name: str, fingerprint: bytes) -> list[str]:
-        """The texts that prove a login. New logins get the first one."""
+        """The valid login tokens of a user, one per signing key. New logins get the first one."""
         start = f"raftudp-login.{quote(name, safe='')}."
         return [start + _mac(key, start.encode() + fingerprint) for key in self.present()]
 
@@ -55,8 +57,8 @@ class LoginKeys:
         return [_id_of(key) + _mac(key, b"password " + digest)[:16] for key in self.present()]
 
     def ids(self) -> tuple[str, ...]:
-        """The IDs of the keys, with which the IDs of passwords begin. A gateway can't judge those
-        of other keys.
+        """The IDs of the current signing keys. Each password ID begins with the ID of its key, and
+        a gateway can verify only the password IDs of keys that it has.
         """
         return tuple(map(_id_of, self.present()))
 
@@ -108,7 +110,7 @@ class Users:
         self._file_id = hash_of(f"{api} {self._path}")[:4].hex()
 
     def read(self) -> None:
-        """Take the present users. After a ConfigurationError, the earlier ones stay."""
+        """Load the users from the users file. After a ConfigurationError, the earlier ones stay."""
         if self._path is None:
             return
         before, self.by_name = self.by_name, read_users_file(self._path)

@@ -45,9 +45,13 @@ class WatchedFiles:
         self._log = log
         self._seen = self._used = self._digests()
         self.error = ""
-        """Why the present files are not in use. Empty if they are."""
+        """The error message from the latest attempt to reload the files. Empty if that succeeded,
+        or if there was none.
+        """
         self._invalid: list[bytes | None] | None = None
-        """The digests of files that raised InvalidContents."""
+        """The digests of the files when loading them raised InvalidContents, so that `check` does
+        not retry the same contents. None before such a failure, and once the files change.
+        """
         load()
 
     def check(self) -> None:

@@ -41,7 +41,9 @@ class CallLimits:
         self.work = 0
         """The estimated processor cost of all running calls, in the units of work of `Turns`."""
         self.open_calls = 0
-        """Number of open calls, including those that wait for their callers, but no streams."""
+        """Number of unary calls that have passed their token check and not ended, including those
+        whose callers are still sending or reading. Streams and waits for locks don't count.
+        """
         self.answers = Share(Turns())
         """The work budget for sending answers. It is separate, so new calls never delay them."""
         self._slots = Slots(ETCD_GATEWAY_CALLS_MAXIMUM)

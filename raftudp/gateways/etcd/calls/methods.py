@@ -33,7 +33,9 @@ class Method:
     name: str
     """`SERVICE/METHOD`, as at the end of the path in gRPC."""
     json_paths: str
-    """The paths after `/v3/`, with spaces between them."""
+    """The method's paths in the JSON API, without the leading `/v3/` and separated by spaces. Empty
+    if the method exists only in gRPC.
+    """
     request: Proto
     """The protobuf class of the method's requests."""
     answer: Callable[[EtcdCaller, Proto], Awaitable[Proto]] | None = None
@@ -41,8 +43,8 @@ class Method:
     plan: Callable[[EtcdCaller, Proto], Plan | Later] | None = None
     needs_token: bool = True
     work_of: Callable[[Proto], int] | None = None
-    """A function that estimates the units of work for a request, if the cost of `plan` depends on
-    the request.
+    """A function that estimates the units of work of a gRPC request, for a method with a `plan`. If
+    None, such a request counts as `SMALL_CALL_WORK`.
     """
     waits: bool = False
     """Whether the method may wait indefinitely for its single response, as for a lock. Such a call
@@ -160,7 +162,9 @@ _ADVICE: Final = (
     ("rangestream", "use Range, or `etcdctl get` without --stream. Kubernetes does so by itself"),
     ("/v2", "only etcd's v3 API is served. Set the client to version 3"),
 )
-"""Advice for calls that are not served, by a word that their paths have in gRPC and in JSON."""
+"""Pairs of a substring of a request path (in lower case) and advice. The error for an unimplemented
+call includes the advice of the first pair that matches its path.
+"""
 
 
 def grpc_method(path: bytes) -> Method:

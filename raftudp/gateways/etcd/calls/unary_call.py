@@ -46,18 +46,22 @@ class UnaryCall:
         self.caller = caller
         self.stream = stream
         self.leave_batch: Callable[[UnaryCall], None] | None = None
-        """Removes the call from its batch. Set only while the call waits for its token check."""
+        """A callback that removes the call from the batch of calls that share one token check. None
+        once the call has begun.
+        """
         self._earlier_calls = earlier_calls
         self._limits = limits
         self._submissions = submissions
         self._is_open = False
         self._has_ended = False
         self._work = 0
-        """This call's part of `CallLimits.work`."""
+        """The estimated processor cost that this call has added to `CallLimits.work`."""
         self._submitted: tuple[SharedRequest, Callable[[Value], Proto | Later]] | None = None
         """The pending request to the cluster, and the function that builds the response."""
         self._change: AuditedChange | None = None
-        """The change that this call makes. None once its audit line is written."""
+        """What the audit line of this call's write will record. None for a read, before the write
+        is submitted, and after its success has been logged.
+        """
         self._next_wait: _Wait | None = None
         self._task: asyncio.Task[None] | None = None
 

@@ -32,9 +32,11 @@ from raftudp.limits import ETCD_UNCOUNTED_BYTES, HTTP_SMALL_BYTES
 MEMBER_ID: Final = 1
 """The ID of the only member. Callers see the cluster as one member, which is always the leader."""
 _OWN_TOKEN: Final = re.compile(r"raftudp_|raftudp-login\.")
-"""Marks our tokens and logins, also damaged ones. An open gateway ignores other credentials, as
-etcd does: those of a proxy, or a token from before the move. It refuses ours if they are not valid,
-so that a program does not get more rights when its token is removed.
+"""The pattern that recognises raftudp's own tokens and logins, even damaged ones.
+
+A gateway that gives default rights ignores other credentials, as etcd does: those of a proxy, or a
+token from before the migration from etcd. It refuses raftudp's own if they are invalid, so that a
+program does not get more rights when its token is removed.
 """
 
 
@@ -43,16 +45,22 @@ class CallOrigin(NamedTuple):
 
     address: str
     url: str
-    """Where the caller has reached this gateway."""
+    """The base URL under which the caller has reached this gateway."""
     token: str | None
     certificate_name: str | None
-    """The common name of a verified client certificate, or '' if it has none. None without one."""
+    """The common name in the caller's verified certificate. Empty if the certificate has no common
+    name, and None if the caller has sent no certificate.
+    """
     requires_leader: bool
-    """Whether a watch must end if the cluster has no leader."""
+    """Whether the caller has asked, with the metadata `hasleader`, that its stream end when the
+    cluster has no leader.
+    """
     connection: Connection
     is_grpc: bool
     large_calls: asyncio.Semaphore | None = None
-    """Limits the connection's calls with many keys. HTTP/1.1 has only one call at a time."""
+    """The semaphore that limits how many calls of the connection read or write many keys at once.
+    None for HTTP/1.1, which has only one call at a time.
+    """
     is_http2: bool = True
 
 
@@ -65,7 +73,9 @@ class EtcdCaller:
         self.shared = shared
         self.origin = origin
         self.slots: Slots | None = None
-        """The gateway's slots for running calls. None unless this call holds a slot."""
+        """The gateway's limiter of running calls, kept so that this call can release its slot
+        there. None while the call holds no slot.
+        """
         self._known: KnownCaller | None = None
         self._reservation: Reservation | None = None
 
@@ -223,7 +233,7 @@ class EtcdCaller:
     def audited(
         self, operation: str, *keys: bytes, size_bytes: int = 0, has_waited: bool = False
     ) -> AbstractAsyncContextManager[None]:
-        """Make a change in this block. It gets a line in the audit log."""
+        """A context manager around one write, which logs an audit line when it exits."""
         return self.known.audited(operation, *keys, size_bytes=size_bytes, has_waited=has_waited)
 
     def may_read(self, key: bytes, end: bytes) -> None:

@@ -11,7 +11,9 @@ from raftudp.errors import ClientError
 from raftudp.gateways.shared.gateway import Gateway
 
 PATIENCE_S: Final = 1.0
-"""How long to wait for the leader before the revision of any replica is accepted."""
+"""How long to wait for the leader's revision before asking any replica for a possibly stale one.
+This is also the timeout of that second request.
+"""
 
 
 class LatestRevision:
@@ -22,11 +24,17 @@ class LatestRevision:
         self._on_new_cluster = on_new_cluster
         self._cluster_id: bytes | None = None
         self.revision = 0
-        """The latest known committed revision. This gateway has told no caller a later one."""
+        """The latest committed revision that this gateway knows. It is at least as high as any
+        revision that the gateway has sent to a caller from the present cluster.
+        """
         self.is_late = False
-        """Whether the leader does not answer."""
+        """Whether the leader has left a read of the revision unanswered for `PATIENCE_S`. The
+        leader's next answer, or `forget`, resets it.
+        """
         self._is_recent = False
-        """Whether any replica has answered since `forget`."""
+        """Whether any replica has reported its revision since the start or the last call of
+        `forget`.
+        """
         self._failure: ClientError | None = None
         self._begun = self._ended = 0
         """Numbers of reads of the revision that have begun and that have ended."""

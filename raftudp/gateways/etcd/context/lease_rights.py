@@ -11,8 +11,9 @@ from typing import Final
 from raftudp.client.keys import Keyspace, LeaseNotFound
 
 REMEMBERED_S: Final = 300.0
-"""Minimum time for which a check of a lease permits its renewals. The lease's ID extends the time
-up to twofold. So leases that were checked together are not all checked together again.
+"""Minimum time for which a token may renew a lease without a new check of its right to the lease's
+keys. Depending on the lease ID, the time is up to twice as long, so that leases that were checked
+together are not all due together again.
 """
 REMEMBERED_MAXIMUM: Final = 131_072
 CHECKS_MAXIMUM: Final = 64

@@ -23,7 +23,9 @@ from raftudp.gateways.shared.change_feed import Batch, ChangeFeed, FeedReader
 from raftudp.gateways.shared.gateway import Gateway
 
 UNSENT_MAXIMUM: Final = 128
-"""Maximum number of changes queued for one observer. Beyond that, the oldest are dropped."""
+"""Maximum number of leader changes and proclamations that are queued for one observer of an
+election. Beyond that, the oldest are dropped.
+"""
 
 
 class QueuePlace(NamedTuple):
@@ -41,7 +43,9 @@ class QueuePlaces:
     def __init__(self) -> None:
         self._created: dict[bytes, int] = {}
         self._heap: list[QueuePlace] = []
-        """The places as a heap. It may still contain those of deleted keys."""
+        """The queue's keys as a min-heap by creation revision. It may still contain deleted
+        keys.
+        """
 
     def __contains__(self, place: QueuePlace) -> bool:
         return self._created.get(place.key) == place.create_revision
@@ -73,7 +77,7 @@ class QueuePlaces:
 
     @property
     def first(self) -> QueuePlace | None:
-        """The holder of the lock."""
+        """The earliest created key, which holds the lock. None if the queue is empty."""
         while self._heap and self._heap[0] not in self:
             heapq.heappop(self._heap)
         return self._heap[0] if self._heap else None

@@ -27,10 +27,14 @@ from raftudp.system.network.addresses import HostPort, is_loopback
 
 INTERVAL_S: Final = 1.0
 ANNOUNCED_S: Final = 600
-"""Time to live of a gateway's announcement. It outlasts a restart of the gateway."""
+"""Time to live of the key in which a gateway announces its address. It is long enough to outlast a
+restart of the gateway.
+"""
 RENEWAL_S: Final = ANNOUNCED_S / 3
 PATIENCE_S: Final = 0.5
-"""How long a caller waits for the first list of gateways, and for the look-up of its host name."""
+"""How long a `MemberList` call waits for the first read of the gateways' announcements, and again
+for the DNS look-up of the host name by which the caller reached this gateway.
+"""
 NAMES_MAXIMUM: Final = 16
 NAMES_S: Final = 60.0
 """Period in which at most `NAMES_MAXIMUM` host names are looked up. The limit is needed because
@@ -49,9 +53,13 @@ class Announcement(NamedTuple):
     ip: str
     port: int
     machine: str
-    """The host name. A loopback address is of use only there."""
+    """The host name of the gateway's machine. A loopback `ip` is listed only for callers on that
+    machine.
+    """
     cluster: str
-    """The ID of the cluster, because a backup may be restored into another one."""
+    """The ID of the cluster that the gateway serves, in hexadecimal. It lets readers ignore
+    announcements that came with the backup of another cluster.
+    """
 
 
 class MemberUrls:

@@ -29,7 +29,7 @@ class OpenStream:
         self.token: Final = token
         self.requires_leader: Final = requires_leader
         self.on_new_cluster: Callable[[], None] | None = None
-        """Called when the gateway has gone on with another cluster."""
+        """An optional callback for when the cluster was replaced by one with a different ID."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._ended: asyncio.Future[BaseException | None] = asyncio.Future()
 

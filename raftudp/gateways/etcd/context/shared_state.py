@@ -26,8 +26,9 @@ from raftudp.gateways.shared.turns import Share, Turns
 from raftudp.limits import ETCD_CONNECTION_BYTES, ETCD_EVENT_BYTES_MINIMUM, ETCD_WATCHES_MAXIMUM
 
 JOIN_S: Final = 0.005
-"""How long a range read waits for an equal one to end, so that more callers can share the next. The
-wait pays off because a page costs far more than a key.
+"""Maximum time for which a range read waits for an equal running one to end, so that more callers
+can share its request. The wait pays off because reading a page of keys costs far more than reading
+one key.
 """
 
 
@@ -52,14 +53,17 @@ class SharedState:
         self.renewals = Renewals(space)
         self.lease_rights = LeaseRights(space)
         self.lease_turns = Turns()
-        """The work budget for lease renewals. It is separate, because one connection may need more
-        than an equal share of the other budgets.
+        """The scheduler of event-loop time for lease renewals. It is separate, because one
+        connection's renewals may need more than the equal share that the other schedulers would
+        give it.
         """
         self.streams = OpenStreams(gateway)
         self.feed = ChangeFeed(
             partial(AllChanges, space, self.streams.latest), Share(gateway.urgent_turns)
         )
-        """The changes of all keys, for all watches."""
+        """The single watch of all keys at the replicas, whose changes are distributed to the
+        callers' watches and to the lock queues.
+        """
         self.catch_ups = CatchUps(gateway.client)
         self.lock_queues = KeyQueues(gateway, self.feed, self.catch_ups)
         self.key_hashes = KeyHashes(gateway.client)

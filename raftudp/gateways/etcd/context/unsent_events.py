@@ -15,7 +15,9 @@ from raftudp.gateways.shared.change_feed import Reading
 from raftudp.limits import ETCD_CONNECTION_BYTES
 
 READS_MAXIMUM: Final = 64
-"""Maximum number of event reads that run at a time for the streams of one connection."""
+"""Maximum number of concurrent requests to the replicas with which the watches of one connection
+catch up on events.
+"""
 
 
 class _Tally:
@@ -61,8 +63,8 @@ class UnsentEvents:
 
 
 class ConnectionEvents:
-    """The unsent events of one connection. A connection gets half of the gateway's memory at most,
-    and a little in any case.
+    """The unsent events of one connection. It gets no new events once it holds half of the
+    gateway's memory for events, but may always hold `ETCD_CONNECTION_BYTES`.
     """
 
     def __init__(self, whole: UnsentEvents) -> None:

@@ -23,7 +23,9 @@ JOIN_RETRY_S: Final = 0.005
 too far behind to join the shared change feed.
 """
 CATCH_UPS_MAXIMUM: Final = 128
-"""Maximum number of reads that run at a time for watches that are behind the feed."""
+"""Maximum number of concurrent requests to the replicas for all watches and lock queues that lag
+behind the gateway's shared change feed.
+"""
 
 
 class AllChanges:
@@ -56,7 +58,9 @@ class Missing(NamedTuple):
     after: int
     with_previous: bool
     is_new: bool
-    """Whether a compaction after this revision refuses the watch."""
+    """Whether the watch is just starting. Only then does a compaction beyond `after` refuse it even
+    if the replica still has the changes.
+    """
 
 
 @dataclass
@@ -75,8 +79,8 @@ class CatchUps:
         self._slots = asyncio.Semaphore(CATCH_UPS_MAXIMUM)
         self._running: WeakValueDictionary[object, _Read] = WeakValueDictionary()
         self._unsent: WeakValueDictionary[object, Batch] = WeakValueDictionary()
-        """The batches that a stream still holds, by cluster ID and `Missing`. Equal reads reuse
-        them.
+        """The results of earlier reads that a watch stream still holds in memory, by cluster ID and
+        requested changes (`Missing`). An equal read reuses the result instead of asking a replica.
         """
 
     async def read(self, missing: Missing) -> Batch:

@@ -12,7 +12,9 @@ from typing import Any, Final, TypeAlias
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
 Proto: TypeAlias = Any
-"""A message. Type checkers can't know the fields of classes that are made at run time."""
+"""The type of a protobuf message or of its class. It is `Any`, because type checkers can't know the
+fields of classes that are made at run time.
+"""
 
 _ENUMS: Final = {
     "SortOrder": "NONE ASCEND DESCEND",
@@ -162,4 +164,6 @@ def _classes() -> dict[str, Any]:
 
 
 pb: Final = SimpleNamespace(**_classes())
-"""The classes by name, as in `pb.PutRequest(key=b"a")` and `pb.EventType.DELETE`."""
+"""The protobuf classes of etcd's messages and enums, by name, as in `pb.PutRequest(key=b"a")` and
+`pb.EventType.DELETE`.
+"""

@@ -31,7 +31,9 @@ class MessageStream(Protocol):
     """The messages of one call, in both directions."""
 
     token_name: str
-    """The token for which large messages are counted. Empty if the call needs no token."""
+    """The name of the caller's token or user, for log lines and per-token accounting. Empty before
+    the token check, and if the call needs no token.
+    """
 
     async def receive(self) -> list[Proto]:
         """Wait for requests. The list is empty when the caller has sent its last one."""

@@ -19,13 +19,13 @@ See raftudp/gateways/etcd/README.md#the-reported-version.
 """
 CLUSTER_VERSION: Final = "3.5.0"
 SIZE_MINIMUM: Final = 1
-"""The size that is reported if the store is empty or its size is unknown. Newer versions of etcdctl
-divide by the size.
+"""The smallest `dbSize`, in bytes, that `Status` reports, as when the store is empty or its size is
+unknown or hidden from the caller. It is not 0, because newer versions of etcdctl divide by it.
 """
 
 
 class _Replica(NamedTuple):
-    """What one replica reports. A figure that it did not report is 0."""
+    """The status and memory use that one replica reports. A size that it did not report is 0."""
 
     leader_status: StatusAnswer | None = None
     used_bytes: int = 0

@@ -16,7 +16,9 @@ KEY: Final = b"compact_rev_key"
 CREATE_IF_ABSENT: Final = Txn(
     (Compare(KEY, b"", Target.VERSION, Relation.EQUAL, 0),), (PutKey(KEY, b"0"),), ()
 )
-"""The transaction that creates the compactor's key, whose value is the last compacted revision."""
+"""The transaction that creates the key of Kubernetes' compactor, if it is absent. The key holds the
+last compacted revision, and starts as 0.
+"""
 
 
 def needs_key(txn: Txn) -> bool:

@@ -24,22 +24,30 @@ ITEM_BYTES: Final = 300
 
 
 class _NoRoom(Exception):
-    """Ends an attempt to build an answer."""
+    """Ends an attempt to build an answer for lack of memory."""
 
 
 class LargeAnswer:
-    """The memory of one answer. The call keeps it until the answer is sent."""
+    """Builds one answer, and reserves its memory. If too little is free, the attempt is dropped and
+    repeated after a wait. The call keeps the reservation until the answer is sent.
+    """
 
     def __init__(self, caller: EtcdCaller) -> None:
         self.caller = caller
         self.format = PROTOBUF if caller.origin.is_grpc else JSON
         self.size_bytes = 0
-        """The size of what the present attempt has built or measured."""
+        """The size of the answer so far, in the current attempt to build it. It includes keys that
+        were only measured and then dropped.
+        """
         self.is_measuring = False
-        """Whether keys are only measured and then dropped, because the answer may never fit."""
+        """Whether keys are dropped after their size is counted. This happens when the answer's
+        estimated size exceeds the memory limit, to find out whether its real size does too.
+        """
         self._was_measured = False
         self._needed_bytes = 0
-        """The memory that the next attempt needs. 0 while the present attempt can go on."""
+        """The memory to wait for before building the answer again. It is 0 until the current
+        attempt runs out of memory.
+        """
 
     @property
     def _maximum(self) -> int:

@@ -22,12 +22,14 @@ TTL_S_MINIMUM: Final = 2
 """Shortest time to live of a lease. Shorter ones are raised to it, as etcd does by default."""
 TTL_S_MAXIMUM: Final = 9_000_000_000
 ORDER_WAIT_S: Final = 0.25
-"""The longest time, from the reading of a renewal, for which its missing answer holds back the
-answers to later renewals. Go's client counts a lease's time from the answer, so this must not
-exceed the leader's `LEASE_MARGIN_US`.
+"""Maximum time, from the receipt of a lease renewal, for which the answers to later renewals on its
+stream wait for its answer. Go's client counts a lease's time to live from the answer, so this must
+not exceed the leader's `LEASE_MARGIN_US`.
 """
 UNDECIDED_PAUSE_S: Final = 0.05
-"""The longest pause before a renewal is repeated that the leader could not decide yet."""
+"""Maximum backoff before the leader is asked again about lease renewals that it has neither
+confirmed nor refused yet.
+"""
 UNANSWERED_MAXIMUM: Final = 16_384
 """Number of unanswered renewals above which a stream reads no further requests."""
 _KEYS: Final = field_of(pb.LeaseTimeToLiveResponse, "keys")
@@ -75,7 +77,9 @@ class _KeepAlive:
         lease IDs, the results so far by lease ID, and its deadline in event-loop time.
         """
         self._late: list[int] = []
-        """The leases that were still undecided at their deadline."""
+        """The IDs of leases whose renewal the leader had neither confirmed nor refused within
+        `ORDER_WAIT_S`. These renewals are retried, and answered out of order.
+        """
         self._pause_s = 0.0
         self._unanswered = 0
         self._answered = asyncio.Event()

@@ -31,9 +31,13 @@ from raftudp.gateways.shared.turns import CALL_WORK, work_of
 from raftudp.limits import KEY_BYTES_MAXIMUM
 
 DEFAULT_TTL_S: Final = 60
-"""Time to live of the new lease for a request that names none. As in etcd, nobody renews it."""
+"""Time to live of the lease that is created for a Lock, Campaign or Proclaim request without a
+lease. As in etcd, the gateway does not renew it.
+"""
 LEAVE_S: Final = 3.0
-"""Longest time for which a failed wait delays its error while its key is being deleted."""
+"""Maximum time for which a failed Lock or Campaign call waits for the deletion of its key before it
+returns its error. The deletion then continues in the background.
+"""
 
 
 class _Entry(NamedTuple):
@@ -41,7 +45,9 @@ class _Entry(NamedTuple):
 
     item: KeyValue
     is_alone: bool
-    """Whether the queue had no other key."""
+    """Whether this was the only key of its lock or election when it was written, so that the caller
+    need not wait.
+    """
 
     @property
     def place(self) -> QueuePlace:
@@ -231,8 +237,8 @@ async def _leave_on_error(
 
 
 async def _enter(caller: EtcdCaller, operation: str, prefix: bytes, put: PutKey) -> _Entry:
-    """Write the caller's key. A key that exists keeps its place. It is written anyway: see
-    `_leave`.
+    """Write the caller's key. An existing key keeps its position in the queue. It is written
+    anyway, so that `_leave` of an earlier call does not delete it.
     """
     own = commands.GetRange(put.key, keys_only=True)
     count = commands.GetRange(prefix, prefix_end(prefix), 0)
@@ -333,7 +339,9 @@ async def _write(caller: EtcdCaller, operation: str, put: PutKey, txn: Txn) -> T
 async def _read(
     caller: EtcdCaller, place: QueuePlace, revision: int = 0
 ) -> tuple[KeyValue | None, int]:
-    """Read the key of a place. Returns the key, or None if it left the queue, and the revision."""
+    """Read a key of a lock's queue. Returns the key, or None if it has left the queue, and the
+    revision of the read.
+    """
     result = await caller.shared.reads.read((Range(place.key, revision=revision), False))
     items = (item for item in result.items if item.create_revision == place.create_revision)
     return next(items, None), revision or result.revision

@@ -14,11 +14,15 @@ from raftudp.client.results import Value
 from raftudp.gateways.etcd.protocol.messages import Proto
 
 AuditedChange: TypeAlias = tuple[str, tuple[bytes, ...], int]
-"""For the audit log: the operation, its keys, and the size of what it writes."""
+"""A write as the audit log records it: the operation's name, its keys, and the size in bytes of the
+keys and values that it puts.
+"""
 
 
 class Later(partial[Awaitable[Proto]]):
-    """A coroutine function with its arguments. It makes a response that has to wait."""
+    """A coroutine function with its arguments. A service returns one in place of a response that it
+    can't make without waiting.
+    """
 
 
 @dataclass(slots=True)
@@ -27,6 +31,8 @@ class Plan:
 
     operation: ClientOperation
     respond: Callable[[Value], Proto | Later]
-    """Makes the response from the result. Raises ClientError."""
+    """The function that builds the response from the result of `operation`. It returns a `Later` if
+    it would have to wait, and may raise ClientError.
+    """
     change: AuditedChange | None = None
-    """The change for the audit log. None if the call only reads."""
+    """What the audit line of the call's write will record. None if the call only reads."""

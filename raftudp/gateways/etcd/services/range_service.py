@@ -24,7 +24,9 @@ from raftudp.limits import KEY_BYTES_MAXIMUM
 SMALL_TRANSACTION_PARTS: Final = 16
 PART_WORK: Final = 4
 TARGETS: Final = tuple(Target)
-"""The targets of sorting and comparisons, indexed by their numbers."""
+"""The attributes by which keys can be sorted or compared, indexed by etcd's `SortTarget` number, or
+by its `CompareTarget` number plus 1.
+"""
 
 _KVS: Final = field_of(pb.RangeResponse, "kvs")
 _PREV_KV: Final = field_of(pb.PutResponse, "prev_kv", is_repeated=False)
@@ -37,7 +39,9 @@ _OPERATIONS: Final = {
 _DESCEND: Final = pb.SortOrder.DESCEND
 _NOTHING: Final = pb.ResponseOp()
 _ALL: Final = Range(b"")
-"""A range without a limit or other options."""
+"""A placeholder range without a limit or other options, with which `AnswerKeys` encodes all keys
+that it gets.
+"""
 
 
 def key_of(request: Proto) -> bytes:

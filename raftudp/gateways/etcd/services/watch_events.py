@@ -20,8 +20,8 @@ from raftudp.limits import KIB, MIB
 
 FRAGMENT_BYTES: Final = MIB
 LARGE_BYTES: Final = 4 * KIB
-"""Size from which an encoded event stays a part of its own. Smaller events are joined. A larger one
-is never copied for the watches of another range.
+"""Size at or above which an encoded event stays a separate buffer, so that watches of different key
+ranges share it without a copy. Consecutive smaller events are joined into one buffer.
 """
 
 

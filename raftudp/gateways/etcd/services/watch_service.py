@@ -25,21 +25,32 @@ from raftudp.gateways.shared.turns import CALL_WORK, MESSAGE_WORK, pieces
 from raftudp.limits import KEY_BYTES_MAXIMUM, KIB, MIB
 
 NO_WATCH: Final = -1
-"""The ID in a response that is about no single watch."""
+"""The `watch_id` of a response that belongs to no single watch: the refusal to create one, or the
+progress of the whole stream.
+"""
 BURST_S: Final = 0.02
-"""Time after a stream has asked the cluster for its revision in which the stream's further new
-watches don't ask again. Go's client waits for each watch before it creates the next.
+"""Time after each request to create a watch in which the stream's next such request uses the
+gateway's known revision, instead of asking the cluster. This saves a round trip per watch for Go's
+client, which waits for each watch before it creates the next.
 """
 UNSENT_BYTES_MAXIMUM: Final = 256 * KIB
 UNSENT_BYTES_PER_WATCH: Final = 2 * KIB
-"""Extra room for unsent responses per watch of a stream, so that an event for all watches fits."""
+"""Bytes by which each watch raises its stream's limit on unsent responses (`UNSENT_BYTES_MAXIMUM`),
+so that an event that goes to all its watches fits.
+"""
 RESPONSES_MAXIMUM: Final = 128
 RESPONSES_BYTES: Final = MIB
-"""Size of events at which a group is sent, even with fewer than `RESPONSES_MAXIMUM` responses."""
+"""Total size of encoded events at which a watch stream sends the responses that it has collected,
+even if they are fewer than `RESPONSES_MAXIMUM`.
+"""
 READERS_MAXIMUM: Final = 64
-"""Maximum number of a stream's watches that read outside the feed at a time."""
+"""Maximum number of tasks per stream that read changes from the replicas for watches that lag
+behind the gateway's shared change feed.
+"""
 PROGRESS_INTERVAL_S: Final = 10.0
-"""How often a quiet watch gets its revision, if it has asked for that."""
+"""Interval at which a watch with `progress_notify` is sent the current revision, if it had no
+events in that interval and has caught up.
+"""
 
 
 async def watch(caller: EtcdCaller, stream: MessageStream) -> None:
@@ -65,8 +76,8 @@ class _Watch(FeedReader):
         self.id = watch_id
         self.form = form_of(request, is_json=not watches.caller.origin.is_grpc)
         self.is_new: bool = after < current
-        """Whether the watch starts in the past and has not read yet. Only the store knows whether
-        that revision is compacted.
+        """Whether the watch starts at a past revision and has not read from a replica yet. It must
+        do so first, because only the replicas know whether that revision is compacted.
         """
         self.wants_progress: bool = request.progress_notify
         self.was_quiet = True
@@ -104,7 +115,9 @@ class _Outbox:
         self._caller = caller
         self._stream = stream
         self.room_bytes = UNSENT_BYTES_MAXIMUM
-        """Room left for unsent responses. It goes below zero by one read from the replicas at most.
+        """Bytes of further responses that may be queued before the stream waits for its caller to
+        read. It can be negative, because the events of one answer from a replica are queued
+        together.
         """
         self._unsent: deque[tuple[Proto | _Delivery, int]] = deque()
         self.of_connection = caller.shared.unsent_events.part_of(caller.share)

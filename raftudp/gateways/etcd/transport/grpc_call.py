@@ -89,14 +89,18 @@ class GrpcCall(StreamCall):
         self.is_stream = False
         self.token_name = ""
         self.cancel: Callable[[], None] | None = None
-        """Stops the work of a call that is not lasting. That leads to `end`."""
+        """The callback that cancels a unary call, which then calls `end`. None for a call that runs
+        through `run_lasting`, and after the call has ended.
+        """
         self._api = api
         self._lasting_work: Callable[[GrpcCall], Awaitable[None]] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._deadline_s = 0.0
         self._memory = memory
         self._reservation: Reservation | None = None
-        """The memory of a large request, held until it is answered or the next one is read."""
+        """The memory reserved for a large request, until the request is answered or released, or
+        the next one is read. None otherwise.
+        """
         self._has_sent = False
 
     def start(self) -> None:

@@ -24,8 +24,9 @@ from raftudp.limits import (
 )
 
 GO_PING_DELAY_S: Final = 0.5
-"""Delay before `GO_PING` is acknowledged. Go's client widens its windows only afterwards, so a
-large response ends the delay.
+"""Maximum delay before the bandwidth-measuring ping of Go's client (`GO_PING`) is acknowledged. A
+large response ends the delay, because that client widens its flow-control windows only after the
+acknowledgement.
 """
 LINGER_S: Final = 1.0
 """How long a socket stays open after its last frame. To close a socket with unread data resets it,
@@ -33,15 +34,17 @@ and the caller could lose the last frames.
 """
 MANY_CALLS: Final = 128
 CROWD_CALLS: Final = 1_024
-"""Number of open calls from which the gateway counts as crowded. It then slows the parsing of
-connections that have `SOME_CALLS` calls, and not only of those that have `MANY_CALLS`.
+"""Number of open calls in the whole gateway at or above which a connection's parsing is throttled
+as soon as it has `SOME_CALLS` calls. Otherwise that takes `MANY_CALLS`.
 """
 UNPAID_S: Final = 2.0
 """How long the cost of a connection's last parsing step is remembered. The scheduler charges that
 cost before the next step, unless this time has passed or the connection has long-lived calls.
 """
 LARGE_CALLS_MAXIMUM: Final = 16
-"""Maximum number of a connection's ranges and large transactions at the replicas at a time."""
+"""Maximum number of calls per connection that read many keys or run a large transaction at the same
+time.
+"""
 WRITE_WORK: Final = work_of(OUTPUT_BYTES, 16)
 
 
@@ -126,7 +129,7 @@ class StreamCall(ABC):
 
 class Http2Socket:
     """Connects a socket with its calls in HTTP/2. `new_call` makes the call for each new stream.
-    `on_stall` is told of `end_stalled`.
+    `on_stall` is called when streams are reset because the caller does not read them.
     """
 
     def __init__(
@@ -149,12 +152,14 @@ class Http2Socket:
         self.calls: dict[Stream, StreamCall] = {}
         self.lasting_calls = 0
         self.is_paused = False
-        """Whether the socket is full. Requests wait meanwhile, because each would add an answer."""
+        """Whether the transport's write buffer is full. No frames are parsed meanwhile, because
+        each new request would add an answer.
+        """
         self._is_reading = True
         self._parsing: asyncio.Task[None] | None = None
         self._writing: asyncio.Task[None] | None = None
-        """The task that writes to the socket. Like `_parsing`, it exists only while the fair
-        scheduler (`Turns`) delays its work.
+        """The task that writes the remaining data when one write was not enough, in steps that the
+        fair scheduler (`Turns`) allows. None otherwise.
         """
         self._will_flush = False
         self._is_stopping = False
@@ -162,7 +167,9 @@ class Http2Socket:
         self._unpaid_work, self._unpaid_until_s = 0, 0.0
         self._timer: asyncio.TimerHandle | None = None
         self._sent_bytes = 0
-        """The value of `Sender.sent_bytes` when Go's ping was last answered early."""
+        """The value of `Sender.sent_bytes` when `GO_PING` was last acknowledged before its delay
+        ended. If that counter has grown since, a pending ping is acknowledged with the next write.
+        """
         self.flush_soon()
 
     # -- reading ----------------------------------------------------------------------------------
@@ -185,7 +192,8 @@ class Http2Socket:
         """Parse the received frames in steps, as the connection's share of the event loop
         allows.
         """
-        # The work of a turn is known only afterwards, so the next turn pays for it.
+        # The cost of a parsing step is known only afterwards, so it is charged before the next
+        # step.
         if self.lasting_calls or self.loop.time() > self._unpaid_until_s:
             self._unpaid_work = 0  # a renewal must not wait because of earlier calls
         while self._can_parse():

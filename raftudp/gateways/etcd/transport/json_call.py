@@ -34,7 +34,9 @@ from raftudp.limits import (
 )
 
 OBJECTS_MAXIMUM: Final = 3 * TRANSACTION_KEYS_MAXIMUM
-"""Maximum number of JSON objects in one request. Each part of a transaction has two."""
+"""Maximum number of JSON objects in the body of a unary request, counted as opening braces. Each
+operation of a transaction takes two objects, and each comparison one.
+"""
 STREAM_OBJECTS_MAXIMUM: Final = 128
 """Maximum number of a stream's requests that are parsed before other callers can run."""
 WHOLE_BYTES_MAXIMUM: Final = 4 * KIB
@@ -97,10 +99,10 @@ class JsonCall:
         raise ClientDisconnect
 
     def receive_now(self) -> None:
-        """Return None: a body is read and parsed in turns, which only `receive` can do."""
+        """Return None: a JSON body needs `receive`, which can wait for the fair scheduler."""
 
     def send_now(self, response: Proto) -> Callable[[], Awaitable[None]]:
-        # A response is encoded in turns too.
+        # Encoding a response may have to wait for the fair scheduler too.
         return partial(self.send, response)
 
     def end(self, error: Exception | None) -> None:
@@ -125,7 +127,7 @@ class JsonCall:
             raise EtcdError(Code.INVALID_ARGUMENT, text) from None
 
     def release_requests(self) -> None:
-        """Free the body. Its window was given back when it was read."""
+        """Free the body. Its flow-control window was given back when it was read."""
         release_body(self._request)
 
     async def _next_requests(self) -> list[Proto]:

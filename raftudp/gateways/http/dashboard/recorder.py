@@ -22,16 +22,21 @@ from raftudp.timeline.lanes import CANDIDATE, FOLLOWER, JOINING, LEADER, PRE_CAN
 from raftudp.timeline.story import ENDS_PROCESS
 
 TOLERANCE_US: Final = 2_000_000
-"""How much two computed times of the same event may differ. Servers report ages, not times."""
+"""Maximum difference between two computed times that still count as the same event. Servers report
+how long ago an event was, so its computed time varies with the delay of each answer.
+"""
 _ACTIONS: Final[Mapping[str, Action]] = {action.value: action for action in Action}
 _REPEATED: Final = {Action.PRE_CAMPAIGN, Action.REFUSE_VOTE}
-"""Actions that are recorded once per term, because they happen twice a second without a quorum."""
+"""Actions whose identical repetitions within a term are not recorded, because they happen twice a
+second without a quorum.
+"""
 _TIME: Final = attrgetter("at_us")
 
 
 def role_of(answer: StatusAnswer, history: HistoryAnswer | None) -> str:
     """The role of a server."""
-    # A status says `candidate` for a server that asks for pre-votes too. The history tells.
+    # A status also says `candidate` for a server that asks for pre-votes. Only its history
+    # distinguishes the two.
     if answer.role != CANDIDATE or history is None:
         return answer.role
     attempts = [e for e in history.events if e.action in {Action.PRE_CAMPAIGN, Action.TIMEOUT}]
@@ -98,15 +103,21 @@ class _ServerRecord:
         self._server = server
         self.events: list[Event] = []
         self.commits: deque[Event] = deque(maxlen=PAGE_COMMITS_MAXIMUM)
-        """The commit events. They are kept apart, so that they can't push out the last failure."""
+        """The latest events that record an advance of the server's commit index. They are kept
+        apart from `events`, so that they can't displace the events of the last failure.
+        """
         self._answer: StatusAnswer | None = None
         self._answered_us = 0
         self._ran_us = 0
         self._is_silent = False
         self._absence: Event | None = None
-        """Why the server does not answer."""
+        """The event that explains why the server does not answer: it has ended, is paused, or is
+        unreachable. None while the server is taken to be running.
+        """
         self._told_us: dict[PastEvent, int] = {}
-        """The time of each event in the server's latest history."""
+        """The computed monotonic time of each event in the server's latest history, by that event
+        with `ago_us` set to 0. It identifies the events that are recorded already.
+        """
 
     def ran_at(self, at_us: int) -> None:
         """Record that another server heard this one at that time."""
@@ -157,7 +168,9 @@ class _ServerRecord:
         return found
 
     def handle_answer(self, answer: StatusAnswer, told: list[Event], asked_us: int) -> None:
-        """Add the events that the server told, and what has changed in its status."""
+        """Record `told`, the new events from the server's history, and the changes in its
+        status.
+        """
         if self._absence is None or self._absence.at_us < asked_us:  # or the answer is outdated
             self._handle_return(answer, min([asked_us, *map(_TIME, told)]), asked_us)
         for event in told:

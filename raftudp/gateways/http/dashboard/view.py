@@ -16,7 +16,9 @@ from raftudp.operations.local.controls import Faults
 
 _ROLES: Final = {"blank": "empty", "learner": "catching up"}
 _WITHOUT_MAJORITY: Final = {"members-down", "members-catching-up", "quorum-lost"}
-"""The causes under which a server that still claims to lead will step down."""
+"""The values of `Finding.cause` which mean that there is no majority. The page then shows no
+leader, because a server that still claims to lead will step down.
+"""
 _PASSING: Final = {"election", "catching-up", "members-catching-up"}
 
 

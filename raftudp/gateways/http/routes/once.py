@@ -18,8 +18,8 @@ from raftudp.limits import HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM
 
 Refresh: TypeAlias = Callable[[Request, Caller, Response], Awaitable[Response]]
 _DECIDED: Final = (404, 409, 412, 422)
-"""Statuses of refusals that the stored data has caused. A late attempt must not succeed after one
-of them.
+"""The HTTP statuses of refusals that depend on the stored data. Such a refusal is saved as the
+final answer for its `Idempotency-Key`, so that a delayed repetition can't succeed after it.
 """
 
 

@@ -23,7 +23,9 @@ _HEADERS: Final = [(b"content-type", EVENT_STREAM.encode()), (b"x-accel-bufferin
 
 
 class _EventStream(Response):
-    """The answer to a watch. An error is a status before the first event, and then an event."""
+    """The answer to a watch. An error before the first event becomes the HTTP status; a later error
+    is sent as the last event.
+    """
 
     def __init__(self, caller: Caller, prefix: bytes, after: Start) -> None:
         super().__init__()

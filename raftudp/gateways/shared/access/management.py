@@ -89,8 +89,8 @@ def add_token(client: Client, name: str, rights: Rights, expires_s: int | None =
 
 
 def _mark(client: Client, name: str) -> None:
-    """Mark a name as limited. From now on, a certificate with this name never gets the default
-    rights.
+    """Record in the store that a name has had rights of its own. From now on, a certificate with
+    this name never gets the default rights.
     """
     client.update(TOKEN_MARK_PREFIX + name.encode(), lambda value: value or b"")
 
@@ -146,7 +146,7 @@ def remove_token(client: Client, name: str) -> None:
 
 
 def hosts_with_all_rights(client: Client) -> list[str]:
-    """Where an etcd gateway has recently given all rights to unknown certificates."""
+    """The hosts on which an etcd gateway has recently given all rights to unknown certificates."""
     keys = (item.key for item in client.list(ALL_RIGHTS_REPORT_PREFIX))
     return [key.removeprefix(ALL_RIGHTS_REPORT_PREFIX).decode(errors="replace") for key in keys]
 

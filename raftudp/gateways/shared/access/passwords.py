@@ -15,7 +15,9 @@ from raftudp.limits import PASSWORD_BYTES_MAXIMUM
 _SALT_BYTES: Final = 16
 _DIGEST_BYTES: Final = 32
 _START: Final = "$scrypt$ln=14,r=8,p=1$"
-"""The start of each password hash. It names the cost: 16 MiB, and about 50 ms."""
+"""The prefix of each password hash. It states scrypt's parameters, with which one hash takes 16 MiB
+of memory and about 50 ms.
+"""
 _HASH: Final = re.compile(re.escape(_START) + r"([A-Za-z0-9+/]{22})\$([A-Za-z0-9+/]{43})")
 _OF_ANY_HASH: Final = re.compile(r"\$(scrypt|2[aby]|argon2\w+)\$")
 
@@ -26,7 +28,7 @@ class Password:
 
     salt: bytes
     secret: bytes = field(repr=False)
-    """The slow hash, or the password itself."""
+    """The password itself if `is_plain`, otherwise its scrypt hash."""
     is_plain: bool
 
 
@@ -36,7 +38,9 @@ def slow_hash(text: bytes, salt: bytes) -> bytes:
 
 
 def new_hash(text: str) -> str:
-    """The value of `password_hash`, with a random salt. Raises ConfigurationError."""
+    """Hash a password with a random salt, for the field `password_hash` of the users file. Raises
+    ConfigurationError.
+    """
     salt = secrets.token_bytes(_SALT_BYTES)
     parts = (salt, slow_hash(_checked(text), salt))
     return _START + "$".join(b64encode(part).decode().rstrip("=") for part in parts)

@@ -14,11 +14,13 @@ from raftudp.gateways.shared.access.rights import GRANTABLE, KeySet, Rights
 from raftudp.limits import NAME_BYTES_MAXIMUM, TOKEN_RECORD_PREFIX
 
 ADMINISTRATOR: Final = "administrator"
-"""The name of the token in the gateway's token file. It has no record."""
+"""The name of the token in the gateway's token file. The cluster stores no `TokenRecord` for this
+name.
+"""
 FORMAT: Final = 1
 NAME: Final = re.compile(rf"[A-Za-z0-9*][A-Za-z0-9._:*@-]{{0,{NAME_BYTES_MAXIMUM - 1}}}")
-"""A valid token name. It fits the usual common names of certificates, such as `system:node:a` or
-`*.example.com`.
+"""The pattern of a valid token name. It also matches the usual common names of certificates, such
+as `system:node:a` or `*.example.com`.
 """
 _SECRET_BYTES: Final = 32
 _TOKEN: Final = re.compile(rf"raftudp_({NAME.pattern})_[0-9a-f]{{{2 * _SECRET_BYTES}}}")
@@ -32,12 +34,12 @@ class TokenHash(NamedTuple):
     """When the token expires, in seconds since 1970. None means never."""
 
     def has_expired(self, now_s: float) -> bool:
-        """Whether the token has ended at this time of day."""
+        """Whether the token has expired at `now_s`, in seconds since 1970."""
         return self.expires_s is not None and now_s >= self.expires_s
 
     @property
     def expires(self) -> str | None:
-        """The end as text, in UTC."""
+        """The expiry time in ISO 8601 format, in UTC. None if the token never expires."""
         if self.expires_s is None:
             return None
         return f"{datetime.fromtimestamp(self.expires_s, UTC):%Y-%m-%dT%H:%M:%SZ}"
@@ -65,7 +67,9 @@ def name_in(token: str) -> str | None:
 
 
 def hash_of(secret: str) -> bytes:
-    """The hash of a random secret. It can't be guessed, so it needs no salt and no slow hash."""
+    """The SHA-256 of a random secret. Such a secret can't be guessed, so it needs no salt and no
+    slow hash.
+    """
     return hashlib.sha256(secret.encode(errors="surrogatepass")).digest()
 
 
@@ -75,7 +79,7 @@ def record_key(name: str) -> bytes:
 
 
 def encode_record(record: TokenRecord) -> bytes:
-    """The value of the record's key."""
+    """Encode a record as the JSON value that is stored under its `record_key`."""
     tokens = [{"sha256": one.sha256.hex(), "expires_s": one.expires_s} for one in record.hashes]
     return json.dumps({"format": FORMAT, **record.rights.fields(), "tokens": tokens}).encode()
 

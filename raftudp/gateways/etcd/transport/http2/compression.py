@@ -16,9 +16,13 @@ HeaderField: TypeAlias = tuple[bytes, bytes]
 
 TABLE_BYTES: Final = 4_096
 ENTRY_BYTES: Final = 32
-"""The overhead that a header field counts in addition to its name and value."""
+"""The overhead that HPACK adds to the lengths of a header's name and value when it computes the
+size of a table or a header list.
+"""
 EMPTY_TABLE: Final = b"\x20"
-"""At the start of a block, this says that the sender's table has the size 0."""
+"""The HPACK instruction that sets the size of the sender's dynamic table to 0. It goes at the start
+of a header block.
+"""
 _STATIC: Final[tuple[HeaderField, ...]] = HeaderTable.STATIC_TABLE
 _STATIC_FIELDS: Final = {field: index for index, field in enumerate(_STATIC, 1)}
 _STATIC_NAMES: Final = {name: index for (name, _), index in _STATIC_FIELDS.items()}
@@ -33,7 +37,9 @@ class Decoder:
         self._table_bytes = 0
         self._table_bytes_maximum = TABLE_BYTES
         self.changes = 0
-        """Number of changes to the table. While it is constant, equal blocks decode alike."""
+        """Number of changes to the header table. A cached decoding of a header block is valid only
+        while this number stays the same.
+        """
 
     def decode(self, block: bytes) -> list[HeaderField]:
         """Decode a block of headers. Raises ProtocolViolation."""

@@ -41,16 +41,18 @@ WINDOW_BYTES: Final = 4 * 1_024 * 1_024
 EARLY_STREAMS_FACTOR: Final = 4
 """Factor by which a client may exceed the stream limit until it has read the gateway's settings."""
 BLOCK_FACTOR: Final = 4
-"""Multiple of the header size limit beyond which the connection ends, and not only the stream."""
+"""Multiple of the header size limit beyond which an encoded header block closes the whole
+connection. Smaller blocks that exceed the limit only get the status 431 on their stream.
+"""
 WORK_MAXIMUM: Final = 512
 """The units of work after which one call of `parse` stops. Each frame and each KiB is one unit.
 Headers and operations on streams count extra.
 """
 STREAM_WORK: Final = 4
 GO_PING: Final = bytes((2, 4, 16, 16, 9, 14, 7, 7))
-"""The payload of the ping with which Go's client measures the link. It sends one after each answer,
-unless the last one is still open. So a late acknowledgement saves a system call on both sides for
-each call.
+"""The payload of the PING with which Go's gRPC client estimates the bandwidth-delay product. It
+sends one after each answer, unless the previous one is unacknowledged. So a delayed acknowledgement
+saves a system call per call on both sides.
 """
 _TOO_LARGE: Final = encode([(b":status", b"431")])
 
@@ -64,33 +66,45 @@ class Http2Connection:
         self.streams: dict[int, Stream] = {}
         """The open streams, by their IDs."""
         self.is_closed = False
-        """Whether the last frame is in the output. Then the socket must be closed."""
+        """Whether the final GOAWAY frame has been queued. The socket must be closed once that frame
+        is written.
+        """
         self.closed_for = Reason.NO_ERROR, ""
         """The error code and the text of the GOAWAY frame that closed the connection."""
         self.is_ending = False
         """Whether either side has said that the connection ends after its running streams."""
         self.owes_ping = False
-        """Whether `answer_ping` must be called soon."""
+        """Whether a `GO_PING` has arrived whose acknowledgement is being delayed. `answer_ping`
+        sends the acknowledgement.
+        """
         self.streams_maximum = streams_maximum
         self._block_bytes_maximum = BLOCK_FACTOR * head_bytes_maximum
         self.changed: dict[Stream, None] = {}
-        """See `take_changed`."""
+        """An ordered set of the streams that, since the last `take_changed`, were opened, received
+        more of their request, sent all their queued data, or were reset.
+        """
         self._credit = floods.Credit()
         self.sender = Sender(self.changed, self._credit)
         self._heads = Heads(head_bytes_maximum)
         self._input = b""
         self._at = 0
         self._needed_bytes = len(PREFACE)
-        """How much unparsed input is needed to complete the next frame, or its head."""
+        """Number of unparsed bytes that `parse` needs to make progress: the size of the connection
+        preface, of a frame header, or of the whole next frame.
+        """
         self._has_preface = False
         self._has_settings = False
         self._knows_our_settings = False
         self._last_stream_id = 0
         self._block: tuple[int, int, bytes] | None = None
-        """Stream, flags and bytes of headers that wait for their continuation."""
+        """The stream ID, the flags and the bytes so far of a header block that awaits CONTINUATION
+        frames. None if no block is incomplete.
+        """
         self._receive_window = WINDOW_BYTES
         self._acknowledged = 0
-        """Bytes of the connection's window that are free again, but not announced yet."""
+        """Bytes of the connection's receive window that are free again, but were not yet returned
+        to the client in a WINDOW_UPDATE frame.
+        """
         self._now_s = 0.0
         self._work = 0
         settings = SETTING.pack(Setting.MAX_CONCURRENT_STREAMS, streams_maximum)

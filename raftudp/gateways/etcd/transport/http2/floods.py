@@ -9,25 +9,32 @@ from raftudp.gateways.etcd.transport.http2.frames import ProtocolViolation, Reas
 CREDIT_MAXIMUM: Final = 2_048
 CREDIT_PER_SECOND: Final = 512
 FRAME_COST: Final = 4
-"""The credit that a ping, a priority, a continuation, an empty or an unknown frame costs. Each
-frame of an answer earns as much, because clients answer data with pings.
+"""The amount that a PING, PRIORITY, CONTINUATION, GOAWAY, empty DATA or unknown frame takes from a
+connection's flood allowance (`Credit`). Each header block or DATA frame of an answer earns as much,
+because clients answer data with pings.
 """
 SETTINGS_COST: Final = 16
 RESET_COST: Final = 1
-"""The credit that a stream costs if it is refused, is malformed, or is reset early."""
+"""The amount that a stream takes from a connection's flood allowance (`Credit`) if it is refused or
+malformed. An early reset costs as much, once the separate allowance for resets is used up.
+"""
 EARLY_RESET_S: Final = 0.01
-"""Age of a stream below which its reset counts as early. A later reset is free: an ordinary client
-cancels all its calls when their time is over.
+"""Age of a stream below which its reset by the client is "early", and counts toward the flood
+limit. A later reset does not count: an ordinary client cancels all its calls when their deadlines
+pass.
 """
 CANCELS_PER_SECOND: Final = 16_384
 CANCELS_MAXIMUM: Final = 262_144
-"""Maximum of a connection's second credit, which pays only for early resets.
+"""Maximum number of early stream resets (see `EARLY_RESET_S`) that a connection can save up in its
+separate allowance for them.
 
 After a pause of the gateway or the network, calls and their resets arrive together, so all resets
-look early. The credit covers as many as TCP's buffers can hold.
+look early. The allowance covers as many as TCP's buffers can hold.
 """
 QUIET_S: Final = 0.25
-"""Shortest time without an early reset that earns credit for resets. A steady flood earns none."""
+"""Shortest gap between early stream resets that refills a connection's allowance for them, at
+`CANCELS_PER_SECOND`. A steady flood has no such gaps.
+"""
 
 
 class Credit:

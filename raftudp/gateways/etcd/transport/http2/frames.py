@@ -8,10 +8,14 @@ from typing import Final
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 HEAD: Final = struct.Struct(">IBI")
-"""The head of a frame: its length (3 bytes) with its type (1 byte), its flags, and its stream."""
+"""The layout of a frame header: the payload length (3 bytes) and the type (1 byte) as one integer,
+then the flags, and the stream ID.
+"""
 HEAD_BYTES: Final = 9
 FRAME_BYTES_MAXIMUM: Final = 16_384
-"""The largest frame payload in use. Every peer accepts it, and the gateway asks for no more."""
+"""Maximum size of a frame's payload that the gateway sends or accepts. It is HTTP/2's default,
+which every peer supports.
+"""
 FRAME_BYTES_LARGEST: Final = 2**24 - 1
 DEFAULT_WINDOW_BYTES: Final = 65_535
 NUMBER_MAXIMUM: Final = 2**31 - 1

@@ -24,14 +24,14 @@ class Head(NamedTuple):
 
     fields: list[HeaderField]
     by_name: dict[bytes, bytes]
-    """The last value of each name, also of `:path` and the like."""
+    """The last value of each header, by name. It includes pseudo-headers such as `:path`."""
     is_request: bool = False
     """Whether the block is a valid start of a request."""
     is_trailer: bool = False
     """Whether the block is a valid trailer, which ends a request."""
     is_too_large: bool = False
     body_bytes: int | None = None
-    """What `content-length` says."""
+    """The value of the header `content-length`, or None if there is no such header."""
 
 
 _MALFORMED: Final = Head([], {})
@@ -46,7 +46,9 @@ class Heads:
         self.known: dict[bytes, Head] = {}
         """A cache of decoded and checked header blocks, by their encoded bytes."""
         self._valid: set[HeaderField] = set()
-        """The ordinary fields of the last block. Often only the deadline is new in the next one."""
+        """The validated headers of the last decoded block, without pseudo-headers. They are not
+        validated again in the next block, in which often only `grpc-timeout` is new.
+        """
 
     def read(self, block: bytes) -> Head:
         """Decode and check a block of headers. Raises ProtocolViolation, but not for a malformed

@@ -25,7 +25,9 @@ from raftudp.gateways.etcd.transport.http2.frames import (
 from raftudp.gateways.etcd.transport.http2.stream import Stream
 
 OUTPUT_BYTES: Final = 63 * 1_024
-"""How much data is made into frames at a time. The rest waits in its streams, without a copy."""
+"""Approximate limit on the DATA frames in one write to the socket. Further data waits in its
+streams, without being copied.
+"""
 
 
 class Sender:
@@ -41,11 +43,15 @@ class Sender:
         self._data_bytes = 0
         """Total size of the DATA frames in `_frames`."""
         self._ready: OrderedDict[Stream, None] = OrderedDict()
-        """The streams that have data, and may have room in their own window."""
+        """A round-robin queue of the streams that have unsent data. A stream whose flow-control
+        window turns out to be used up is removed until the client changes that window.
+        """
         self._window = DEFAULT_WINDOW_BYTES
         self.initial_window = DEFAULT_WINDOW_BYTES
         self.sent_bytes = 0
-        """Total size of the data sent after a wait, because it was large or a window was full."""
+        """Total payload bytes that were sent from the streams' queues, where data waits if it is
+        large or there is no room for it. Data that became a frame at once does not count.
+        """
         self._table_bytes = TABLE_BYTES
         self._block_start = b""
 

@@ -31,9 +31,13 @@ class Stream:
         self.head = head
         self.opened_s = now_s
         self.is_closed = False
-        """Whether either side has ended the stream. Then nothing is sent or received."""
+        """Whether the stream is over: its answer is complete, either side has reset it, or the
+        connection was closed. Nothing more is sent or received then.
+        """
         self.received = bytearray()
-        """The body. The application deletes what it has read."""
+        """The bytes of the request's body that have arrived and are still unread. The application
+        deletes what it has read.
+        """
         self.has_all = False
         """Whether the request is complete."""
         self.body_bytes = 0
@@ -41,8 +45,8 @@ class Stream:
         self.unacknowledged = 0
         """Bytes of the connection's window that this stream has used and not given back."""
         self.send_window = send_window
-        """Bytes that the stream may still send. Negative if the client's settings have taken back
-        what was used.
+        """The stream's flow-control window: how many bytes it may still send. It can be negative
+        after the client has lowered its initial window size.
         """
         self.unsent: deque[bytes | memoryview] | None = None
         self.unsent_bytes = 0
