@@ -30,16 +30,23 @@ class RaftudpError(Exception):
     """Base class of all errors here. The text says what failed, why, and what to do."""
 
     finding: Diagnosis | None = None
-    """What is wrong with the cluster, if that is the reason. The text ends with its advice."""
+    """The diagnosis of the cluster, if a problem of the cluster caused this error; otherwise None.
+    The error message then ends with the advice of the diagnosis.
+    """
     outcome = ""
-    """The beginning of the text, which says what happened to the request, if there is a `finding`.
+    """The beginning of the error message, which says what happened to the request. It is only
+    meaningful if there is a `finding`.
     """
     setting: tuple[str, str] | None = None
-    """If the error is about one setting: its name, such as `data_directory`, and the problem."""
+    """The name of the setting that caused the error, such as `data_directory`, and a description of
+    its problem. None if the error is not about one setting.
+    """
     is_overload = False
-    """Whether too many requests are the reason."""
+    """Whether the error was caused by too many requests."""
     _is_final = False
-    """Whether each repetition by this client fails in the same way. Read it with `is_passing`."""
+    """Whether every retry of the call by this client would fail in the same way. Read this flag
+    through the function `is_passing`.
+    """
 
     def __reduce__(self) -> tuple[object, ...]:
         # By default, pickle calls the class with `args`. That fails for errors whose constructor
@@ -48,13 +55,15 @@ class RaftudpError(Exception):
 
     @classmethod
     def of_setting(cls, name: str, problem: str) -> Self:
-        """An error about one setting. Its text begins with the option."""
+        """Create an error about one setting. The message begins with its command-line option."""
         error = cls(f"--{name.replace('_', '-')}: {problem}")
         error.setting = name, problem
         return error
 
     def because(self, why: RaftudpError | str) -> Self:
-        """This error, with the reason appended to its text. It takes over the finding."""
+        """Append the reason `why` to this error's message, and return this error. If `why` is an
+        error, its `finding` and its flags are copied too.
+        """
         if isinstance(why, RaftudpError):
             self.finding, self.outcome = why.finding, f"{self}{why.outcome}"
             self.is_overload, self._is_final = why.is_overload, why._is_final
@@ -63,7 +72,9 @@ class RaftudpError(Exception):
 
     @property
     def without_advice(self) -> str:
-        """The text for the middle of another sentence."""
+        """The error message without the advice of `finding` and without the final period, for use
+        inside another sentence.
+        """
         text = str(self) if self.finding is None else self.outcome + self.finding.problem
         return text.removesuffix(".")
 
@@ -77,7 +88,9 @@ class ConfigurationError(RaftudpError):
 
 
 class KeyFileError(ConfigurationError):
-    """Keys can't be used. `problem` lacks the advice, which does not fit a running replica."""
+    """The keys of a key file can't be used. `problem` is the message without `advice`, because the
+    advice does not apply to a running replica.
+    """
 
     def __init__(self, problem: str, advice: str) -> None:
         super().__init__(problem, advice)
@@ -104,8 +117,8 @@ class DamageError(RaftudpError):
 
 
 class MachineError(ConfigurationError):
-    """A user's own state machine can't run here. The process ends (exit status 2), and has not
-    applied what it could not.
+    """A user's own state machine can't run here. The process ends (exit status 2) without applying
+    the commands that it could not run.
     """
 
 
@@ -149,7 +162,7 @@ class InvalidValue(ClientError, ValueError):
     def __init__(self, message: str, key: bytes) -> None:
         super().__init__(message)
         self.key: bytes = key
-        """The full key."""
+        """The key of the value, including any prefix of the view or queue."""
 
 
 class NotDone(ClientError):
@@ -173,7 +186,7 @@ class Compacted(NotDone):
     """The replicas no longer have the keys of this revision. Read a later one."""
 
     revision = 0
-    """The first revision at which a watch can start, if a watch has raised the error."""
+    """The first revision at which a watch can start, if a watch raised the error; otherwise 0."""
 
 
 class FutureRevision(NotDone):
@@ -246,7 +259,8 @@ class NameNotResolved(NoAnswer):
     def __init__(self, message: str, name: str) -> None:
         super().__init__(message, "silent")
         self.name = name
-        """The name, and why it can't be resolved."""
+        """A text that lists each host name that can't be resolved, with the reason in parentheses.
+        """
 
 
 class ChangesLost(ClientError):

@@ -14,26 +14,31 @@ from __future__ import annotations
 from typing import Final
 
 FLOOR: Final = 9
-"""The highest level of the previous release. A leader raises its log to this level."""
+"""The highest feature level of the previous release. A new leader raises its log to at least this
+level.
+"""
 SERVING_LEVEL: Final = 6
-"""From this level on, a log has today's revisions and limits, and a replica serves clients. It does
-not rise with the floor: a leader of the previous release may keep its log below that.
+"""The lowest feature level at which a replica serves clients. From this level on, the log uses the
+current revision numbers and size limits. It does not rise with `FLOOR`, because a leader of the
+previous release may keep its log below `FLOOR`.
 """
 BACKUP_LEVEL: Final = 6
-"""The highest level that a backup names. Later levels have added nothing that a backup needs."""
+"""The highest feature level that is written into a backup. Later levels have added nothing that a
+backup needs.
+"""
 RESTORES: Final = 7
-"""The level that adds the commands of `core.store.restores`."""
+"""The feature level that adds the commands of `core.store.restores`."""
 KEPT_LEASES: Final = 8
-"""The level from which a restore can keep the living leases with their keys, and the keys of some
-prefixes.
+"""The feature level from which a restore can keep the cluster's current leases with their keys, and
+the keys under chosen prefixes.
 """
 COUNTERS: Final = 9
-"""The level that adds `Increment`. That command never raises the level, because the client can do
-without it.
+"""The feature level that adds the command `Increment`. A client never raises the level for this
+command, because it can increment a counter with older commands too.
 """
 LASTING_TIMES: Final = 10
-"""The level from which long times to live outlast a leader, and the time of a counter belongs to
-its key. No command of a client needs this level.
+"""The feature level from which a change of leader does not restart long times to live, and a
+counter can expire without a lease. No command of a client needs this level.
 """
 LEVEL_SUPPORTED: Final = LASTING_TIMES
-"""The highest level that this version can read."""
+"""The highest feature level that this version of raftudp can read."""

@@ -21,8 +21,8 @@ RESERVED_PREFIX = b"raftudp/"
 """The prefix of the keys of raftudp itself. etcd's clients can't see or change them."""
 LOCK_PREFIX = RESERVED_PREFIX + b"lock/"
 SYSTEM_PREFIX = RESERVED_PREFIX + b"system/"
-"""The prefix of the keys of the system, such as records of tokens. The application key can't reach
-them.
+"""The prefix of raftudp's system keys, such as the records of access tokens. Clients that
+authenticate with the application key can't access them.
 """
 
 # Files and texts that a user gives.
@@ -53,9 +53,10 @@ MERGED_LINES_MAXIMUM = 250_000
 pod for the shell.
 """
 PAGE_EVENTS_MAXIMUM = 1_000
-"""The maximum number of events that a gateway keeps for its live page, without commits."""
+"""The maximum number of events that a gateway keeps for its dashboard, not counting commit events.
+"""
 PAGE_COMMITS_MAXIMUM = 100
-"""Like `PAGE_EVENTS_MAXIMUM`, for the commits of each server."""
+"""The maximum number of commit events of each server that a gateway keeps for its dashboard."""
 
 # Names and numbers.
 NAME_BYTES_MAXIMUM = 63
@@ -73,17 +74,18 @@ They are random, so they never repeat.
 INTEGER_MAXIMUM = 2**63 - 1
 """The highest value of a term, index, round or counter."""
 MEMBERS_MAXIMUM = 64
-"""The largest membership that is accepted."""
+"""The maximum number of members in a membership that is accepted as valid."""
 STATUS_TEXT_BYTES_MAXIMUM = 64
 """The maximum size of a role, state or version in a status."""
 HEARD_MAXIMUM = 8
-"""The maximum number of servers in a diagnosis."""
+"""The maximum number of other servers for which a `DiagnosisAnswer` says when they were last heard.
+"""
 FIGURES_MAXIMUM = 22
-"""The maximum number of measured values in a diagnosis. Together with the servers they fit into one
-datagram.
+"""The maximum number of measured values in a `DiagnosisAnswer`. Together with the list of servers,
+they fit into one datagram.
 """
 VOTERS_MAXIMUM = 7
-"""The maximum number of members up to which a leader adds new ones."""
+"""The number of members at which a leader stops adding new ones."""
 LEARNERS_MAXIMUM = 16
 """The maximum number of servers that get the log without being members."""
 DISMISSED_MAXIMUM = 8
@@ -93,20 +95,22 @@ is dropped.
 
 # Datagrams.
 DATAGRAM_BYTES_MINIMUM = 1_200
-"""The size of the UDP payload until a path is measured. Nearly every path carries it (RFC 9000,
-section 14).
+"""The limit of the UDP payload on a network path whose MTU has not been measured. Nearly every path
+carries it (RFC 9000, section 14).
 """
 DATAGRAM_BYTES_LOOPBACK = 60_000
 """The default limit of the UDP payload on any path. Only loopback carries so much."""
 LARGE_DATAGRAM_BYTES = 600
-"""The size above which a datagram is a reason to measure its path."""
+"""The datagram size above which a client, or a replica that answers it, has a reason to measure the
+MTU of the network path.
+"""
 PATHS_MAXIMUM = 4_096
-"""The maximum number of receivers whose size of datagrams is remembered."""
+"""The maximum number of receivers for which a process remembers the usable datagram size."""
 DATAGRAM_BYTES_MAXIMUM = 65_000
 ENVELOPE_BYTES_MAXIMUM = 256
 """The room for a datagram's header and authentication tag, with two names of the maximum length."""
 BODY_BYTES_MINIMUM = DATAGRAM_BYTES_MINIMUM - ENVELOPE_BYTES_MAXIMUM
-"""The size of the largest encoded message that every path carries."""
+"""The size of the largest encoded message that always fits into `DATAGRAM_BYTES_MINIMUM`."""
 APPEND_ENTRIES_OVERHEAD_BYTES = 72
 """The room for the fields of AppendEntries beside its entries."""
 ENTRY_OVERHEAD_BYTES = 16
@@ -115,9 +119,9 @@ ENTRIES_PER_MESSAGE_MAXIMUM = 4_096
 ENTRY_PIECE_OVERHEAD_BYTES = 72
 """The room for the fields of EntryPiece beside its data."""
 ENTRY_PIECES_MAXIMUM = 16_384
-"""The maximum number of pieces of one entry."""
+"""The maximum number of EntryPiece messages into which one large log entry is split."""
 ENTRY_RUNS_MAXIMUM = 32
-"""The maximum number of runs of pieces that one EntryPiecesReceived lists."""
+"""The maximum number of ranges of consecutive pieces that one EntryPiecesReceived lists."""
 PART_BYTES_OVERHEAD = 26
 """The room for the fields of Part beside its data."""
 MESSAGE_BYTES_MAXIMUM = COMMAND_BYTES_MAXIMUM + 8 * KIB
@@ -148,17 +152,19 @@ SNAPSHOT_PIECE_BYTES_MAXIMUM = 32 * KIB
 SNAPSHOT_PIECES_AHEAD_MAXIMUM = 16_384
 """The most pieces of a snapshot that a follower keeps after a missing one."""
 SNAPSHOT_PIECES_AHEAD_MINIMUM = 1_024
-"""The number of pieces that a follower keeps after a missing one, however large they are."""
+"""The lower limit for the number of snapshot pieces that a follower accepts from the first missing
+one on. It applies even if the pieces exceed `REORDER_BYTES_MAXIMUM`.
+"""
 SNAPSHOT_RUNS_MAXIMUM = 64
-"""The maximum number of runs of pieces that one PiecesReceived lists."""
+"""The maximum number of ranges of consecutive snapshot pieces that one PiecesReceived lists."""
 SNAPSHOTS_PER_PROCESS_BITS = 24
-"""The low bits of a snapshot's number, which count the snapshots of a process. The high bits are
-the term.
+"""The number of low bits in a snapshot's number that count the snapshots of one process. The high
+bits are the term.
 """
 SNAPSHOT_PIECES_MAXIMUM = 2**32
 SNAPSHOT_SLICE_BYTES = 64 * KIB
-"""The maximum size of the keys and values in one record of a snapshot. A single larger one is a
-record by itself.
+"""The maximum size of the keys and values in one record of a snapshot. A larger key-value pair gets
+a record of its own.
 """
 SNAPSHOT_SLICE_RESULTS = 1_024
 """The number of sessions and results in one record of a snapshot. The last session may exceed the
@@ -179,8 +185,8 @@ RESTORE_KEPT_BYTES_MAXIMUM = 64 * KIB
 snapshot.
 """
 RESTORE_BLOCK_RECORDS_MAXIMUM = 8_192
-"""The maximum number of keys and leases in one block of a restore. A replica decodes a block in one
-step.
+"""The maximum number of keys and leases in one `RestoreBlock` command. A replica decodes such a
+command in one step.
 """
 RESTORE_REVOKED_BYTES_MAXIMUM = 1 * MIB
 """The maximum total size of the keys of the tokens that are revoked during one restore: about
@@ -198,10 +204,12 @@ DISK_RECORD_BYTES_MAXIMUM = 4 * MIB
 """The maximum size of the payload of one record of the log."""
 DISK_ENTRIES_PER_RECORD = 2_048
 BATCH_BYTES_MAXIMUM = 4 * MIB
-"""The size of one disk write. The records of a single step may be larger."""
+"""The size at which the writer thread stops adding waiting log records to one disk write. The
+records of a single step are never split, so a write may be larger.
+"""
 LARGE_BATCH_BYTES = 64 * KIB
-"""The average size of a segment's batches from which the next segment is not filled with zeros in
-advance.
+"""The average size of the writes to a log segment from which the next segment file is no longer
+filled with zeros in advance.
 """
 WRITTEN_AT_ONCE_BYTES_MAXIMUM = 256 * KIB
 """The largest write that the event loop performs and syncs itself, if the disk is fast. Larger
@@ -222,35 +230,36 @@ SNAPSHOT_BACKLOG_BYTES = 8 * MIB
 and drops pieces from a leader.
 """
 SNAPSHOT_LOG_BYTES = 48 * MIB
-"""Save a snapshot when the log on disk has grown by at least this much, and by a quarter of the
-latest snapshot. The entries after a snapshot are applied again after a restart.
+"""The growth of the log on disk after which a snapshot is saved, unless a quarter of the latest
+snapshot's size is more. The entries after a snapshot are applied again after a restart.
 """
 DISK_ENTRY_COST_BYTES = 100
 """The bytes added to each entry's size for `SNAPSHOT_LOG_BYTES`, because small entries also take
 time to apply.
 """
 SNAPSHOT_LOG_WORK = 300_000
-"""The units of work (`core.store.work`) for commands that run in Python after which a snapshot is
-due. A restart needs about a second for it, however few bytes the commands have.
+"""The units of work (`core.store.work`) spent on commands applied in Python, after which a snapshot
+is due. A restart needs about a second to apply these commands again, however small they are.
 """
 SNAPSHOT_BYTES_PER_LOG_WORK = 16
-"""The bytes of the latest snapshot that allow one unit of work before the next is due. A large
-snapshot thus raises `SNAPSHOT_LOG_WORK`, so that saving it costs little beside the commands.
+"""The divisor that turns the size of the latest snapshot into the units of work after which the
+next one is due. The result replaces `SNAPSHOT_LOG_WORK` if it is higher, so that saving a large
+snapshot costs little compared with the commands.
 """
 SET_ASIDE_MAXIMUM = 3
-"""The maximum number of folders with files that were set aside. Beyond the limit, the oldest one is
-deleted first.
+"""The maximum number of folders in a data directory that keep files which the replica could no
+longer use. Beyond the limit, the oldest one is deleted first.
 """
 
 # Backups.
 BACKUP_BLOCK_BYTES = 256 * KIB
 """The size of the block of a backup that a client fetches with one request."""
 BACKUP_BLOCKS_AHEAD = 64
-"""The most blocks that a client asks for beyond the first one that it lacks."""
+"""The most blocks of a backup that a client asks for beyond the first one that it lacks."""
 BACKUP_INPUT_BYTES_MAXIMUM = 64 * 1_024 * MIB
 """The maximum size of a backup from a pipe. It is copied, because it is read several times."""
 BACKUP_COPY_MEMORY_BYTES = 16 * MIB
-"""A temporary copy of a backup is in memory up to this size, and beyond that in a file."""
+"""The size up to which a temporary copy of a backup is kept in memory rather than in a file."""
 ETCD_RECORD_BYTES_MAXIMUM = 64 * MIB
 """The maximum size of one record in a snapshot of etcd. An old one may be larger than any value
 that is restored.
@@ -281,7 +290,9 @@ EVENT_DETAIL_BYTES_MAXIMUM = 4 * EVENT_DETAIL_CHARACTERS
 DIGEST_BYTES = 32
 """The size of a SHA-256 digest."""
 DIGESTS_MAXIMUM = 8
-"""The maximum number of log indexes at which clients wait for a digest, or have one."""
+"""The maximum number of log indexes for which a replica keeps a pending or finished digest of its
+store.
+"""
 DIGEST_TIMEOUT_US = 10_000_000
 """How long a replica keeps a digest after a client last asked for it."""
 
@@ -297,8 +308,8 @@ CBOR_DEPTH_MAXIMUM = 8
 # The work of a replica, in keys (`core.store.work`). See
 # raftudp/server/replica/README.md#the-budget.
 ITERATION_SHARE_WORK = 4_096
-"""The units of work in one share of the budget of an event-loop iteration. Each kind of work gets
-such a share.
+"""The units of work (`core.store.work`) that each kind of work, such as applying commands, may use
+in one event-loop iteration.
 """
 STEP_WORK_MAXIMUM = 15_456
 """The maximum units of work in a step that can't be interrupted. It is the cost of decoding the
@@ -322,9 +333,7 @@ WAITING_WORK_MAXIMUM = 32 * ITERATION_SHARE_WORK
 half a second for them.
 """
 WAITING_PER_CALLER_DIVISOR = 4
-"""The divisor that limits one caller's part of a queue of waiting requests: a quarter of its
-capacity.
-"""
+"""The divisor of a request queue's capacity that gives the limit for one caller: a quarter."""
 REPEATED_WITHIN_US = 2_500_000
 """The time after which a waiting request is dropped unless its client has repeated it. Clients
 repeat a late request after at most half of this time.
@@ -335,9 +344,11 @@ DATAGRAMS_PER_WAKEUP = 256
 ITERATION_WORK_MAXIMUM = (
     10 * ITERATION_SHARE_WORK + 6 * STEP_WORK_MAXIMUM + DATAGRAMS_PER_WAKEUP * PROMPT_WORK_MAXIMUM
 )
-"""The maximum units of work in one event-loop iteration, reached if every share of the budget ends
-with its largest step. The five shares have room for ten, because some are divided among several
-kinds of work. Each of four can end with a large step, and to take in a transaction counts as three.
+"""An upper bound for the units of work in one event-loop iteration.
+
+The five shares of `WorkBudget` count as ten, because some are divided among several kinds of work.
+Four shares can each be exceeded by a step that can't be interrupted, and accepting a transaction
+counts as three such steps.
 """
 IN_FLIGHT_BYTES_MAXIMUM = 16 * MIB
 """The most bytes that are sent to one receiver and not acknowledged yet: 1 Gbit/s for 134 ms."""
@@ -354,8 +365,8 @@ COMMITTED_PER_STEP_MAXIMUM = 4_608
 whole log may be committed at once. The largest command has fewer entries.
 """
 SMALL_WRITE_PARTS_MAXIMUM = 16
-"""The maximum number of comparisons and steps in a transaction that is admitted and applied in a
-batch.
+"""The maximum number of comparisons and operations in a transaction that the native module admits
+and applies in a batch with other small writes.
 """
 PENDING_WRITES_MAXIMUM = 65_536
 """The maximum number of writes that were proposed and not applied yet. More are refused as
@@ -372,8 +383,8 @@ TRANSFER_BYTES_PER_PEER_MAXIMUM = 32 * MIB
 TRANSFER_SILENCE_US = 5_000_000
 """The time without progress after which sender and receiver give up a message sent in parts."""
 SENDING_PROCESSES_MAXIMUM = 16_384
-"""The maximum number of senders whose keys and replay windows are stored. Beyond the limit, the one
-that was silent for longest is dropped.
+"""The maximum number of senders whose encryption keys and replay windows are stored. Beyond the
+limit, the one that was silent for longest is dropped.
 """
 REPLAY_WINDOW_BITS = 4_096
 CHALLENGES_MAXIMUM = 1_024
@@ -399,7 +410,9 @@ SESSION_RESULTS_MAXIMUM = 1_048_576
 session that was unused for longest expires.
 """
 TRANSACTION_KEYS_MAXIMUM = 4_096
-"""The maximum number of expectations and changes of one transaction. It is decoded in one step."""
+"""The maximum number of conditions and operations in one transaction. A replica decodes a
+transaction without interruption.
+"""
 TRANSACTION_DEPTH_MAXIMUM = 32
 """The maximum depth to which etcd's transactions can be nested."""
 COMPARED_KEYS_MAXIMUM = 65_536
@@ -411,16 +424,21 @@ KEPT_VALUES_BYTES_MAXIMUM = 16 * MIB
 (`ignore_value`). Each is copied.
 """
 SINGLY_DELETED_KEYS_MAXIMUM = 1_024
-"""The most keys of a range that are deleted one by one. A larger range is deleted by whole blocks.
+"""The most keys of a range that are deleted one by one. A larger range is deleted by removing whole
+blocks of the store's sorted keys.
 """
 RECEIPT_NUMBERS_KEPT = 65_536
-"""The minimum number of recent commands and transaction steps, counted together, whose receipts a
-replica keeps.
+"""The minimum number of recent commands and transaction steps, counted together, whose results
+(`Receipt`) a replica keeps.
 """
 REVISION_MINIMUM_MAXIMUM = 2**52
-"""The highest revision that a command can demand. Later ones must stay below 2^53, for JSON."""
+"""The highest revision to which a command can make the store's revision jump. Later revisions must
+stay below 2^53, so that they are exact in JSON.
+"""
 ADVANCES_KEPT = 64
-"""The number of advances of the revisions that the store keeps, for watches and repeated writes."""
+"""The number of recent jumps of the revision, as at a recovery or a restore, that the store
+remembers. Watches and repeated writes need them to translate between log indexes and revisions.
+"""
 LEASE_ID_BYTES = 8
 LEASE_TTL_MS_MAXIMUM = 9_000_000_000_000
 """The longest time to live of a lease, as in etcd."""
@@ -428,11 +446,12 @@ MACHINE_NAME_BYTES_MAXIMUM = 64
 """The maximum size of the name of a user's own state machine, which is that of its class."""
 MACHINE_VERSION_MAXIMUM = 2**31 - 1
 MACHINE_COMPARED_BYTES_MAXIMUM = 1 * MIB
-"""Replicas compare the state of a user's own state machine only up to this size, and the results
-always.
+"""The largest state of a user's own state machine that replicas compare with each other. The
+results of its commands are compared at any size.
 """
 COUNTER_MAXIMUM = 10**18 - 1
-"""The largest absolute value that an `Increment` handles. A receipt has room for the whole range.
+"""The largest absolute value that an `Increment` handles. The whole range, shifted to be
+non-negative, fits into a number of a `Receipt`.
 """
 CALL_BYTES_MAXIMUM = 1 * MIB
 """The maximum size of a command or a query for a user's own state machine."""
@@ -455,25 +474,31 @@ and a leader may have failed meanwhile.
 TTL_MS_MAXIMUM = 366 * 24 * 3_600_000
 """The longest time to live of a key: a year."""
 TOKEN_MINIMUM_MAXIMUM = 2**62
-"""The highest fencing token that a client can demand. There must be room for later ones."""
+"""The highest value that a client can demand as the minimum of a new fencing token. There must be
+room for later tokens.
+"""
 OWNER_BYTES_MAXIMUM = 256
 """The maximum size of the text that says who holds a lock."""
 TOKEN_BYTES_MAXIMUM = 20
-"""The maximum size of a fencing token and a space, in front of a value."""
+"""The maximum size of the decimal fencing token and the space that precede a lock's value."""
 COMMANDS_PER_REQUEST_MAXIMUM = 1_024
 LIST_ITEMS_MAXIMUM = 1_000
 LONG_CALLS_AT_A_TIME = 8
-"""The number of long reads of each kind, and of long writes, that a client runs at the same time.
-Further ones wait in the client.
+"""The maximum number of expensive reads of each kind, and of expensive writes, that a client runs
+at the same time. Further ones wait in the client.
 """
 SHORT_READ_KEYS = 128
-"""The most keys in a short read. Short reads never wait for long ones."""
+"""The most keys that a range read may return to count as short. A client does not queue short reads
+behind long ones.
+"""
 LIST_BYTES_MAXIMUM = 1 * MIB
-"""The maximum size of the keys and values in one page. A page has at least one item."""
+"""The maximum size of the keys and values in one page of a range read. A page has at least one
+item.
+"""
 LONG_PAGE_BYTES = 16 * MIB
 LONG_PAGE_ITEMS = 100_000
-"""The bytes and the number of keys that exports and restores read at a time. The pause before the
-next page then matters little.
+"""The maximum number of keys that exports and restores read at a time; `LONG_PAGE_BYTES` limits
+their size. Both are large, so that the pause between two reads matters little.
 """
 LIST_PAGES_BYTES_MAXIMUM = 32 * MIB
 """The maximum total size of keys and values that one request can ask for. The replica stops after
@@ -482,22 +507,28 @@ the page that reaches this size.
 
 # Watches.
 HISTORY_BYTES_DEFAULT_MINIMUM = 80 * MIB
-"""The memory for the latest changes of keys, if the data limit is small."""
+"""The lower limit of the default memory for the history of recent key changes. The default is a
+quarter of the data limit if that is more.
+"""
 HISTORY_BLOCK_CHANGES = 4_096
 """The maximum number of changes in one block of the history. Changes are indexed and dropped a
 block at a time.
 """
 HISTORY_BLOCK_BYTES = 2 * MIB
-"""The size at which a block of the history ends, even if it has room for more changes."""
+"""The size at which the history of key changes starts a new block, even if the current block has
+fewer than `HISTORY_BLOCK_CHANGES` changes.
+"""
 WATCHES_MAXIMUM = 10_000
 """The maximum number of watches that wait for changes at one replica. More are refused, and their
 clients ask another replica.
 """
 WATCH_WAIT_MS_MAXIMUM = 10_000
-"""How long a replica waits for a change before it answers that there was none."""
+"""The longest time that a watch can ask a replica to wait for a change before it answers that there
+was none.
+"""
 WATCH_ANSWER_BYTES = 128 * KIB
-"""The size limit of the keys and values in one answer to a watch. The changes of one revision are
-never separated, so there may be more.
+"""The size limit of the keys and values in one answer to a watch. An answer may be larger if a
+single change is, or if an old client needs all changes of a revision in one answer.
 """
 
 # The etcd gateway. It also has the limits of the HTTP gateway.
@@ -531,11 +562,13 @@ ETCD_UNCOUNTED_BYTES = 4 * KIB
 number of calls bound the memory of such answers.
 """
 ETCD_CONNECTION_BYTES = 256 * KIB
-"""The memory that each connection gets for small answers, and for events, whatever the others have
-taken.
+"""The memory that each connection to an etcd gateway may use for small answers, and again for watch
+events, however much other connections use.
 """
 ETCD_EVENT_BYTES_MINIMUM = 16 * MIB
-"""The minimum memory for unsent events, even if the memory for answers is small."""
+"""The lower limit of an etcd gateway's memory for unsent watch events, which is otherwise a quarter
+of its memory for answers.
+"""
 ETCD_STREAMS_MAXIMUM = 16_384
 """The maximum number of streams of each kind at one gateway: watches, renewals, and waits for
 locks.
@@ -556,8 +589,8 @@ HTTP_JSON_BYTES_MAXIMUM = 6 * MIB
 """The maximum size of a JSON request body. The largest command fits, as Base64."""
 HTTP_SMALL_BYTES = 64 * KIB
 HTTP_BUFFER_BYTES_MAXIMUM = 64 * MIB
-"""The memory for all request bodies above `HTTP_SMALL_BYTES` together. One token gets the same
-amount for the contents of starting watches.
+"""The memory for all request bodies above `HTTP_SMALL_BYTES` together. The same limit applies
+separately to unread answers, and to the initial keys and values of one token's new watches.
 """
 HTTP_DISCARDED_BYTES_MAXIMUM = 64 * MIB
 """How much of a refused request is read before its connection is reset."""
@@ -575,8 +608,8 @@ HTTP_TRANSFER_TIMEOUT_S = 30
 reading.
 """
 HTTP_PROGRESS_BYTES = 16 * KIB
-"""The bytes by which a request must grow within `HTTP_TRANSFER_TIMEOUT_S`, if it holds memory or
-has no token.
+"""The number of bytes of a request body that must arrive within `HTTP_TRANSFER_TIMEOUT_S`, if
+memory is reserved for the body or the caller has no token.
 """
 HTTP_IDLE_TIMEOUT_S = 75
 """How long an idle connection stays open. That is longer than the 60 s of many proxies, so that
@@ -591,8 +624,8 @@ TOKEN_MARK_PREFIX = ACCESS_PREFIX + b"tokens/"
 USER_MARK_PREFIX = ACCESS_PREFIX + b"users/"
 LOGIN_RECORD_PREFIX = ACCESS_PREFIX + b"logins/"
 SIGN_OUTS_MAXIMUM = 256
-"""The maximum number of ended browser sessions that are stored for one name. At the limit, all
-older sessions count as ended too.
+"""The maximum number of ended browser sessions that are stored for one user or token. At the limit,
+all older sessions count as ended too.
 """
 ALL_RIGHTS_REPORT_PREFIX = ETCD_GATEWAY_PREFIX + b"/all-rights/"
 """The prefix of the key that a gateway writes if it gives all rights to unknown certificates. The
@@ -600,7 +633,7 @@ name of its host follows.
 """
 RIGHTS_PREFIXES = (TOKEN_RECORD_PREFIX, ACCESS_PREFIX)
 """The prefixes of the keys that decide a caller's rights. Gateways read these keys before they
-renew a lease. So such reads are urgent.
+renew a lease, so these reads must not wait behind others.
 """
 CODE_PREFIX = SYSTEM_PREFIX + b"codes/"
 """The prefix of the keys that hold sign-in codes."""
@@ -613,23 +646,27 @@ REVOCATION_LIST_BYTES_MAXIMUM = 32 * MIB
 certificates.
 """
 CERTIFICATE_REPORT_PREFIX = SYSTEM_PREFIX + b"certificates/"
-"""The prefix of the keys in which gateways report refused files and certificates that expire."""
+"""The prefix of the keys in which gateways report TLS files that they refused, and certificates
+that expire soon.
+"""
 CERTIFICATE_REPORT_S = 60
 """How long a report under `CERTIFICATE_REPORT_PREFIX` outlasts its gateway."""
 CERTIFICATE_REPORTS_MAXIMUM = 100
-"""The maximum number of reports under `CERTIFICATE_REPORT_PREFIX` that `why` reads."""
+"""The maximum number of reports under `CERTIFICATE_REPORT_PREFIX` that the command `why` reads."""
 PROCESS_RECORD_PREFIXES = (
     CODE_PREFIX,
     REQUEST_RECORD_PREFIX,
     CERTIFICATE_REPORT_PREFIX,
     ETCD_GATEWAY_PREFIX,
 )
-"""The prefixes of the keys that running gateways write for themselves. A restore does not take them
-for data.
+"""The prefixes of the keys that running gateways write for themselves. These keys stay writable
+during a restore, and the restore keeps them.
 """
 HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM = 255
 SYSTEM_RESERVE_BYTES = 2 * MIB
-"""How far the keys of the system may exceed the limit of a full store."""
+"""The number of bytes by which writes of certain system keys may exceed the store's data limit.
+Records of requests and logins, and the workers of job queues, get a part of this reserve.
+"""
 HTTP_CODES_MAXIMUM = 100
 """The maximum number of unused sign-in codes of one token."""
 TOKEN_PREFIXES_MAXIMUM = 64

@@ -24,7 +24,9 @@ from raftudp.errors import ConfigurationError
 RECORD_BYTES_MAXIMUM: Final = 16_384
 _SUFFIX: Final = ".record"
 _SEPARATOR: Final = "\0"
-"""Stands between the fields of a record. No path contains it."""
+"""The separator of the fields in the file that records a running `raftudp up`. No path can contain
+it.
+"""
 
 
 class ConnectionSettings(NamedTuple):
@@ -41,7 +43,9 @@ class RunningUp(NamedTuple):
 
     connection: ConnectionSettings
     gateway_url: str = ""
-    """The URL of the gateway. Empty if the run has no gateway, or is of version 0.6.0 or older."""
+    """The URL of the gateway. Empty if this `raftudp up` has no gateway, or is of version 0.6.0 or
+    older.
+    """
     token_file: str = ""
 
 

@@ -9,11 +9,13 @@ BOUNDS_US: Final = (
     *(250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000),
     *(1_000_000, 2_500_000, 5_000_000, 10_000_000),
 )
-"""The longest duration of each bucket. One more bucket has all longer ones."""
+"""The inclusive upper bound of each histogram bucket, in microseconds. One more bucket counts all
+longer durations.
+"""
 
 
 class Histogram(NamedTuple):
-    """The counts at one moment."""
+    """The bucket counts and the sum of all recorded durations, at one moment."""
 
     counts: tuple[int, ...]
     """The number of durations in each bucket. Each count excludes the buckets before it."""

@@ -15,14 +15,16 @@ RESERVED_BYTES: Final = 160 * MIB
 """The memory reserved for the program, which takes 50 MiB, and the log, which takes up to 100 MiB.
 """
 SHARE_PERCENT: Final = 40
-"""The percentage of the memory beyond `RESERVED_BYTES` that the data may take. Data can be in
-memory twice: a follower that gets a snapshot keeps its old data until the new data is complete, and
-while a snapshot is made, old values of changed keys are kept. Freed memory that can't be used again
-took up to a tenth more. The rest is for the history of changes. With less than 768 MiB, its default
-is more than that rest.
+"""The percentage of the memory beyond `RESERVED_BYTES` that is the default data limit. Data can be
+in memory twice: a follower that gets a snapshot keeps its old data until the new data is complete,
+and while a snapshot is made, old values of changed keys are kept. Freed memory that can't be used
+again took up to a tenth more. The rest is for the history of changes. With less than 768 MiB of
+memory, the history's default size exceeds that rest.
 """
 SMALLEST_SHARE: Final = 16
-"""The divisor for the lowest data limit: the data may always take a sixteenth of the memory."""
+"""The divisor that bounds the default data limit from below: that limit is at least a sixteenth of
+the memory.
+"""
 
 
 def default_data_bytes_maximum(memory_bytes: int) -> int:

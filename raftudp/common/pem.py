@@ -17,7 +17,9 @@ KEY_DETAILS: Final = (
     *("EC PARAMETERS", "DH PARAMETERS", "X9.42 DH PARAMETERS", "PUBLIC KEY", "RSA PUBLIC KEY"),
     *("CERTIFICATE REQUEST", "NEW CERTIFICATE REQUEST"),
 )
-"""The labels of blocks that tools write beside a key. They neither admit nor exclude anybody."""
+"""The labels of PEM blocks that tools write beside a private key. They can be ignored, because they
+don't affect who is trusted.
+"""
 REVOCATION_LIST: Final = "X509 CRL"
 
 _BLOCK: Final = re.compile(rb"-----BEGIN ([A-Z0-9. ]{1,40})-----([^-]*)-----END \1-----")
@@ -29,8 +31,8 @@ _REST_OF_BLOCK: Final = re.compile(
     rb"|^[ \t]*(?![0-9a-fA-F]+\b)[A-Za-z0-9+/]{64,}(?![A-Za-z0-9+/]|[._-]\w)",
     re.MULTILINE,
 )
-"""Matches the remains of a damaged block: a part of a first or last line, or a line of Base64 that
-is no fingerprint or path.
+"""Matches the remains of a damaged PEM block: a part of its BEGIN or END line, or a line of Base64
+that is not a fingerprint or path.
 """
 
 
@@ -39,7 +41,7 @@ class PemError(ValueError):
 
 
 class PemBlock(NamedTuple):
-    """One certificate, key or list."""
+    """One block of a PEM file, such as a certificate, a key or a revocation list."""
 
     label: str
     der: bytes
@@ -51,7 +53,8 @@ class PemBlock(NamedTuple):
 
 
 def parse(data: bytes, labels: Collection[str]) -> list[PemBlock]:
-    """All blocks, of which there is at least one. Raises PemError, also for any other label.
+    """Return all blocks of a PEM file. Raises PemError if there is none, or if one is damaged or
+    has a label that is not in `labels`.
 
     Descriptions may stand between the blocks. A line that begins with `#` is a comment.
     """

@@ -23,7 +23,9 @@ FAILED = 1
 WRONG_SETTINGS = 2
 """The exit status if a setting is missing or wrong."""
 EXAMPLE_WIDTH = 74
-"""The width of an example in columns, without its indentation and backslash."""
+"""The width in columns at which an example command in a help text is wrapped, not counting its
+indentation and backslash.
+"""
 SETTINGS: Final = {"help_option_names": ["-h", "--help"]}
 """The settings of click for all programs and subcommands."""
 PathT = TypeVar("PathT", bound=str | Path | None)

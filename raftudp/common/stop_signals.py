@@ -16,7 +16,9 @@ class StopSignals:
 
     @property
     def is_recent(self) -> bool:
-        """Whether a signal would be a copy now."""
+        """Whether a stop signal was accepted within `SAME_STOP_S`, so that another one is a
+        duplicate.
+        """
         return time.monotonic() < self._until_s
 
     def accept(self) -> bool:

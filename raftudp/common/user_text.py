@@ -16,10 +16,12 @@ from raftudp.limits import LINE_CHARACTERS_MAXIMUM
 
 CHUNK_BYTES: Final = 65_536
 _ERRORS: Final = "raftudp-undecodable"
-"""The name of the codec error handler below."""
+"""The name under which `_escape` is registered as a codec error handler."""
 _MARK_CHARACTER: Final = "\ufeff"
 _INVISIBLE: Final = "\xa0\u200b\u2060\ufeff"
-"""Spaces and marks that come with copied text and that nobody sees."""
+"""Invisible characters that often come with copied text: the non-breaking space, the zero-width
+space, the word joiner and the byte-order mark.
+"""
 
 # `re` compiles these on first use. Most programs need few of them.
 _UNDECODABLE: Final = "[\udc00-\udcff]"

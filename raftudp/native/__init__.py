@@ -1,6 +1,7 @@
 """Loads the optional native module: parts of `wire`, `network`, `store` and `etcd`, written in C.
 
-README.md in this folder explains it. Its classes and functions are None here if it is not active.
+raftudp/native/README.md explains the module. Its classes and functions are None here if it is not
+active.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ if TYPE_CHECKING:
     from raftudp.native import _native
 
 VARIABLE: Final = "RAFTUDP_NATIVE"
-"""The environment variable that disables the module."""
+"""The environment variable that disables the native module if it is `0`, `off` or the like."""
 INTERFACE: Final = 13
 """The version of the native module's interface. It must be equal to INTERFACE in native.h, so that
 a module built from older source is not used.

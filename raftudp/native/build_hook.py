@@ -111,7 +111,7 @@ def compiler(machine: str) -> list[str]:
 
 
 def reason(error: OSError | subprocess.CalledProcessError) -> str:
-    """What is missing, in one line."""
+    """Describe in one line why the compilation failed."""
     if isinstance(error, OSError):
         return f"{error.filename}: {error.strerror}" if error.filename else str(error)
     lines = [line.partition("error: ")[2] for line in error.stderr.splitlines()]

@@ -8,8 +8,9 @@ from typing import Final
 from raftudp.common.compat.levels import KEYSPACE, ONE_REVISION
 
 _FORMAT_LEVELS: Final = (0, KEYSPACE, ONE_REVISION)
-"""The feature levels at which the formats 1, 2 and 3 begin. So older versions can restore a backup
-while its cluster could still go back to them, and else say clearly why they can't.
+"""The feature levels from which backups have the formats 1, 2 and 3. An older version of raftudp
+can thus restore a backup if it supports the cluster's level, and otherwise says clearly why it
+can't.
 """
 
 

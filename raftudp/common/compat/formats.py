@@ -1,4 +1,4 @@
-"""What the state of a log has at each feature level. Its snapshots and digests have only that."""
+"""What the replicated state, and so its snapshots and digests, contains at each feature level."""
 
 from typing import Final, NamedTuple
 
@@ -21,12 +21,18 @@ class StateFormat(NamedTuple):
 
     has_times_to_live: bool = True
     has_versions: bool = True
-    """Whether the state has long records, leases, and the record of revisions."""
+    """Whether the state has leases, the `Revisions` record, and key records with a create revision,
+    a version and a lease.
+    """
     has_advances: bool = True
-    """Whether the record of revisions lists the advances. Without them, it has four numbers."""
+    """Whether the `Revisions` record lists the jumps of the revision at recoveries and restores.
+    Without that list, the record has four numbers.
+    """
     has_restores: bool = True
     has_clock: bool = True
-    """Whether the state has the log's clock, and times to live with all their fields."""
+    """Whether the state has a `LogClock` and the additional fields of times to live, with which
+    long times to live survive a change of leader.
+    """
     key_bytes_maximum: int = KEY_BYTES_MAXIMUM
     value_bytes_maximum: int = VALUE_BYTES_MAXIMUM
     command_bytes_maximum: int = COMMAND_BYTES_MAXIMUM

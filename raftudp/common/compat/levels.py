@@ -5,20 +5,22 @@ from __future__ import annotations
 from typing import Final
 
 TRANSACTIONS: Final = 1
-"""From this level on, the log may have transactions."""
+"""The feature level from which the log may have transactions."""
 TIMES_TO_LIVE: Final = 2
-"""From this level on, keys may have a time to live."""
+"""The feature level from which keys may have a time to live."""
 MACHINES: Final = 3
-"""From this level on, the log may have commands for a user's own state machine."""
+"""The feature level from which the log may have commands for a user's own state machine."""
 SKIPS: Final = 4
-"""From this level on, the log may have SKIP entries."""
+"""The feature level from which the log may have SKIP entries. They skip a command for which a
+user's own state machine lacks memory.
+"""
 KEYSPACE: Final = 5
-"""From this level on, the log may have the commands of `core.store.keys.commands`, and keys count
-their versions.
+"""The feature level from which the log may have the commands of `core.store.keys.commands`, and
+keys count their versions.
 """
 ONE_REVISION: Final = 6
-"""From this level on, all commands and answers have revisions in place of log indexes. Keys and
-values may be larger, and commands may check the rights on a lease's keys.
+"""The feature level from which all commands and answers have revisions in place of log indexes.
+Keys and values may be larger, and commands may check the rights on a lease's keys.
 """
 WHOLE_COMMANDS: Final = ONE_REVISION
-"""From this level on, a command of any size is one entry."""
+"""The feature level from which a command of any size is one log entry."""

@@ -51,7 +51,7 @@ _Checks: TypeAlias = tuple[Callable[[object], object], ...]
 _FAILURES: Final = tuple(Failure)
 _TARGETS: Final = tuple(Target)
 _RELATIONS: Final = tuple(Relation)
-"""The members of the enum, indexed by number. Calling an enum takes much longer."""
+"""The members of `Relation`, indexed by number. Calling an enum takes much longer."""
 
 
 def signed(value: object) -> int:
@@ -138,8 +138,8 @@ _OPTIONAL_FIELDS: Final[dict[type[Any], tuple[int, object]]] = {
     commands.RestoreKey: (2, 0),
     commands.AdvanceEpoch: (1, None),
 }
-"""For each command: the number of trailing fields that were added after 0.5.0, and their default.
-Trailing fields that have the default are not encoded.
+"""Maps a command type to the number of trailing fields that were added after 0.5.0, and their
+default. Trailing fields that have the default are not encoded.
 """
 _KINDS: Final = (
     Txn,
@@ -149,7 +149,7 @@ _KINDS: Final = (
     commands.DeleteRange,
     commands.Refuse,
 )
-"""The elements of a transaction. The position is the number of the kind."""
+"""The types of the elements of a transaction. A type's position is its code in the encoding."""
 _LIMITS: Final = (KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM, TRANSACTION_KEYS_MAXIMUM)
 _STEP_KINDS: Final = tuple(kind for kind in _KINDS if kind is not Compare)
 _BRANCH_KINDS: Final[tuple[Sequence[type[Any]], ...]] = ((Compare,), _STEP_KINDS, _STEP_KINDS)

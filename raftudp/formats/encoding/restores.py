@@ -50,8 +50,8 @@ from raftudp.limits import (
 _KINDS: Final = {RecordsSlice: 2, TtlsSlice: 5, MachineSlice: 6, LeasesSlice: 8}
 _RECORD_BYTES_MAXIMUM: Final = LONG_HEAD_BYTES + VALUE_BYTES_MAXIMUM
 _TOKEN_MAXIMUM: Final = TOKEN_MINIMUM_MAXIMUM + TOKEN_MINIMUM_MAXIMUM // 2
-"""The highest fencing token that a restore accepts. A cluster may have counted on from the highest
-minimum, and there must be room for later tokens.
+"""The highest fencing token that a restore accepts. A cluster may have issued tokens above
+`TOKEN_MINIMUM_MAXIMUM`, and there must be room for later tokens.
 """
 
 

@@ -195,13 +195,19 @@ class SnapshotDecoder:
         self._results_count = 0
         self._last_key: bytes | None = None
         self._last_call = 0
-        """The log index of the latest result of a command for a user's own state machine."""
+        """The log index of the last decoded result of a user's own state machine; 0 before the
+        first. It is used to check the order of the results.
+        """
         self._last_with_ttl: dict[int, bytes] = {}
-        """The latest key with a time to live, and the latest lease name, by the kind of record."""
+        """Maps the record kinds `_TTLS` and `_LEASES` to the last decoded key or lease ID, to check
+        the order across records.
+        """
         self._restore_id = 0
         self._block_numbers: set[int] = set()
         self._revisions_end = b""
-        """The lowest invalid revision, as bytes: one above the snapshot's index."""
+        """The lowest log index that is too high for a key's record, in big-endian bytes: one above
+        the snapshot's index. Empty until the head has arrived.
+        """
 
     def feed(self, data: bytes) -> list[Slice]:
         """Add the next bytes, and return the slices that are complete now. Raises `DecodeError`."""

@@ -39,7 +39,7 @@ class DiagnosisAnswer(NamedTuple):
     unresolved: str
     """The `host:port` of a server whose name can't be resolved; empty if there is none."""
     figures: tuple[Figure, ...]
-    """Named measurements, from which `explain` finds its cause."""
+    """The server's named measurements, from which `explain` finds the cause of a problem."""
     # These are the names. Receivers ignore other ones.
     # `unknown_key_ago_us`: since the latest datagram with a key that the server does not have.
     # `pause_us`, `pause_cpu_us`: the longest event-loop iteration of the last 10 to 20 s, and its
@@ -71,11 +71,11 @@ class DigestRequest(NamedTuple):
 
 
 class DigestAnswer(NamedTuple):
-    """The digest, if it is computed already."""
+    """The answer to `DigestRequest`, with the digest of the store if it is computed already."""
 
     request: int
     applied_index: int
-    """The index that the replica has applied last."""
+    """The log index that the replica has applied last."""
     is_expected: bool
     """Whether the replica has the digest or will compute it, so that the client can ask again. If
     False, the client must ask for another index.
@@ -85,7 +85,8 @@ class DigestAnswer(NamedTuple):
     computed.
     """
     keys_count: int
-    """The number of keys at the index. 0 if the digest is not computed."""
+    """The number of keys in the store at the requested log index. 0 if the digest is not computed.
+    """
 
 
 class RestoreRequest(NamedTuple):
@@ -102,7 +103,7 @@ class RestoreAnswer(NamedTuple):
     """The ID of the pending restore; 0 if there is none."""
     keys_only: bool
     leases: int
-    """The number of the restore's `LeaseRule`."""
+    """The numeric value of the `LeaseRule`, which says how the restore treats leases."""
     prefixes: tuple[bytes, ...]
 
 
@@ -117,7 +118,9 @@ class HistoryRequest(NamedTuple):
     entries_maximum: int
     """The largest number of entries to return; at most `LOG_ENTRIES_MAXIMUM`."""
     with_summaries: bool = False
-    """Asks for `SummarisedEntry` in place of `LogEntry`. Older replicas ignore it."""
+    """Whether to answer with `SummarisedEntry` in place of `LogEntry`. Older replicas ignore this
+    field.
+    """
 
 
 class LogEntry(NamedTuple):
@@ -125,7 +128,7 @@ class LogEntry(NamedTuple):
 
     term: int
     kind: str
-    """`EntryKind` in lower case. Later versions may have more kinds."""
+    """The name of the entry's `EntryKind`, in lower case. Later versions may have more kinds."""
 
 
 class SummarisedEntry(NamedTuple):
@@ -136,7 +139,7 @@ class SummarisedEntry(NamedTuple):
     term: int
     kind: str
     summary: str
-    """What the entry does, for people: `put colour`. It may be empty."""
+    """A readable description of what the entry does, such as `put colour`. It may be empty."""
 
 
 class PastEvent(NamedTuple):
@@ -144,7 +147,9 @@ class PastEvent(NamedTuple):
 
     ago_us: int
     action: str
-    """`core.consensus.trace.Action`. Later versions may have more actions."""
+    """What the replica did, as a value of `core.consensus.trace.Action`. Later versions may have
+    more actions.
+    """
     term: int
     other: str
     """The name of the other server concerned, or empty."""
@@ -157,7 +162,7 @@ class HistoryAnswer(NamedTuple):
     request: int
     commit_index: int
     first_index: int
-    """The index of the first of `entries`."""
+    """The log index of the first element of `entries`."""
     entries: tuple[LogEntry | SummarisedEntry, ...]
     """The requested log entries. Older entries may be missing, because they were replaced by a
     snapshot.
@@ -186,7 +191,7 @@ class Stop(NamedTuple):
 
 
 class Transfer(NamedTuple):
-    """Transfer leadership to `target`. Empty: to a follower that the leader chooses."""
+    """Transfer leadership to `target`, or to a follower of the leader's choice if it is empty."""
 
     target: str
 

@@ -1,5 +1,6 @@
 """Decrypts and encrypts datagrams in batches: with the native module if it is active, otherwise one
-after the other. Runs are cut and joined here.
+after the other. A `Run`, which stands for consecutive pieces of one large message, is split for
+sending and joined on receipt.
 
 Both ways give the same datagrams and messages (tests/native compares them).
 """
@@ -48,8 +49,9 @@ JOINED: Final[tuple[Any, ...]] = (
     EntryPiece,
     InstallSnapshot,
 )
-"""The message types whose pieces are joined into runs. All their fields but `data` are integers. If
-a decoder accepts two pieces of a run, it must accept those between them.
+"""The message types whose consecutive pieces are joined into one `Run` on receipt. All their fields
+but `data` are integers. If a decoder accepts two pieces of a run, it must accept those between
+them.
 """
 _COUNTER_AT: Final = DecryptedDatagram._fields.index("counter")
 _NUMBER_AT: Final = {code_of(one): one._fields.index("number") for one in JOINED}

@@ -112,7 +112,7 @@ def _get_result(value: object) -> wire.GetResult | wire.LongGetResult:
 
 
 def word(value: object) -> str:
-    """A short text, such as the name of a state."""
+    """Check a short text, such as the name of a state."""
     return text(value, STATUS_TEXT_BYTES_MAXIMUM)
 
 
@@ -125,7 +125,7 @@ def _call_status(value: object) -> CallStatus:
 
 
 def lease_names(value: object) -> bytes:
-    """The names of the leases in one renewal."""
+    """Check the concatenated lease IDs of one `RenewLeases`."""
     names = octets(value, wire.RENEWALS_MAXIMUM * LEASE_ID_BYTES)
     if len(names) % LEASE_ID_BYTES:
         raise DecodeError("not the names of a renewal")

@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from raftudp.formats.wire.admin_messages import AnswerToAdmin, RequestOfAdmin
 
 PROTOCOL: Final = 5
-"""The version of these messages. It rises with each release that adds a request or an answer, and
-also if a release that is too old would otherwise have the same version.
+"""The version of the protocol between clients and replicas. It rises with each release that adds a
+request or an answer, and when it must tell a supported release from one that is too old.
 """
 
 
@@ -47,7 +47,9 @@ class RefusalReason(IntEnum):
     NOT_READY = 8
     OVERLOADED = 9
     OTHER_PROCESS = 10
-    """The Write names a different process. Send Hello to get the current one."""
+    """The Write is addressed to another process ID than that of this replica. The client learns the
+    current ID with Hello.
+    """
     INVALID = 11
     """The request is malformed or exceeds a limit."""
     CHALLENGE = 12
@@ -73,27 +75,37 @@ class RefusalReason(IntEnum):
     NO_BACKUP = 22
     """The replica does not have this backup (any more). Start a new one."""
     NOT_SUPPORTED = 23
-    """Only for RaiseLevel: a member runs a version that does not support the level. The refusal
-    names this member.
+    """A member runs a version that does not support the feature level that RaiseLevel asks for.
+    `RequestRefused.member` names this member.
     """
     VERSION_UNKNOWN = 24
-    """Like `NOT_SUPPORTED`, for a member that has not answered the leader yet."""
+    """The leader does not know what a member supports, because that member has not answered yet.
+    `RequestRefused.member` names this member.
+    """
     NO_MACHINE = 25
-    """The replicas run no state machine of a user. Names the member, like NOT_SUPPORTED."""
+    """The request needs a user's own state machine, but the answering replica runs none. For an
+    administrative request, `RequestRefused.member` names that replica.
+    """
     OTHER_MACHINE = 26
-    """A member does not run the state machine of the leader. Names the member."""
+    """A member does not run the same user's state machine as the leader. `RequestRefused.member`
+    names this member.
+    """
     STORE_FULL = 27
-    """Only for writes: the write would add data, and the leader's data limit is reached."""
+    """The write would add data, and the leader's data limit is reached."""
     FORBIDDEN = 32
     """The application key does not allow the request."""
     CHANGES_KEYS = 33
-    """Only for SkipCommand: later writes of keys could get other results. See `ForceSkip`."""
+    """SkipCommand was refused, because skipping could change the results of later writes of keys.
+    `ForceSkip` skips anyway.
+    """
     UNKNOWN_REQUEST = 34
     """The version of the replica does not have this request or administrative action."""
     RESTORING = 35
     """A restore has begun and not ended. See `server.replica.guards.restore_refusals`."""
     NOT_ENCODED = 36
-    """Only for requests that change nothing: the replica can't encode its answer."""
+    """The replica can't encode its answer. Only requests that change nothing are refused for this
+    reason.
+    """
 
     @property
     def label(self) -> str:
@@ -148,15 +160,17 @@ class Write(NamedTuple):
 
     process: bytes
     attempt: int
-    """Numbers the client's Writes, so that a refusal can name the refused one."""
+    """The number that the client gives this Write message, so that a refusal can name it."""
     commands: tuple[bytes, ...]
 
 
 NO_PROCESS: Final = bytes(16)
-"""The process ID that makes a Write a *probe*, whose commands no replica executes. A probe gets
-their results if they are known, PENDING_LOST if they are missing and would be executed, and
-otherwise nothing. Replicas up to 0.11.1 send OTHER_PROCESS for all that are not in the log, which
-proves no loss.
+"""The process ID that makes a Write a *probe*: a question about the state of its commands, which no
+replica executes.
+
+The replica answers with the results if it knows them, with PENDING_LOST for commands that it lacks
+and would accept, and otherwise not at all. Replicas up to 0.11.1 answer OTHER_PROCESS for all
+commands that are not in the log, which does not prove that they were lost.
 """
 
 
@@ -194,7 +208,7 @@ class WriteRefused(NamedTuple):
     client_id: bytes
     attempt: int
     """The `attempt` of the refused Write. PENDING_LOST applies to every attempt and has 0 here,
-    unless it answers a probe.
+    unless it answers a Write to `NO_PROCESS`.
     """
     reason: RefusalReason
     leader: LeaderHint
@@ -213,7 +227,7 @@ class Called(NamedTuple):
     revision: int
     status: CallStatus
     data: bytes
-    """The result, or a text that says why there is none."""
+    """The command's encoded result, or a text that says why there is none. `status` tells which."""
 
 
 class CalledBatch(NamedTuple):
@@ -246,10 +260,13 @@ class LifetimeAnswer(NamedTuple):
     """The longest time that the key can still live. None if the key is absent or never expires."""
     no_ttl_before: bytes = b""
     """The exclusive end of a range that begins at the requested key, and in which no key has its
-    own time to live.
+    own time to live. The client need not ask about those keys. Empty if the replica reports no such
+    range.
     """
     is_window: bool = False
-    """Whether `left_us` is the time window of a counter, which `keep_lease` does not restart."""
+    """Whether the key's time to live was set by `Increment`, as for the window of a rate limit. A
+    write with `keep_lease` does not restart such a time.
+    """
 
 
 class AskAnswer(NamedTuple):
@@ -272,8 +289,8 @@ class Read(NamedTuple):
     """Requests for keys, each with its own request number."""
 
     stale: bool
-    """True: answer from this replica's current data. False: linearizable, answered by the
-    leader.
+    """Whether this replica may answer from its own data, which may be out of date. If False, the
+    leader answers and the read is linearizable.
     """
     gets: tuple[GetRequest, ...]
 
@@ -288,7 +305,9 @@ class GetResult(NamedTuple):
 
 
 class LongGetResult(NamedTuple):
-    """The value of a key that has a long record. This result is sent in place of a `GetResult`."""
+    """The value of a key whose record also has a create revision, a version and a lease. This
+    result is sent in place of a `GetResult`.
+    """
 
     request: int
     value: bytes
@@ -337,9 +356,11 @@ class BackupBlock(NamedTuple):
 
     request: int
     index: int  # type: ignore[assignment]  # hides tuple.index, which is not used
-    """The last log index included in the backup. 0 until the state is frozen."""
+    """The last log index included in the backup. 0 until the replica has fixed the state that it
+    backs up.
+    """
     blocks: int
-    """The number of blocks, or 0 while it is not known yet."""
+    """The total number of blocks in the backup, or 0 while it is not known yet."""
     size_bytes: int
     data: bytes
     """The bytes of the block. Empty if the block is not ready yet: ask again."""
@@ -368,8 +389,8 @@ class Watch(NamedTuple):
     """The position in the history up to which the client has all changes."""
     for_etcd: bool
     """Whether the watch is for etcd's API. True: the watch hides all of raftudp's own keys, may
-    start in the future, and gets an `EventsAnswer`. False: it gets a `WatchPage`, and the next two
-    fields are ignored.
+    start in the future, and gets an `EventsAnswer`. False: it gets a `WatchPage`, and
+    `with_previous` and `is_new` are ignored.
     """
     with_previous: bool
     is_new: bool
@@ -396,15 +417,15 @@ class WatchPage(NamedTuple):
     place: Place
     """The position in the history at which the next request must continue."""
     changes: bytes
-    """The changes, encoded by `formats.encoding.changes`, with the numbers of the keys.
-
-    Empty if there were none.
+    """The changes, encoded by `formats.encoding.changes`, with each key's revisions, version and
+    lease. Empty if there were none.
     """
 
 
 class LockWait(NamedTuple):
     """Wait for a lock. The leader answers with `LockTurn`, or with an empty `WatchPage` when the
-    time is over. Other replicas answer with `LockTurn` at once: the attempt finds the leader.
+    time is over. Other replicas answer with `LockTurn` at once: the client's attempt to take the
+    lock then leads it to the leader.
     """
 
     request: int
@@ -429,8 +450,8 @@ class RangePages(NamedTuple):
     revision: int
     """The revision at which to read; 0 means the current revision."""
     entries: int | None
-    """The number of changes of the next revision that a continued read includes. None in a new
-    read. A compaction does not stop a continued read.
+    """The number of changes of the revision after `revision` that a continued read also sees, as in
+    `Place.entries`. None marks a new read. A compaction does not stop a continued read.
     """
     for_etcd: bool
     """Whether the read is for etcd's API. If so, the replica hides all of raftudp's own keys, and
@@ -455,15 +476,17 @@ class RangePage(NamedTuple):
     followed by a zero byte.
     """
     page: Page
-    """The keys and their records. If the range is not counted and more keys follow, `total` is one
-    more than the number of keys in the page.
+    """The keys and their records. If the replica did not count the whole range and more keys
+    follow, `page.total` is one more than the number of keys in the page.
     """
     has_indexes: bool
-    """Whether `revision` is a log index that differs from the revision, which happens in a list
-    that began below the serving level. Then each key is shown with its log index too.
+    """Whether the field `revision` holds a log index instead of a revision. That happens in a read
+    that began while the feature level was below `SERVING_LEVEL`. The client then also reports each
+    key's log index as its revision.
     """
     is_last: bool
-    """Whether the client must ask again if it wants more keys."""
+    """Whether this is the last page for this request. The client must ask again for further keys.
+    """
 
 
 class TxnRequest(NamedTuple):
@@ -576,13 +599,17 @@ class EventsAnswer(NamedTuple):
 
 
 class RequestRefused(NamedTuple):
-    """These gets, lists, blocks, watches or administrative requests were refused."""
+    """The refusal of the requests with the numbers in `requests`. Writes get `WriteRefused`
+    instead.
+    """
 
     requests: tuple[int, ...]
     reason: RefusalReason
     leader: LeaderHint
     member: LeaderHint | None = None
-    """The name and address of the member that is the reason, if there is one."""
+    """The name and address of the member that caused the refusal, for example by its old version.
+    None if no single member did.
+    """
 
 
 ALL_WATCHES: Final = 0
@@ -673,8 +700,8 @@ class AddressAnswer(NamedTuple):
 
 
 PROBE: Final = 3 << 61
-"""The lowest transfer number of a probe. A probe is a part that only tests the size of datagrams.
-The receiver acknowledges it and keeps nothing.
+"""The lowest `Part.transfer` of an MTU probe: a part that only tests whether datagrams of its size
+arrive. The receiver acknowledges it and keeps nothing.
 """
 
 
@@ -694,7 +721,7 @@ class ArrivedParts(NamedTuple):
 
     transfer: int
     bits: bytes
-    """A little-endian integer in which bit n stands for part n."""
+    """A little-endian bit mask in which bit n is set if part n has arrived."""
 
 
 class PartsArrived(NamedTuple):

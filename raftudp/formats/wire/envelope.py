@@ -55,8 +55,8 @@ _NONCE_HEAD = bytes(4)
 _TAG_BYTES = 16
 _NO_IDENTIFIER = bytes(IDENTIFIER_BYTES)
 _PREFIXES_PER_PROCESS_MAXIMUM = 64
-"""The largest number of prefixes that are cached for one sending process. A process uses one prefix
-for each combination of kind, cluster, sender and receiver.
+"""The largest number of parsed header prefixes that are cached for one sending process. A process
+uses one prefix for each combination of kind, cluster, sender and receiver.
 """
 
 assert _PREFIX_BYTES_MAXIMUM < 256, "the length of a prefix is one byte"
@@ -65,9 +65,12 @@ assert _PREFIX_BYTES_MAXIMUM + _COUNTER_BYTES + _TAG_BYTES <= ENVELOPE_BYTES_MAX
 
 KeyT = TypeVar("KeyT")
 ANY_SERVER: Final = ServerId("", ANY_INSTANCE)
-"""The receiver of a client's request."""
+"""The wildcard that a client's request has as the receiver in its header. It matches every server.
+"""
 CLIENT_NAME: Final = f"p{PROTOCOL}"
-"""The sender's name in a client's request. So each request says the version of its protocol."""
+"""The sender's name in the header of a client's request. It tells the replica the client's
+`PROTOCOL`.
+"""
 
 
 class Kind(IntEnum):
@@ -96,18 +99,24 @@ class DecryptedDatagram(NamedTuple):
     receiver: ServerId
     cluster: Cluster | None
     process: bytes
-    """The sending process. One instance can continue in another process."""
+    """The random ID of the sending process. It changes at a restart, even if the replica keeps its
+    instance ID.
+    """
     key_id: bytes
     counter: int
-    """The sender's number for this datagram. A run has the counter of its first piece."""
+    """The sender's sequence number of this datagram. If several datagrams were joined into a `Run`,
+    it is that of the first.
+    """
     body: bytes
-    """The decrypted body. Empty for a run."""
+    """The decrypted body. Empty if several datagrams were joined into a `Run`."""
     message: Any = None
-    """The decoded body or a `Run`, from `decrypt_batch`. None if the body is not valid."""
+    """The decoded body, or a `Run` of consecutive pieces of one large message. None if the body is
+    invalid or was not decoded: only `decrypt_batch` decodes it.
+    """
 
 
 class _Prefix(NamedTuple):
-    """A parsed prefix."""
+    """The parsed prefix of a datagram's header, and the cipher of its sender."""
 
     kind: Kind
     sender: ServerId
@@ -264,7 +273,9 @@ class DatagramDecryptor:
         """Accept datagrams encrypted with any of the keys. Without keys, accept only plain ones."""
         self._keys = keys
         self.processes: OrderedDict[bytes, _Process] = OrderedDict()
-        """The sending processes by ID. The one that was silent for longest is first."""
+        """The replay window and cached header prefixes of each sender, by process ID. The sender
+        that was silent for longest is first.
+        """
 
     def __len__(self) -> int:
         """How many sending processes are stored."""

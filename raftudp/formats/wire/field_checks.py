@@ -14,7 +14,7 @@ T = TypeVar("T")
 RecordT = TypeVar("RecordT", bound=tuple[Any, ...])
 
 Check: TypeAlias = Callable[[Any], T]
-"""Returns the decoded value if it is valid, and raises `DecodeError` if not."""
+"""A function that returns a decoded value if it is valid, and raises `DecodeError` if not."""
 DecoderRow: TypeAlias = tuple[type[T], Check[T]]
 """A message class, and the function that decodes its fields."""
 

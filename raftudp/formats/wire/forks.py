@@ -29,7 +29,9 @@ def _new_mark() -> tuple[int, mmap.mmap]:
 
 
 _MARKS: Final = {0: _new_mark()}
-"""The process ID and the marked page of this process and its ancestors, by their `fork_count`."""
+"""Maps the `fork_count` of this process and its ancestors to their process ID and a memory page.
+The page's first byte is 1 until Linux clears it in a forked child.
+"""
 _INHERITED: Final[list[object]] = []
 
 

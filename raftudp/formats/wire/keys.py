@@ -24,14 +24,14 @@ from raftudp.limits import SHARED_KEYS_MAXIMUM
 SHARED_KEY_BYTES: Final = 32
 KEY_ID_BYTES: Final = 4
 PLAIN_KEY_ID: Final = bytes(KEY_ID_BYTES)
-"""Marks a datagram that is not encrypted."""
+"""The key ID in the header of a datagram that is not encrypted."""
 _APPLICATION_MARK: Final = b"app-key1"
 """The first bytes of an application key, by which programs tell it from a cluster key."""
 
 _KEY_LINE = re.compile(rf"[0-9a-fA-F]{{{2 * SHARED_KEY_BYTES}}}")
 COPY_ADVICE: Final = "copy the key file from another server or client of the cluster"
-"""The advice in error messages about a key file. A newly generated key would exclude all other
-servers and clients.
+"""The advice in error messages about a key file. It says to copy the file, because no other server
+or client would know a newly generated key.
 """
 KEY_ADVICE: Final = f"{COPY_ADVICE}; only a new cluster needs a new key, from `raftudp keygen`"
 
@@ -47,7 +47,7 @@ class Cipher(Protocol):
 
 
 class Checksum:
-    """Used instead of a cipher without keys. The CRC-32 only detects damage and gives no
+    """The stand-in for a cipher when there are no keys. Its CRC-32 only detects damage and gives no
     security.
     """
 

@@ -82,8 +82,8 @@ _LIMITS: Final = (
     "TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM",
 )
 GROWN: Final = (HelloAnswer, RequestRefused, LifetimeAnswer)
-"""The answers whose last fields are sent only if they are set. For that reason,
-`formats.wire.codec` encodes them in Python.
+"""The answer types that gained trailing fields in later versions. Those fields are sent only if
+they are set, so `formats.wire.codec` encodes these answers in Python.
 """
 
 
@@ -108,4 +108,4 @@ def make_codec() -> _native.Codec | None:
 
 
 CODEC: Final = make_codec()
-"""Decodes and encodes messages. None if the native module is not active."""
+"""The native module's encoder and decoder of messages. None if that module is not active."""

@@ -27,8 +27,8 @@ from raftudp.limits import (
 )
 
 SHORT_BYTES: Final = 64 * KIB
-"""The largest size of a short message. Short messages take turns with longer ones, so that they
-don't wait for a backup.
+"""The largest size of a short message. Short messages have their own queue and get half of the
+bandwidth, so that they don't wait behind a backup.
 """
 LOOPBACK_PART_BYTES: Final = 16 * KIB
 """The part size above which a path counts as loopback, because no network carries larger parts."""
@@ -38,12 +38,13 @@ usually of 212,992 bytes, which overflows before it causes a delay that the path
 last part that is sent may exceed the limit.
 """
 LOOPBACK_EXTRA_BYTES: Final = 2 * MIB
-"""The largest addition to `LOOPBACK_IN_FLIGHT_BYTES`, which would halve the rate if the receiver
-has a larger buffer. While almost nothing is lost, a sixteenth of all delivered bytes is added.
+"""The most bytes by which the limit `LOOPBACK_IN_FLIGHT_BYTES` is raised. While almost nothing is
+lost, a sixteenth of all delivered bytes is added. The fixed limit alone would halve the throughput
+to a receiver with a larger buffer.
 """
 _NUMBER_BITS: Final = PARTS_MAXIMUM.bit_length()
-"""The number of low bits of a key in the `Flight` that hold the part's number. The higher bits hold
-the transfer.
+"""The number of low bits that hold a part's number in the integer by which `Flight` tracks that
+part. The higher bits hold the transfer number.
 """
 
 
@@ -69,9 +70,9 @@ class OutgoingParts(PieceProgress):
         self._body = body
         self._earlier_copies = 0
         self.began_us = 0
-        """When the first part was sent."""
+        """When the first part was sent; 0 before that."""
         self.progress_us = 0
-        """When the receiver last acknowledged a new part."""
+        """When the receiver last acknowledged a new part; 0 if it never did."""
         self._cut(transfer, part_bytes)
 
     def _cut(self, transfer: int, part_bytes: int) -> None:
@@ -132,26 +133,30 @@ class PartSender:
         """
         self.body_bytes = body_bytes
         self.is_throttled = False
-        """Whether only one new part may be in flight, whatever the path allows."""
+        """Whether a new part may be sent only when nothing is in flight, however large the
+        congestion window is.
+        """
         self.path = Path(self._part_bytes)
         self._flight = Flight(self.path)
         self._messages: dict[int, OutgoingParts] = {}
-        """The messages that have not ended, by transfer number."""
+        """The messages that are neither fully acknowledged nor cancelled, by transfer number."""
         self._queues: tuple[deque[OutgoingParts], deque[OutgoingParts]] = (deque(), deque())
-        """Short and long messages with parts that were never sent."""
+        """The messages with parts that were never sent: one queue for those up to `SHORT_BYTES`,
+        and one for longer ones.
+        """
         self._long_lead_bytes = 0
         """How many more bytes were sent of long messages than of short ones, while both kinds were
         waiting.
         """
         self._with_lost: dict[OutgoingParts, None] = {}
-        """Messages with parts that must be sent again."""
+        """An ordered set of the messages with lost parts that must be sent again."""
         self._heard_us = self._repeated_us = 0
         self.size_bytes = 0
-        """The size of all messages that have not ended."""
+        """The total size of the messages that are neither fully acknowledged nor cancelled."""
         self.unsent_bytes = 0
         """The size of the messages whose first part was not sent yet."""
         self.ended: list[OutgoingParts] = []
-        """Messages that have ended. The caller empties the list."""
+        """The messages that were fully acknowledged or cancelled. The caller empties the list."""
 
     def __len__(self) -> int:
         return len(self._messages)

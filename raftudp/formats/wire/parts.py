@@ -30,7 +30,7 @@ from raftudp.limits import (
 )
 
 TransferKey: TypeAlias = tuple[bytes, int]
-"""The sender's process and the number of the transfer."""
+"""The identity of a message that arrives in parts: the sender's process ID and `Part.transfer`."""
 
 ARRIVED_OVERHEAD_BYTES: Final = 13
 """The size of an encoded `ArrivedParts` without its bits."""
@@ -62,7 +62,7 @@ class IncomingParts:
         self.size_bytes = part.total_bytes
         self._joiner = Joiner(part.total_bytes, _part_bytes(part, first_bytes))
         self.arrived = 0
-        """Bit n is set if part n has arrived."""
+        """A bit mask in which bit n is set if part n has arrived."""
         self.heard_us = 0
         self.add(first)
 
@@ -98,13 +98,16 @@ class PartReceiver:
 
     def __init__(self) -> None:
         self._incoming: OrderedDict[TransferKey, IncomingParts] = OrderedDict()
-        """The incomplete messages. The one that has been silent for longest comes first."""
+        """The incomplete messages, by sender and transfer number. The one that has got no part for
+        longest comes first.
+        """
         self._completed: OrderedDict[TransferKey, tuple[int, int]] = OrderedDict()
-        """The latest complete messages, with their number of parts and their time of completion.
-        They are remembered so that a late part does not begin a message again.
+        """The number of parts and the completion time in microseconds of the latest complete
+        messages, by sender and transfer number. They are remembered so that a late part does not
+        begin a message again.
         """
         self.size_bytes = 0
-        """The full size of all incomplete messages."""
+        """The total size of all incomplete messages, including the parts that have not arrived."""
         self._bytes_of: Counter[bytes] = Counter()
 
     def __contains__(self, key: TransferKey) -> bool:
@@ -205,7 +208,9 @@ class Unacknowledged(Generic[PeerT]):
         self._transfers: dict[PeerT, dict[int, None]] = {}
         self._size_bytes = 0
         self.due_us = NEVER
-        """When `take` must be called."""
+        """When the acknowledgements are due, so that `take` must be called. NEVER if none is
+        pending.
+        """
 
     def add(self, peer: PeerT, transfer: int, size_bytes: int, now_us: int) -> None:
         self._transfers.setdefault(peer, {})[transfer] = None

@@ -1,7 +1,8 @@
-"""The figures of a diagnosis about a replica's clock, and its recent pauses and elections.
+"""The names of the measurements in `DiagnosisAnswer.figures` about a replica's clock, and its
+recent pauses and elections.
 
-Those of pauses and elections are absent if there were none. They are also the first ones that a
-full answer leaves out.
+The measurements of pauses and elections are absent if there were none. They are also the first to
+be left out if an answer has no room for all.
 """
 
 from __future__ import annotations
@@ -11,15 +12,16 @@ from typing import Final
 RECENT_US: Final = 300_000_000
 """How long a pause or an election counts as recent."""
 TIME_OF_DAY: Final = "time_of_day_us"
-"""The figure with the time when the answer was made, in microseconds since 1970."""
+"""The name of the measurement with the replica's time when it answered, in microseconds since 1970.
+"""
 LONGEST_PAUSE: Final = "stood_still_us"
 PAUSES: Final = "stood_still"
-"""The figure that says how often the replica stood still for at least its shortest election
-timeout.
+"""The name of the measurement that counts how often, within `RECENT_US`, the replica was stalled
+for at least its shortest election timeout.
 """
 PAUSE_AGO: Final = "stood_still_ago_us"
 ELECTIONS: Final = "elections"
-"""The figure that counts the terms with a leader, without planned handovers and the first term that
-the instance saw.
+"""The name of the measurement that counts the new terms with a leader within `RECENT_US`. Planned
+leadership transfers and the first term that the instance saw are not counted.
 """
 ELECTION_AGO: Final = "election_ago_us"

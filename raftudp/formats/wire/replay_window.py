@@ -25,7 +25,7 @@ class ReplayWindow:
     def __init__(self) -> None:
         self._greatest = -1
         self._seen = 0
-        """Bit n stands for the counter that is n below the highest one."""
+        """A bit mask in which bit n is set if the counter `_greatest - n` was accepted."""
 
     def accept(self, counter: int) -> bool:
         """Record an authentic counter. Returns False if it was seen before or is below

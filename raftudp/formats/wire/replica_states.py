@@ -10,6 +10,8 @@ NOT_INITIALISED: Final = "unformed"
 CATCHING_UP: Final = "returning"
 """The replica gets the data that it lacks, and can't vote yet."""
 PEERS_TOO_OLD: Final = "peers-too-old"
-"""The upgrade has skipped a release, so the replica does not run beside the other members."""
+"""The replica refuses to work with the other members, because their version is too old: the upgrade
+has skipped a release.
+"""
 OUTDATED: Final = "outdated"
 """The replica gets no data, because its version lacks the feature level of the cluster."""

@@ -28,7 +28,9 @@ from raftudp.system.disk.snapshot_file import snapshot_index, snapshot_name
 ASIDE: Final = f"{ASIDE_PREFIX}log"
 SNAPSHOTS_KEPT: Final = 2
 SET_ASIDE: Final = "set-aside-"
-"""The prefix of the folders with files that were set aside."""
+"""The name prefix of the folders that keep damaged files, and the files of instances that have
+ended.
+"""
 _NO_HARD_STATE: Final = HardState(0, None)
 _FIRST: Final = RecordBoundary(1, 0)
 
@@ -57,9 +59,11 @@ class DiskLog:
         """The feature level in the manifest."""
         self._segment: Segment | None = None
         self._last_index_before: dict[int, Index] = {}
-        """The last log index before each existing segment, by the number of the segment."""
+        """Maps the number of each existing segment to its `Header.covered`: the log index up to
+        which a snapshot must reach so that earlier segments are not needed.
+        """
         self._snapshots: list[Index] = []
-        """The index of each snapshot that exists, in order."""
+        """The last log index of each snapshot file, in ascending order."""
 
     # ---- instances
 
@@ -117,8 +121,8 @@ class DiskLog:
         return self._segment is not None and self._segment.fits(size_bytes)
 
     def write(self, writings: Sequence[Writing]) -> None:
-        """Write a batch and make it durable. Only the first may install a snapshot, whose file must
-        have its final name already.
+        """Write a batch and make it durable. Only the first of `writings` may install a snapshot,
+        whose file must have its final name already.
         """
         records: list[Record] = []
         size_bytes, level, has_epoch = 0, 0, False

@@ -53,10 +53,14 @@ class SegmentFacts(NamedTuple):
     last_index: Index | None = None
     last_term: Term | None = None
     is_torn: bool = False
-    """The last write is incomplete. Nothing in it was acknowledged."""
+    """Whether a crash left the segment's last write incomplete. Nothing in that write was
+    acknowledged.
+    """
     damage: str | None = None
     is_unannounced: bool = False
-    """The process ended before the manifest named this segment. The next start deletes it."""
+    """Whether the process ended before it recorded this segment in the manifest. The next start
+    deletes the segment.
+    """
 
 
 class SnapshotFacts(NamedTuple):
@@ -86,7 +90,9 @@ class Inspection(NamedTuple):
     damage: str | None
     """Why a replica would set all files aside and start empty; None if it would not."""
     level: int = 0
-    """The highest feature level that the log ever had. Without a manifest, that of the data."""
+    """The highest feature level that the log ever had. If no manifest records it, this is the
+    highest level found in the snapshots and entries.
+    """
 
     @property
     def hard_state(self) -> HardState | None:
@@ -95,10 +101,10 @@ class Inspection(NamedTuple):
 
 
 def inspect(files: Files, *, is_set_aside: bool = False) -> Inspection:
-    """Read everything. Raises ConfigurationError if a newer version wrote it, and OSError if it
-    can't be read.
+    """Read and check a whole data directory. Raises ConfigurationError if a newer version wrote it,
+    and OSError if it can't be read.
 
-    `is_set_aside`: it is a folder with files that were set aside, which has no manifest.
+    `is_set_aside`: `files` is a folder with files that were set aside, which has no manifest.
     """
     names = files.names()
     numbers = sorted(number for name in names if (number := segment_number(name)))

@@ -31,7 +31,7 @@ from raftudp.system.disk.sectors import ROOM, Sectors, sectors_of, to_sectors
 PREFIX: Final = "log-"
 _DIGITS: Final = len(str(SEGMENT_NUMBER_MAXIMUM))
 _ORIGIN: Final = RecordBoundary(0, 0)
-"""The checksum chain of every header starts here."""
+"""The sequence number and initial checksum with which every segment's header record is encoded."""
 _LENGTH_BYTES: Final = 4
 _ZEROS: Final = bytes(MIB)
 
@@ -124,9 +124,9 @@ class SegmentContent(NamedTuple):
     header: Header
     records: list[Record]
     place: RecordBoundary
-    """The position after the last record."""
+    """The sequence number and initial checksum for a record that follows the last one."""
     is_torn: bool
-    """An incomplete write follows the last record."""
+    """Whether an incomplete write, left by a crash, follows the last record."""
 
 
 def read_header(file: File, number: int) -> Header:

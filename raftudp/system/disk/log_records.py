@@ -76,7 +76,7 @@ class RecordBoundary(NamedTuple):
     sequence: int
     """The sequence number of the next record. It counts all records of an instance."""
     checksum: int
-    """The checksum from which the next record continues."""
+    """The CRC-32 of the previous record, which is the initial value for that of the next record."""
 
 
 class Header(NamedTuple):
@@ -89,17 +89,19 @@ class Header(NamedTuple):
     cluster: Cluster | None
     hard_state: HardState
     covered: Index
-    """All entries before this segment have at most this index. A reader with a snapshot up to this
-    index can start here.
+    """The log index up to which a snapshot must reach so that a reader can skip all earlier
+    segments. It is usually the last index before this segment.
     """
     was_member: bool
     has_first_batch: bool
-    """Whether the file got its name only when its first batch was complete. This is the case for
-    the log that a start writes again, for an installed snapshot with the entries after it, and for
-    a new recovery epoch with its membership.
+    """Whether the file got its final name only after its first batch of records was durable. This
+    is the case for the log that a start writes again, for an installed snapshot with the entries
+    after it, and for a new recovery epoch with its membership.
     """
     before: RecordBoundary
-    """The position at which the previous segment ended."""
+    """The sequence number and checksum at the end of the previous segment, from which this
+    segment's records continue.
+    """
 
 
 @dataclass(slots=True)
@@ -114,7 +116,9 @@ class Writing:
     names: bool = False
     """Whether a membership in the entries or in the installed snapshot contains this instance."""
     level: int = 0
-    """The highest feature level that the entries or the installed snapshot raise the log to."""
+    """The highest feature level that the entries or the installed snapshot raise the log to; 0 if
+    they set none.
+    """
     size_bytes: int = field(init=False)
     """The size of all records."""
 

@@ -59,7 +59,9 @@ class StoredInstance(NamedTuple):
     identity: ServerId
     state: RecoveredState
     state_machine: ReplicatedState
-    """The state of the latest snapshot."""
+    """The state loaded from the latest usable snapshot, without later log entries. It is empty if
+    there is no snapshot.
+    """
 
 
 @dataclass(slots=True)
@@ -71,11 +73,13 @@ class Recovery:
     instance: StoredInstance | None = None
     """The instance that continues; None if the replica must start empty."""
     damage: str | None = None
-    """Why all files were set aside; None if they were not."""
+    """A description of the damage for which all segments and snapshots were set aside; None if they
+    were not.
+    """
     set_aside: str | None = None
-    """The folder with the files that were set aside."""
+    """The name of the folder into which unusable files were moved; None if there were none."""
     notes: list[str] = field(default_factory=list)
-    """What was repaired."""
+    """Descriptions of the repairs that were made, such as the removal of an incomplete write."""
 
 
 def recover(
@@ -157,7 +161,7 @@ class LogContent(NamedTuple):
     identity: ServerId
     log_state: LogState
     entries: list[Entry]
-    """The entries after the snapshot."""
+    """The log entries after the snapshot."""
     term_at_snapshot: Term | None
     """The term of the last entry in the snapshot; None if no segment that was read contains it."""
     is_torn: bool
@@ -244,7 +248,7 @@ def snapshot_mismatch(content: LogContent, term: Term) -> str | None:
 
 
 def read_covered(files: Files, newest: int) -> dict[int, Index]:
-    """For each segment up to the newest one, by number: the last index before it. Raises
+    """Return the `Header.covered` of each segment up to `newest`, by segment number. Raises
     DamageError if a segment is missing or belongs to another instance. Segments after the newest
     one are ignored.
     """

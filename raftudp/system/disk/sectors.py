@@ -21,7 +21,7 @@ from raftudp.limits import SECTOR_BYTES
 BEGINS: Final = 0xB6
 CONTINUES: Final = 0x5C
 ROOM: Final = SECTOR_BYTES - 2
-"""The bytes of data in one sector."""
+"""The number of data bytes in one sector, between its two marker bytes."""
 _ZERO: Final = bytes(SECTOR_BYTES)
 _BEGINS: Final = bytes([BEGINS])
 _CONTINUES: Final = bytes([CONTINUES])

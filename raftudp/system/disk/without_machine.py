@@ -1,7 +1,7 @@
 """Decodes a log for a store that lacks the class of the user's own state machine.
 
-The class has a say in whether a restore begins and switches. The log has no outcomes, so they are
-concluded from what `raftudp restore` sent next.
+That class can make a restore fail at its start, or when it replaces the data. The log does not
+record these outcomes, so they are inferred from what `raftudp restore` sent next.
 """
 
 from __future__ import annotations
@@ -27,7 +27,9 @@ def for_keys_only(begin: BeginRestore) -> BeginRestore:
 
 
 class KeysDecoder:
-    """Leaves out the machine's commands, and its part in restores."""
+    """A decoder of commands that leaves out those of a user's own state machine, and that machine's
+    part in restores.
+    """
 
     def __init__(self, entries: Iterable[Entry]) -> None:
         """Find the outcomes of the restores in `entries`, which are all that will be decoded."""

@@ -57,7 +57,7 @@ class Worker:
         self._tell = tell
         self._jobs: SimpleQueue[DiskJob | Writing | None] = SimpleQueue()
         self._given = 0
-        """The number of jobs since the start."""
+        """The number of jobs that were submitted since the start, finished or not."""
         self.failure: BaseException | None = None
         self._thread = threading.Thread(target=self._run, name=name, daemon=True)
         self._thread.start()
@@ -111,12 +111,14 @@ class LogWorker(Worker):
         self.durable = 0
         """The number of writes that were made durable, since the start."""
         self._direct: list[Writing] = []
-        """Writes that wait for the event loop, and not for this thread."""
+        """The pending writes that the event loop will perform itself, because the disk is fast."""
         self._log_in_use = threading.Lock()
         self._done = 0
         """The number of finished jobs of all kinds, since the start."""
         self._slow_until_us = 0
-        """Until this time, the disk is treated as slow."""
+        """The time until which this thread does all writes, because a write by the event loop was
+        slow.
+        """
         self.latest_write_us = 0
         """How long the latest write to the log took."""
         self.written_us = 0
@@ -129,7 +131,7 @@ class LogWorker(Worker):
         """
         self._lag = Lag()
         self.durations = Durations()
-        """The durations of all writes."""
+        """A histogram of the durations of all writes to the log."""
         self.is_reported = False
         super().__init__("log-writer", tell)
 
@@ -241,7 +243,7 @@ class LogWorker(Worker):
 
 
 class SnapshotFileStream:
-    """A snapshot that is being written to a temporary file. No method blocks."""
+    """A snapshot that is being written to a temporary file. Only `wait` blocks."""
 
     def __init__(self, worker: Worker, files: Files, aside: str) -> None:
         self.aside = aside
@@ -294,7 +296,9 @@ class SnapshotFileStream:
 
 
 class DiskWriter:
-    """Controls both threads. All methods are called by the event loop, and only `close` blocks."""
+    """Controls the threads that write the log and the snapshots. All methods are called by the
+    event loop, and only `close` blocks.
+    """
 
     def __init__(
         self,
@@ -319,8 +323,8 @@ class DiskWriter:
         self._snapshots = Worker("snapshot-writer", wake)
         self._writer = LogWorker(log, wake, writes_all=not may_block_loop)
         self.write: Callable[[Writing], None] = self._writer.put
-        """Make a `Writing` durable after all earlier ones. `take_durable` reports when it is
-        durable.
+        """A function that queues a `Writing`, to be made durable after all earlier ones.
+        `take_durable` reports when it is durable.
         """
         self.measure_wait_us = self._writer.measure_wait_us
         """A function that returns the age of the log writer's oldest unfinished job, in

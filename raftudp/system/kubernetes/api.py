@@ -30,7 +30,7 @@ TIMEOUT_S: Final = 5.0
 NOT_FOUND: Final = 404
 CONFLICT: Final = 409
 DELETED: Final = "DELETED"
-"""The type of the last change of an object that was deleted."""
+"""The type of the watch event which reports that an object was deleted."""
 _ERROR: Final = "ERROR"
 _TCP_KEEPIDLE: Final[int] = getattr(socket, "TCP_KEEPIDLE", 0x10)
 """The socket option for the idle time before the first keepalive. macOS calls it TCP_KEEPALIVE."""
@@ -40,7 +40,9 @@ _KEEPALIVE_OPTIONS: Final = (
     (socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 10),
     (socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 3),
 )
-"""With these options, a watch notices within a minute that the server is gone."""
+"""The `setsockopt` arguments for TCP keepalive, with which a watch notices within a minute that the
+API server is gone.
+"""
 
 Object: TypeAlias = dict[str, Any]
 """A Kubernetes object, decoded from JSON."""
@@ -50,9 +52,9 @@ class ObjectEvent(NamedTuple):
     """One event of a watch."""
 
     kind: str
-    """ADDED, MODIFIED or `DELETED`."""
+    """The type of the change: ADDED, MODIFIED or DELETED."""
     content: Object
-    """The object after the change; of a deleted one, its last state."""
+    """The object after the change, or its last state if it was deleted."""
 
 
 def object_path(group: str, namespace: str, plural: str, name: str = "") -> str:

@@ -14,17 +14,17 @@ from raftudp.system.kubernetes.api import Object
 
 CONTAINER: Final = "servidor"
 RECENT_RESTART_S: Final = 300
-"""How long a restart of a container is reported."""
+"""How long after a container's restart the end of its previous run is still reported."""
 MESSAGE_MAXIMUM: Final = 600
-"""The largest number of characters that are quoted from a message. The message of a container that
-has ended can be its log, so only the end is quoted.
+"""The largest number of characters that are quoted from a message in a pod's status. The message of
+a container that has ended can be its log, so only the end is quoted.
 """
 _KILLED: Final = 128 + signal.SIGKILL
 _TEXT_ERROR: Final = re.compile(r"  ERROR: (.*(?:\n    .*)*)$")
 """Matches the error at the end of a log that was written with `--log-format text`."""
 _SUMMARIES: Final = {None, "ContainersNotReady", "ContainersNotInitialized"}
-"""The reasons of conditions that are not quoted, because they add nothing to the states of the
-containers.
+"""The values of `reason` in a pod's status and conditions that are not quoted, because they add
+nothing to the states of the containers. None stands for a missing reason.
 """
 
 
@@ -48,7 +48,9 @@ def started_ago_s(pod: Object, now_s: float) -> float | None:
 
 
 def quoted(pod: Object, now_s: float) -> str:
-    """What Kubernetes reports. Empty if the pod runs, is Ready, and has not restarted recently."""
+    """Describe the problems that Kubernetes reports for a pod. Empty if the pod runs, is Ready, and
+    has not restarted recently.
+    """
     return "; ".join(_facts(pod, now_s))
 
 

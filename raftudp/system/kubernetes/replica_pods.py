@@ -28,7 +28,7 @@ def read_stateful_set(api: KubernetesApi, namespace: str, name: str) -> Object |
 
 
 def pods_with_key(api: KubernetesApi, namespace: str, names: Iterable[str]) -> list[str]:
-    """The pods that must have the key, because their containers run now."""
+    """The names of the pods whose replica runs now, and so must have the cluster key."""
     found = ((name, api.read(object_path("api/v1", namespace, "pods", name))) for name in names)
     return [name for name, pod in found if pod is not None and pod_status.is_running(pod)]
 
@@ -37,14 +37,14 @@ class StuckPod(NamedTuple):
     """A pod that is missing, does not run, is not Ready, or has restarted recently."""
 
     why: str
-    """What Kubernetes reports."""
+    """A description of the pod's problem, quoted from its status if the pod exists."""
     path: str = ""
     found: Object | None = None
     is_waiting: bool = False
     """Whether the pod exists and is not ending, but its container does not run."""
     is_outdated: bool = False
-    """Whether the pod waits, and is of an older revision of its StatefulSet. Kubernetes may never
-    replace such a pod.
+    """Whether `is_waiting` is true and the pod was created from an older revision of its
+    StatefulSet. Kubernetes may never replace such a pod.
     """
     has_failed: bool = False
     started_ago_s: float | None = None

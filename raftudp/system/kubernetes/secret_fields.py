@@ -8,7 +8,9 @@ from typing import Final, NamedTuple
 from raftudp.system.kubernetes.api import KubernetesApi, object_path
 
 DATA_KEY: Final = "key"
-"""The name of the key in the Secret, and of the file where the Secret is mounted."""
+"""The name of the Secret's field that holds the cluster key or the application key. It is also the
+file's name where the Secret is mounted.
+"""
 
 
 class SecretName(NamedTuple):

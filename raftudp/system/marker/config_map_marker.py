@@ -22,7 +22,9 @@ from raftudp.system.kubernetes.replica_pods import read_stateful_set
 from raftudp.system.marker.content import MarkerContent, content_read, content_to_json
 
 DATA_KEY: Final = "marker"
-"""The key in the ConfigMap, and the file's name where the ConfigMap is mounted."""
+"""The key under which the ConfigMap stores the marker file. It is also the file's name where the
+ConfigMap is mounted.
+"""
 
 
 class ConfigMapMarker:

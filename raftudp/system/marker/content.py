@@ -25,9 +25,11 @@ class MarkerState(Enum):
     CREATING = "founding"
     CREATED = "founded"
     RECOVERING = "recovering"
-    """A surviving server is to start the epoch. Until it has, other copies of the data are kept."""
+    """A surviving server was chosen to start a new recovery epoch. Until it has done so, the other
+    servers keep their data.
+    """
     RECOVERED = "recovered"
-    """The surviving server has started the epoch: data of older epochs is obsolete."""
+    """The surviving server has started the new recovery epoch: data of older epochs is obsolete."""
 
 
 class MarkerContent(NamedTuple):
@@ -36,11 +38,12 @@ class MarkerContent(NamedTuple):
     state: MarkerState
     cluster: Cluster
     membership: Membership
-    """The first members; after a recovery, only the surviving server."""
+    """The members with which the cluster was created; after a recovery, only the surviving server.
+    """
     current_members: tuple[tuple[str, str], ...] = ()
-    """The name and `host:port` of each member, if they have changed since. The leader writes them,
-    so that a server that joined later is not forgotten after a total loss. Older versions ignore
-    them, and remove them when they change the file.
+    """The name and `host:port` of each member if the members have changed since `membership`;
+    otherwise empty. The leader writes them, so that a server that joined later is not forgotten
+    after a total loss. Older versions ignore them, and remove them when they change the file.
     """
 
     @property

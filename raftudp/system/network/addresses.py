@@ -24,7 +24,9 @@ interval while the peer stays silent.
 REFRESH_US: Final = 1_000_000
 """How often to check for silent peers."""
 NAMES_MET_MAXIMUM: Final = 2 * MEMBERS_MAXIMUM
-"""The limit for known names. Unknown servers beyond it are ignored."""
+"""The number of server names in the address book from which it ignores unknown servers that
+announce themselves.
+"""
 IDENTITIES_REMEMBERED_MAXIMUM: Final = 4 * MEMBERS_MAXIMUM
 
 _NAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9-]*[A-Za-z0-9])?")
@@ -164,9 +166,13 @@ def _is_ip(host: str, version: int) -> bool:
 
 
 LookUp: TypeAlias = Callable[[str, int], list[SocketAddress]]
-"""Resolves a host and port to socket addresses, best first. It may block or raise OSError."""
+"""A function that resolves a host and port to socket addresses, best first. It may block or raise
+OSError.
+"""
 Starter: TypeAlias = Callable[[Callable[[], None]], None]
-"""Runs a function elsewhere, and returns at once."""
+"""A function that starts its argument in the background, normally on a new thread, and returns at
+once.
+"""
 
 
 def look_up_for(family: int) -> LookUp:
@@ -196,12 +202,12 @@ def start_thread(work: Callable[[], None]) -> None:
 
 
 class _Place:
-    """What is known about one name."""
+    """The addresses of one server name, and the state of its DNS look-ups."""
 
     def __init__(self, host_port: str) -> None:
         self.host_port = host_port
         self.resolved: SocketAddress | None = None
-        """One of the addresses that DNS returned last."""
+        """The address chosen from the latest successful DNS look-up; None before the first."""
         self.heard_from: SocketAddress | None = None
         """The source address of the latest message from any instance with this server name.
 
@@ -210,11 +216,11 @@ class _Place:
         """
         self.heard_us: int | None = None
         self.asked_us: int | None = None
-        """When the name was last looked up."""
+        """When the latest DNS look-up of the host name began; None before the first."""
         self.is_resolving = False
         self.tried: set[SocketAddress] = set()
-        """Addresses that were tried since the server became silent. The next look-up chooses
-        another one.
+        """The addresses from DNS that were already chosen for this server. While it is silent, the
+        next look-up chooses another one, until all were tried.
         """
 
 
@@ -239,8 +245,8 @@ class AddressBook:
         self._places: dict[str, _Place] = {}
         self._sources: OrderedDict[ServerId, tuple[SocketAddress, int]] = OrderedDict()
         self.answers: deque[tuple[str, str, list[SocketAddress]]] = deque()
-        """The results of look-ups: name, `host:port` and addresses. Written by resolver threads
-        (adding to a deque is thread-safe), read by `refresh`.
+        """The results of look-ups: server name, `host:port` and addresses, which are empty after a
+        failure. Written by resolver threads (adding to a deque is thread-safe), read by `refresh`.
         """
         self._refreshed_us = 0
 

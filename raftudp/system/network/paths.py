@@ -19,34 +19,36 @@ from raftudp.limits import BODY_BYTES_MINIMUM, DATAGRAM_BYTES_MINIMUM, PATHS_MAX
 from raftudp.system.network.udp import Datagram, UdpSocket
 
 SMALL_PROBE_BYTES: Final = 512
-"""The size of the small probe that ends each round. Every path carries this much (RFC 791: 576
-bytes with their headers).
+"""The size of the small datagram that ends each round of MTU probes. Every path carries this much
+(RFC 791: 576 bytes with their headers).
 """
 WORTHWHILE_BYTES: Final = 8_000
-"""The total size of large datagrams that must be sent on a path before the path is measured."""
+"""The total size of large datagrams that must be sent on a path before its MTU is measured."""
 SIZES_PER_ROUND: Final = 7
 ATTEMPTS: Final = 6
-"""The number of rounds in which a size must be lost, although the small probe arrives, to count as
-too large. Random losses alone rarely cause that.
+"""The number of consecutive rounds of MTU probes in which a datagram size must be lost, although
+the round's small probe arrives, to count as too large. Random losses alone rarely cause that.
 """
 REORDERING_US: Final = 10_000
-"""How long a round of a search waits for the larger probes after its small one."""
+"""How long to wait for acknowledgements of the larger MTU probes after the small probe, which was
+sent last, is acknowledged. It applies while the size is still being searched.
+"""
 ATTEMPT_INTERVAL_US: Final = 100_000
-"""How long a round that checks the size in use waits after its small probe has arrived. A queue
-that is full for a moment must not lose all attempts.
+"""The wait that replaces `REORDERING_US` when MTU probes only check the size in use. It spaces the
+attempts out, so that a queue that is full for a moment does not drop them all.
 """
 TIMEOUT_US_MINIMUM: Final = 250_000
 TIMEOUT_US_MAXIMUM: Final = 4_000_000
 CHECK_INTERVAL_US: Final = 2_000_000
 """How often a path's datagram size is checked while it is used."""
 RAISE_INTERVAL_US: Final = 30_000_000
-"""How often a check also tries a larger size."""
+"""How often the periodic check of a path's datagram size also tries a larger size."""
 ROUNDS_PER_CALL_MAXIMUM: Final = 8
-"""The largest number of receivers that get probes in one iteration of the event loop."""
+"""The largest number of receivers that get MTU probes in one iteration of the event loop."""
 
 _SIZES: Final = 1 << 16
-"""The factor that packs a round and a size into one number. The number of a probe is
-`PROBE + round * _SIZES + size`.
+"""The factor that packs the round number and the size of an MTU probe into its `Part.transfer`,
+which is `PROBE + round * _SIZES + size`.
 """
 _LENGTH_BYTES: Final = 2
 """The extra bytes in the CBOR header of a byte string of 256 to 65,535 bytes, compared with the
@@ -73,17 +75,17 @@ class SizeSearch:
         larger size if the route allows one. The search resumes if the path has changed.
         """
         self._passed_bytes = SMALL_PROBE_BYTES
-        """The largest size that is known to pass."""
+        """The largest datagram size that the path is known to carry."""
         self._lost_bytes: int | None = None
         """The smallest size above `_passed_bytes` that was lost. It may have been a random loss."""
         self._losses = 0
-        """The number of consecutive rounds that lost `_lost_bytes`, or the size in use once the
-        search is settled.
+        """The number of consecutive rounds in which the probe of size `_lost_bytes` was lost. Once
+        `is_settled` is true, it counts the losses of the size in use.
         """
         self._route_bytes = 0
         self._round = self._first_valid_round = 0
         self._unanswered: list[int] = []
-        """The sizes of this round that must still be acknowledged."""
+        """The sizes of this round's probes that are not acknowledged yet, largest first."""
         self._raised_us = 0
 
     @property
@@ -168,17 +170,21 @@ class _Path:
         self.search = SizeSearch()
         self.sent_bytes = 0
         self.is_used = False
-        """Whether a large datagram was sent since the latest round began."""
+        """Whether a large datagram was sent since the latest round of probes began. It stays False
+        until `WORTHWHILE_BYTES` were sent in total.
+        """
         self.due_us = NEVER
         self.round = 0
         self.began_us = 0
         self.is_answered = False
-        """Whether the small probe of the latest round has arrived."""
+        """Whether the receiver has acknowledged the small probe that ended the latest round of
+        probes.
+        """
         self.timeout_us = TIMEOUT_US_MINIMUM
 
 
 class PathChange(NamedTuple):
-    """The search for the path to another replica has a new result."""
+    """A newly measured datagram size for the path to another replica."""
 
     peer: str
     datagram_bytes: int
@@ -215,14 +221,16 @@ class Paths(Generic[ReceiverT]):
         self._encrypt = encrypt
         self._on_deadline = on_deadline
         self._paths: OrderedDict[ReceiverT, _Path] = OrderedDict()
-        """The paths, by receiver. The path whose latest round is oldest comes first."""
+        """The state of MTU discovery, by receiver. The receiver that was probed longest ago comes
+        first.
+        """
         self._timers: list[tuple[int, int, ReceiverT]] = []
         """A heap of the paths' timers, as (due time, unique number, receiver). An entry is stale if
         its time differs from the path's `due_us`.
         """
         self._numbers = count(1)
         self.next_deadline_us = NEVER
-        """When `send_probes` must be called."""
+        """When `send_probes` must be called next; NEVER if no timer is pending."""
 
     def body_bytes(self, receiver: ReceiverT, envelope_bytes: int) -> int:
         """The largest encoded message for this receiver. Some messages can't be cut below

@@ -54,27 +54,27 @@ Datagrams: TypeAlias = tuple[bytes | Segments, SocketAddress]
 """One datagram, or several of one size (`Segments`), and the address of the peer."""
 
 BUFFER_BYTES_WANTED: Final = 8 * MIB
-"""The buffer size that is requested from the kernel. It has room for a burst from all peers at
-once. The real size is logged.
+"""The size of the socket's send and receive buffers that is requested from the kernel. It has room
+for a burst from all peers at once. The real size is logged.
 """
 DATAGRAM_BYTES_RECEIVED_MAXIMUM: Final = 65_535
 
 SOL_UDP: Final = 17
 UDP_SEGMENT: Final = 103
-"""Linux 4.18: generic segmentation offload (GSO). One call sends several datagrams of one size
-(`man 7 udp`).
+"""The socket option for generic segmentation offload (GSO), from Linux 4.18 on. With it, one call
+sends several datagrams of one size (`man 7 udp`).
 """
 UDP_GRO: Final = 104
-"""Linux 5.0: generic receive offload (GRO). The kernel gives datagrams of one size from one peer in
-one piece.
+"""The socket option for generic receive offload (GRO), from Linux 5.0 on. With it, one read can
+return several datagrams of one size from one peer.
 """
 SO_RXQ_OVFL: Final = 40
-"""Linux: each datagram has the number of datagrams that the socket dropped before it (`man 7
-socket`).
+"""The Linux socket option that attaches to received datagrams the number of datagrams that the
+socket has dropped so far (`man 7 socket`).
 """
 SO_RCVBUFFORCE: Final = 33
-"""Linux: like SO_RCVBUF, but not limited by `net.core.rmem_max` if the process has the
-privilege.
+"""The Linux socket option that sets the size of the receive buffer like SO_RCVBUF, but lets a
+privileged process exceed `net.core.rmem_max`.
 """
 GSO_REFUSED_ERRORS: Final = frozenset(
     {errno.EINVAL, errno.EIO, errno.ENOPROTOOPT, errno.EOPNOTSUPP, errno.EMSGSIZE}
@@ -85,28 +85,33 @@ size.
 GSO_REFUSALS_MAXIMUM: Final = 1_024
 """The largest number of peers for which a refusal of GSO is remembered."""
 IP_MTU_DISCOVER: Final = 10
-"""Linux: whether datagrams may be split into IP fragments (`man 7 ip`)."""
+"""The Linux socket option that sets whether datagrams may be split into IP fragments (`man 7 ip`).
+"""
 IPV6_MTU_DISCOVER: Final = 23
 IP_MTU: Final = 14
-"""Linux: the MTU of a connected socket's route."""
+"""The Linux socket option that reads the MTU of a connected socket's route."""
 IPV6_MTU: Final = 24
 HEADERS_BYTES: Final = {4: 28, 6: 48}
 """The total size of the headers of IP and UDP, by the version of IP."""
 FRAGMENTS_ALLOWED: Final = 0
-"""IP_PMTUDISC_DONT, and IPV6_PMTUDISC_DONT."""
+"""The value of `IP_MTU_DISCOVER` and `IPV6_MTU_DISCOVER` that allows IP fragments. Linux calls it
+IP_PMTUDISC_DONT and IPV6_PMTUDISC_DONT.
+"""
 FRAGMENTS_FORBIDDEN: Final = 3
-"""IP_PMTUDISC_PROBE: ignore what ICMP reported about the path, because that may be missing or
-forged.
+"""The value of `IP_MTU_DISCOVER` that forbids IP fragments (IP_PMTUDISC_PROBE). It also ignores
+what ICMP reported about the path, because that may be missing or forged.
 """
 
 IP_PKTINFO: Final = 8
-"""Linux: each received datagram has the address of this machine to which it was sent, and a
-datagram that is sent can name its source address (`man 7 ip`).
+"""The Linux socket option that reports the local address to which each received datagram was sent.
+As ancillary data of a send, it sets the source address (`man 7 ip`).
 """
 IPV6_PKTINFO: Final = 50
 PACKET_INFO_BYTES_MAXIMUM: Final = 20
 PAIRS_MAXIMUM: Final = 4_096
-"""The limit for remembered pairs of a peer's address and the address to which it sent."""
+"""The maximum number of cached pairs of a peer's address and the local address to which it sent. At
+the limit, the cache is emptied.
+"""
 
 ADDRESS_GONE_ERRORS: Final = frozenset(
     {errno.EINVAL, errno.EADDRNOTAVAIL, errno.ENETUNREACH, errno.EHOSTUNREACH}
@@ -154,8 +159,9 @@ class UdpSocket:
             (socket.IPPROTO_IPV6, IPV6_PKTINFO) if is_ipv6 else (socket.IPPROTO_IP, IP_PKTINFO)
         )
         self._usual_addresses: frozenset[bytes] = frozenset()
-        """The addresses of this machine, as packet info, if there is only one of each family. The
-        kernel then always answers from the right one.
+        """The packed IP addresses that this machine had at the start; empty unless this is a server
+        on a wildcard address. They matter only if there is one reachable address per family. The
+        kernel then answers from the right one by itself.
         """
         self._native = (
             None
@@ -168,15 +174,19 @@ class UdpSocket:
         after an error. None if the native module is not active, or the socket is closed.
         """
         self._pairs: dict[tuple[PlainAddress, bytes], SocketAddress] = {}
-        """Results of `_pair`, by the peer's address and the packet info."""
+        """A cache of the addresses to which answers are sent (see `_pair`). The key is the peer's
+        address and the IP_PKTINFO data of its datagram.
+        """
         self.tells_addresses = False
-        """Whether packet info is read for each datagram. This takes time, so it starts only when a
-        datagram for an additional address arrives.
+        """Whether the local address to which a datagram was sent is read for every datagram. That
+        takes time, so it is done only if the machine has several addresses of one family, or after
+        a datagram has arrived for an address outside `_usual_addresses`.
         """
         if is_server and IS_LINUX and self._is_wildcard():
             self._watch_addresses()
         self.has_gso = self._supports_gso()
-        """Whether the kernel supports GSO."""
+        """Whether the kernel can send several datagrams in one call (generic segmentation offload).
+        """
         self.has_gro = False
         """Whether the kernel may join received datagrams."""
         self._is_server = is_server
@@ -185,7 +195,7 @@ class UdpSocket:
         self._refusals: list[GsoRefusal] = []
         self._kernel_drops = 0
         self.errors: Counter[str] = Counter()
-        """Failed sends and receives by the error's name."""
+        """The number of failed sends and receives, by a name such as `send ENETUNREACH`."""
 
     def _configure(self) -> None:
         """Set the socket options. Options that the kernel does not know are skipped."""

@@ -31,22 +31,23 @@ FULL_SEQUENCE: Final = int.from_bytes(b"is full ")
 to version 0.6.0 ignore a refusal whose reason they don't know.
 """
 LOWEST_KEY: Final = b"\0"
-"""Marks a `LeaseRequest` as a `LeaseCheck`: its `first_key` is this key, or does not end with this
-byte.
+"""The lowest non-empty key. An old client's `LeaseRequest` stands for a `LeaseCheck` if its
+non-empty `first_key` is this key, or does not end with this byte.
 """
 RENEWING_LEASE: Final = 0
-"""The lease ID that marks a `LeaseRequest` as a `RenewLeases`. Such a request has the names of the
-leases in place of a key.
+"""The lease ID that marks a `LeaseRequest` as a `RenewLeases`. Such a request has the concatenated
+lease IDs in `first_key`.
 """
 NEW_CLIENT: Final = 1 << 61
-"""A flag that clients after version 0.5.0 add to the number of each request. A replica then may
-send what older clients can't decode. Older replicas only repeat the number.
+"""A flag that clients after version 0.5.0, up to 0.6.0, add to the number of each request. A
+replica then may send what older clients can't decode. Older replicas only repeat the number.
 """
 
 
 LEVEL_SEQUENCE: Final = (1 << 62) - 1
 """The sequence number of an extra result that follows the result of an OpenSession. Its revision is
-the feature level of the store. Sessions never get that far, so older clients ignore it.
+the feature level of the store. No session reaches this sequence number, so older clients ignore the
+result.
 """
 MACHINE_SEQUENCE: Final = LEVEL_SEQUENCE - 1
 """The sequence number of a second extra result of an OpenSession, which is sent if the log uses the
@@ -108,15 +109,18 @@ class ListPage(NamedTuple):
     items: tuple[Item, ...]
     more: bool
     after: bytes | None
-    """The last key of the previous page, or `after` of the request."""
+    """The key after which this page begins: the last key of the previous page, or `after` of the
+    request.
+    """
     is_last: bool
-    """Whether the client must ask again if it wants more keys."""
+    """Whether this is the last page for this request. The client must ask again for further keys.
+    """
 
 
 WAITS_FOR_LOCK: Final = 1 << 62
-"""A flag that is added to the number of a WatchRequest by a client that waits for a lock, whose key
-is the prefix. The leader answers with LockTurn. Other replicas and older versions ignore this and
-answer like any WatchRequest.
+"""A flag that is added to the number of a WatchRequest by a client that waits for a lock. `prefix`
+is then the lock's key. The leader answers with LockTurn. Other replicas and older versions ignore
+this and answer like any WatchRequest.
 """
 
 
@@ -131,7 +135,7 @@ class WatchRequest(NamedTuple):
     request: int
     prefix: bytes
     after: int
-    """The client has all changes up to this revision."""
+    """The revision up to which the client has all changes."""
     wait_ms: int
     """How long the replica waits for changes before it answers without any."""
 
@@ -141,11 +145,12 @@ class WatchAnswer(NamedTuple):
 
     request: int
     begins_after: int
-    """The revision after which the replica has all changes. If it is higher than the requested
-    revision, this answer has no changes, and the client must ask another replica.
+    """The revision after which the replica has all changes, or 0 if it lacks none of those
+    requested. If it is higher than the requested revision, this answer has no changes, and the
+    client must ask another replica.
     """
     revision: int
-    """The next request must continue after this revision."""
+    """The revision after which the next request must continue."""
     more: bool
     """Whether the replica has applied later revisions."""
     changes: bytes
@@ -174,8 +179,8 @@ class RangeRequest(NamedTuple):
     revision: int
     """The revision at which to read; 0 means the current revision."""
     entries: int | None
-    """The number of changes of the next revision that a continued read includes. None in a new
-    read. A compaction does not stop a continued read.
+    """The number of changes of the revision after `revision` that a continued read also sees, as in
+    `Place.entries`. None marks a new read. A compaction does not stop a continued read.
     """
 
 

@@ -20,7 +20,9 @@ wants `PartsArrived`. Versions up to 0.4 don't add it, and acknowledge all parts
 `PartsReceived`.
 """
 FIRST_TRANSFER: Final = PACED
-"""The lowest transfer number that this version uses. Lower numbers identify an old sender."""
+"""The lowest `Part.transfer` that this version uses. A lower number shows that the sender runs
+version 0.4 or older.
+"""
 
 
 class PartsReceived(PartsArrived):
