@@ -110,8 +110,8 @@ class AsyncClient(ClientBase):
     def _start(self) -> Link:
         self._raftudp_has_loop = False
         self._raftudp_attaching: dict[int, threading.RLock] = {}
-        """Locks that guard the change of event loop, by `fork_count`. A lock of the parent process
-        may be locked for ever.
+        """One thread lock per process, by `fork_count`, held while the client attaches to an event
+        loop. A forked child needs its own, because the parent's may stay locked for ever.
         """
         self._raftudp_keeper: TaskKeeper | None = None
         self._link = self._open_link(self._wake)

@@ -30,8 +30,8 @@ class BlockingBase(ClientBase):
 
     def _start(self) -> Link:
         self._raftudp_starting: dict[int, threading.RLock] = {}
-        """Locks that guard the start of a new session thread, by `fork_count`. A lock of the parent
-        process may be locked for ever.
+        """One thread lock per process, by `fork_count`, held while a new session thread is started.
+        A forked child needs its own, because the parent's may stay locked for ever.
         """
         self._raftudp_run_session(self._open_link)
         return self._raftudp_thread.link

@@ -38,8 +38,9 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 Overridable: TypeAlias = Callable[..., Awaitable[T] | T]
-"""A public method that other methods call, because a subclass may override it, for example to
-encrypt values. It may lack parameters, so pass a new option only if the user has given it.
+"""The type of a public client method that other methods call, because a subclass may override it,
+for example to encrypt values. An override may lack newer parameters, so pass a new option only if
+the user has given it.
 """
 
 
@@ -59,9 +60,13 @@ class ClientBase(NotCopied):
     delete: Overridable[Deleted]
     compare_and_set: Overridable[Swapped]
     _raftudp_up: FollowedUp | None = None
-    """The `raftudp up` that the client follows. None unless the client has found it by itself."""
+    """The object that moves the client to the new cluster when `raftudp up` is restarted. None
+    unless the client was given neither servers nor a key, and found a running `raftudp up`.
+    """
     _raftudp_pytest: FollowedRun | None = None
-    """Moves the client to the test cluster. Set only under pytest, if no servers were given."""
+    """The object that moves the client to the test cluster of `raftudp.testing`. None unless the
+    client was created under pytest, without servers.
+    """
     _raftudp_ask_level_s = -inf
     """Monotonic time until which `increment` assumes that the cluster lacks the `Increment`
     command.

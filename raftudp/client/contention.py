@@ -21,8 +21,9 @@ from raftudp.formats.wire.forks import fork_count
 
 T = TypeVar("T")
 RESERVE_S: Final = 1.0
-"""Seconds that must be left for another attempt after a conflict, at most half of the timeout. With
-less, a write could end as unknown although the cluster works.
+"""Seconds that must be left before the deadline for a call such as `update` to try again after a
+conflict. Half of the timeout is used if that is shorter. With less time, a write could end as
+unknown although the cluster works.
 """
 RESERVED_ATTEMPTS: Final = 3
 """Number of attempts for which a call reserves time before its deadline, if they take longer than
@@ -32,9 +33,9 @@ PAUSED_ATTEMPTS: Final = 8
 """The longest pause after the first conflict, as a multiple of the duration of an attempt."""
 PAUSE_S_MAXIMUM: Final = 0.5
 PATIENCE_S: Final = 2.0
-"""Seconds without a finished attempt, after which the calls in a `CallLine` try without their turn.
-A quarter of the timeout is used if that is shorter. If such an attempt ends first, the call that
-had the turn loses it.
+"""Seconds without a finished attempt after which the calls that are queued for one key stop waiting
+for the first call, and make their own attempts. A quarter of the timeout is used if that is
+shorter. If such an attempt ends first, the stalled call is removed from the queue.
 """
 
 
@@ -43,7 +44,9 @@ class _Conflict(Enum):
 
 
 CONFLICT: Final = _Conflict.CONFLICT
-"""The result of an attempt whose comparison has failed."""
+"""The result of a read-modify-write attempt that must be repeated, usually because the key changed
+between the read and the write.
+"""
 Conflict: TypeAlias = Literal[_Conflict.CONFLICT]
 
 
@@ -72,7 +75,9 @@ class CallLine:
     def __init__(self, now_s: float) -> None:
         self.calls: OrderedDict[ContendedCall, None] = OrderedDict()
         self.moved_s = now_s
-        """When the latest attempt ended."""
+        """When the latest attempt of any call in this queue ended, or else when the queue was
+        created, in monotonic seconds.
+        """
 
 
 class CallLines:
@@ -80,8 +85,9 @@ class CallLines:
 
     def __init__(self) -> None:
         self._by_process: dict[int, tuple[threading.RLock, dict[str, CallLine]]] = {}
-        """The lock and the lines of each process, by `fork_count`. The calls and the lock of a
-        parent process would never end.
+        """The queues of calls, by key, and the thread lock that guards them, for each process by
+        `fork_count`. A forked child needs its own, because its parent's calls would never end
+        there, and the lock may stay locked.
         """
 
     def _own(self) -> tuple[threading.RLock, dict[str, CallLine]]:
@@ -147,12 +153,12 @@ class ContendedCall:
 
     def __init__(self, waiter: WaitingClient, key: object, timeout_s: float) -> None:
         self.key: Final = key.decode(errors="backslashreplace") if type(key) is bytes else str(key)
-        """The key as text, which names the call's line. The client's `get` checks the key, and a
-        subclass may change it.
+        """The key as text, which selects the call's queue and appears in errors. It is not
+        validated here: the client's `get` does that, and a subclass may change the key.
         """
         self.turn: Any = None
-        """The event that is set when this call is first in its line. None if the call was first
-        from the start.
+        """The event that wakes this call when it becomes first in its key's queue, or may make an
+        attempt out of order. None if the call was first from the start.
         """
         self.had_early_attempt = False
         self.advice = "Try again with a longer timeout, or spread the data over more keys"

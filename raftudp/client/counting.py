@@ -32,7 +32,9 @@ from raftudp.formats.wire.client_messages import LifetimeAnswer
 from raftudp.limits import COUNTER_MAXIMUM, RESERVED_PREFIX, TTL_MS_MINIMUM
 
 ASK_LEVEL_AGAIN_S: Final = 5.0
-"""Seconds between two checks whether the feature level was raised, while it is too low."""
+"""Seconds for which `increment` does without the `Increment` command after finding the cluster's
+feature level too low. It then checks the level again.
+"""
 _FINISH_UPGRADE: Final = (
     "Increments conflict only because the feature level of the cluster is too low: the last step"
     f" of an upgrade is open. {RAISE_LEVEL}"

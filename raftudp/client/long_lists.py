@@ -18,8 +18,8 @@ T = TypeVar("T")
 
 
 class ListCursor:
-    """The place in a list. It has no I/O: while `more` is true, call `read_page` with `after` and
-    `revision`, and give the page to `advance`.
+    """The position in a list of keys that is read page by page. It has no I/O: while `more` is
+    true, call `read_page` with `after` and `revision`, and give the page to `advance`.
     """
 
     def __init__(

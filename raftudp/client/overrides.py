@@ -14,7 +14,10 @@ from typing import Final, TypeVar, cast
 
 T = TypeVar("T")
 _RUNNING: Final[ContextVar[tuple[tuple[int, str], ...]]] = ContextVar("overrides", default=())
-"""The overrides that run now. A subclass's own `status` may call `explain`."""
+"""The overridable methods that `call_override` is running in this context, as pairs of the client's
+`id()` and the method name. This prevents endless recursion if a subclass's `status` calls
+`explain`.
+"""
 
 
 def overrides_any(client: object, names: frozenset[str]) -> bool:

@@ -22,7 +22,9 @@ from raftudp.errors import ClientError
 from raftudp.system.network.addresses import look_up_for
 
 READ_TIMEOUT_S: Final = 3.0
-"""Timeout of the test read, in seconds. It is longer than an election."""
+"""Timeout, in seconds, of the read that tests whether the cluster serves this client. It is longer
+than a usual election.
+"""
 DNS_TIMEOUT_S: Final = 2.0
 ANY_KEY: Final = b"raftudp/why"
 

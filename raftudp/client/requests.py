@@ -73,28 +73,32 @@ WriteOperation: TypeAlias = (
 
 LONG_VALUE_BYTES: Final = 256 * KIB
 PART_OVERHEAD_BYTES: Final = 32
-"""An upper limit for what the encoding adds to the keys and values of a part of a transaction."""
+"""An upper limit for the bytes that the encoding adds to each comparison or step of a transaction,
+beyond its keys and values.
+"""
 WAIT_MS: Final = 1_000
-"""How long a replica waits for a change of a quiet prefix. A client notices within this time that
-the replica has failed.
+"""How long a replica normally holds the request of an idle watch or a lock waiter before it answers
+that nothing has changed. A client needs about this long to notice that the replica has failed.
 """
 START_AGAIN: Final = "Start a new watch without `after`: it begins with the current contents"
 
 
 class Release(NamedTuple):
-    """The end of a lock or a lease. It is executed also if its caller stops waiting."""
+    """Release a lock or revoke a lease. By default, the session continues this write even if its
+    caller stops waiting.
+    """
 
     write: Transaction | RenewTtl | RevokeLease
     """The write that ends the lock or lease. It names the exact value, revision or lease that this
     client has written.
     """
     cluster: Cluster | None
-    """The recovery epoch of the revision that `write` names, if it names one. The release is not
-    executed in another one.
+    """The cluster and recovery epoch of the revision that `write` names. The release is not
+    executed in another epoch. None if `write` names no revision, or the epoch is not known.
     """
     outlives_timeout: bool = True
-    """Whether the release goes on after its timeout. False if it names something that can be
-    another client's after the timeout.
+    """Whether the session continues the release after its timeout. False if the target may belong
+    to another client by then, such as a lease with an ID that the caller chose.
     """
 
 
@@ -115,9 +119,13 @@ class ConditionalChange(NamedTuple):
     after: bytes | None
     """The new value of the key, or None to delete the key."""
     restored: KeyValue | None = None
-    """The key in a backup, if it must also get its create revision, version and lease."""
+    """The key's record in a backup, whose create revision, version and lease are restored along
+    with the value. None for an ordinary write.
+    """
     ttl_ms: int = 0
-    """The key's own time to live. It starts again if the key has the value `after` already."""
+    """The key's own time to live in milliseconds, or 0 for none. It starts again if the key has the
+    value `after` already.
+    """
     keeps_revision: bool = False
     """Whether the key must get the revision of `restored` too."""
 
@@ -140,18 +148,22 @@ class ListKeys(NamedTuple):
 
     prefix: bytes = b""
     after: bytes | None = None
-    """The key after which the list begins."""
+    """The key after which the list begins. None starts at the first key with the prefix."""
     limit: int | None = None
     """The maximum number of keys. None: all."""
     stale: bool = False
     server: str | None = None
-    """Only with `stale`: the address of the server to ask."""
+    """The address of the only server to ask, which requires `stale`. None lets the session
+    choose.
+    """
     is_one_page: bool = False
-    """Return the first page only: as many keys as one answer has."""
+    """Whether only one page is returned: the keys of one answer, or more if `page_bytes` is set."""
     page_bytes: int = 0
-    """With `is_one_page`: add more answers to the page until its keys and values have this size."""
+    """The total size of keys and values up to which further answers are added to the page, if
+    `is_one_page` is set. 0 means a single answer.
+    """
     watch: WatchKey | None = None
-    """The watch that begins with these keys."""
+    """The watch whose initial contents this request reads. None for an ordinary list."""
     revision: int = 0
     """The revision at which the keys are read. 0 means the current one."""
     is_one_key: bool = False
@@ -182,22 +194,27 @@ NO_KEYS: Final = GetRange(b"", b"", 0, False)
 
 
 class ReadRange(NamedTuple):
-    """Read one of etcd's ranges at one revision, page by page."""
+    """Read a key range, as in etcd's API, at one revision, page by page."""
 
     fetch: GetRange
     revision: int = 0
     """The revision at which the keys are read. 0 means the current one."""
     entries: int | None = None
-    """Number of changes after `revision` that the read also sees. None unless the read continues an
-    earlier one. See `RangePages`.
+    """How many changes of the revision after `revision` the read also sees, as a read in the middle
+    of a transaction must. A number marks a continued read, which a compaction does not stop; None
+    marks a new read. See `RangePages`.
     """
     stale: bool = False
     server: str | None = None
-    """Only with `stale`: the address of the server to ask."""
+    """The address of the only server to ask, which requires `stale`. None lets the session
+    choose.
+    """
     size_bytes: int | None = None
     """Total size of keys and values after which no further page is read. None reads all pages."""
     sink: PageSink | None = None
-    """Receives the keys as they arrive. The result then contains no keys."""
+    """The consumer that gets the keys as they arrive; the result then contains no keys. With None,
+    the keys are collected in the result.
+    """
 
 
 class AskMachine(NamedTuple):
@@ -230,12 +247,12 @@ class ReadChanges(NamedTuple):
     wait_ms: int
     """How long the replica may wait for a change."""
     is_for_lock: bool = False
-    """Whether the prefix is the key of a lock that this client wants. Then the leader is asked, and
-    answers when it is this client's turn.
+    """Whether `prefix` is the key of a lock that this client waits for. The request then goes to
+    the leader, which answers when this client may try to take the lock, or after `wait_ms`.
     """
     range: WatchedRange | None = None
-    """The range of a watch of etcd's API, in place of `prefix`. If the replica reports a failure,
-    the result is its answer.
+    """The key range that a watch of etcd's API uses in place of `prefix`, or None. If the replica
+    reports a failure such as a compaction, the result is its `EventsAnswer`.
     """
     watch: WatchKey | None = None
     is_one_key: bool = False
@@ -247,12 +264,16 @@ class ReadChanges(NamedTuple):
 
 
 class Question(NamedTuple):
-    """A message from the table of requests that changes nothing. Its result is the answer."""
+    """Send a message that is safe to repeat, of a type in `request_table.REQUESTS`. The result is
+    the server's answer.
+    """
 
     message: Request
     """The message to send, with the request number 0. The session gives it another number."""
     server: str | None = None
-    """The address of the only server to ask. None: the table says who is asked."""
+    """The address of the only server to ask. With None, the message goes to the leader or to any
+    server, as `request_table.REQUESTS` specifies for its type.
+    """
 
 
 TimedQuestions: TypeAlias = list[tuple[Question, float]]

@@ -27,8 +27,8 @@ from raftudp.formats.wire.admin_messages import (
 from raftudp.formats.wire.client_messages import RefusalReason
 
 BLOCKS_AT_A_TIME: Final = 4
-"""Maximum number of blocks in flight. While one block is sent, others are replicated, written and
-applied.
+"""Maximum number of a backup's data blocks that a restore has in flight. While one block is sent,
+others are replicated, written and applied.
 """
 
 

@@ -19,7 +19,9 @@ class Written(NamedTuple):
     revision: int
     """The revision of this change."""
     request_id: str
-    """Identifies the request in the replicas' logs. They log requests that failed or were slow."""
+    """The ID of the request in the replicas' logs. Replicas log requests that failed or were
+    slow.
+    """
 
 
 class Deleted(NamedTuple):
@@ -40,8 +42,8 @@ class PrefixDeleted(NamedTuple):
     """The result of `delete_prefix`."""
 
     deleted: int | None
-    """The number of keys. None in the rare case that the answer was lost, and the next leader has
-    only a snapshot from after the deletion.
+    """The number of deleted keys. None in the rare case that the answer was lost, and the next
+    leader has only a snapshot from after the deletion.
     """
     revision: int
 
@@ -50,7 +52,9 @@ class Swapped(NamedTuple):
     """The result of a compare-and-set. It is true if the key was written."""
 
     swapped: bool
-    """Whether the key was written. If not, it had another value, and nothing was changed."""
+    """Whether the key was written. If not, it did not have the expected value or revision, and
+    nothing was changed.
+    """
     revision: int
     request_id: str
 
@@ -75,7 +79,7 @@ class LockTaken(Swapped):
     """The result of a write that took a lock, if the leader has sent the token with it."""
 
     value: bytes
-    """The value of the lock's key."""
+    """The value of the lock's key: the fencing token, a space and the owner."""
 
 
 class LockUnwanted(Transacted):
@@ -83,10 +87,10 @@ class LockUnwanted(Transacted):
 
 
 class Renewed(NamedTuple):
-    """A renewal was executed. True if the key was renewed."""
+    """The result of renewing a key's time to live. It is true if the key was renewed."""
 
     done: bool
-    """Whether the key was renewed. If not, it has expired, or was changed."""
+    """Whether the key was renewed. If not, it has expired, was changed, or has no time to live."""
     revision: int
     request_id: str
 
@@ -98,7 +102,9 @@ class Replied(NamedTuple):
     """The answer of a user's own state machine to a command or a query."""
 
     data: bytes
-    """The result, or a text that says why there is none."""
+    """The state machine's result if `status` is DONE. Otherwise a text that says why it rejected
+    the request or failed.
+    """
     status: CallStatus
     revision: int
     """The log index of the command; for a query, the index up to which commands were executed."""
@@ -109,9 +115,13 @@ class Executed(NamedTuple):
 
     receipt: Receipt
     pages: tuple[Page | None, ...]
-    """The first page of each range that was executed. None if it must be asked for."""
+    """The first page of keys for each range read that the transaction executed. An entry is None if
+    the answer lacks that page, so that the client must request it.
+    """
     revision: int
-    """The position of the command, also if the replicas no longer have its receipt."""
+    """The store's revision after the command. It is known even if the replicas no longer have the
+    command's detailed result (`receipt`).
+    """
     request_id: str
 
 
@@ -121,7 +131,7 @@ class Found(NamedTuple):
     item: Item | None
     """The key with its value and revision, or None if the key is absent."""
     applied_index: int
-    """The index up to which the answering replica had applied the log."""
+    """The revision of the answering replica's store when it read the key."""
 
 
 class Listing(NamedTuple):
@@ -129,9 +139,11 @@ class Listing(NamedTuple):
 
     items: tuple[Item, ...]
     applied_index: int
-    """Another name for `revision`."""
+    """The revision at which the keys were read; another name for `revision`."""
     first_applied_index: int
-    """Always the same as `revision`."""
+    """The revision at which the first page was read. All pages are read at one revision, so it
+    equals `revision`.
+    """
     cluster: Cluster | None
     """The cluster that answered, with its recovery epoch."""
     more: bool = False
@@ -175,9 +187,13 @@ class Changes(NamedTuple):
     revision: int
     """The revision up to which the changes are complete."""
     more: bool
-    """Whether the replica has later revisions."""
+    """Whether the watch may not have caught up yet, usually because the replica has later
+    revisions.
+    """
     is_turn: bool = False
-    """Whether the lock that this client waits for is free, and it is this client's turn."""
+    """Whether the leader reports that the lock this client waits for is free, and that this client
+    is next to try to take it.
+    """
 
 
 class Administered(NamedTuple):
@@ -237,8 +253,8 @@ class _ChangeFields(NamedTuple):
     revision: int
     """The revision of the change. Changes of one command have the same revision."""
     more: bool
-    """Whether the next change belongs to this one: both were made at once, or both are part of the
-    contents with which the watch begins.
+    """Whether the next change belongs to the same group as this one: both have the same revision,
+    or both are part of the watch's initial contents.
     """
 
 
@@ -253,9 +269,13 @@ class FeatureLevel(NamedTuple):
     """Which features a cluster may use. See raftudp/docs/guides/operate/upgrade.md#go-back."""
 
     level: int | None
-    """The level of the cluster. None if no server has reported it."""
+    """The feature level of the cluster: the highest that a server reports for its log. None if no
+    server has reported one.
+    """
     newest: int
-    """The highest level of this version; that of the previous one while no server is upgraded."""
+    """The highest feature level that this version of raftudp supports. While all servers that
+    answer run an older version, it is the highest level of the previous release.
+    """
     outdated: tuple[str, ...]
     """The names of the servers that don't support `newest`."""
     unknown: tuple[str, ...]
@@ -267,5 +287,5 @@ class Dump(NamedTuple):
 
     name: str
     applied_index: int
-    """The revision of these keys."""
+    """The revision of the server's store at which the keys were read."""
     items: tuple[Item, ...]

@@ -12,7 +12,9 @@ class SharedChanges(tuple[KeyChange, ...]):
     def __init__(self, _changes: object) -> None:
         # Not a `cached_property`: in Python 3.11 it has a lock, which a fork may leave locked.
         self.converted: list[Change | None] = [None] * len(self)
-        """The results of `convert` so far. A large revision would take too long in one step."""
+        """The `Change` object for the change at each index, or None until `convert` has made it.
+        Converting a large revision in one step would take too long.
+        """
 
     def convert(self, number: int) -> Change:
         """One of the changes, as users get it."""

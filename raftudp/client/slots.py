@@ -7,8 +7,8 @@ from collections import OrderedDict
 from typing import Final
 
 OLDEST_EVERY: Final = 8
-"""In an overload, the oldest call gets one of every `OLDEST_EVERY` turns, so that no call waits for
-ever.
+"""The interval, in freed slots, at which the oldest waiting call is served during an overload, so
+that no call waits for ever. The other slots go to the newest call.
 """
 
 

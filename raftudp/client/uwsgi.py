@@ -15,7 +15,9 @@ from typing import Final
 from raftudp.common.clock import monotonic_s
 
 END_S: Final = 5.0
-"""How long a call waits for threads that have only to clean up."""
+"""The longest time, in seconds, that a call waits for the client's idle threads to end, in a
+process that uWSGI will fork.
+"""
 END_POLL_S: Final = 0.0005
 
 
@@ -43,8 +45,9 @@ class Pause:
         self._loop, self._is_needed, self._start_thread = loop, is_needed, start_thread
         self.is_allowed = uwsgi_will_fork()
         self.waiting: Final[list[Callable[[], None]]] = []
-        """A list that holds the loop while no thread runs it. Only one `pop` succeeds, so this
-        needs no lock, which a signal handler or the garbage collector could not take.
+        """A list that holds the session's loop function while no thread runs it, and is empty
+        otherwise. Only one `pop` succeeds, so this needs no lock, which a signal handler or the
+        garbage collector could not take.
         """
 
     def begin(self) -> bool:
@@ -80,7 +83,9 @@ class PassingThreads:
         self._start = start
         self._starting: set[object] = set()
         self._started: set[FrameType] = set()
-        """The outermost frame of each thread. Its ID would not do: later threads get it again."""
+        """The outermost stack frame of each started thread that may still be running. The frame
+        identifies the thread, because thread IDs are reused.
+        """
 
     def start(self, function: Callable[[], None]) -> None:
         """Run `function` in a new thread. Raises RuntimeError if no thread can start."""

@@ -16,7 +16,9 @@ from raftudp.errors import RaftudpError
 from raftudp.formats.wire.forks import fork_count
 
 CHECK_S: Final = 0.1
-"""The time between two checks while `raftudp up` runs. A restart takes longer."""
+"""The shortest time between two checks whether a running `raftudp up` has a new cluster. A restart
+takes longer than this.
+"""
 
 
 class FollowedUp:
@@ -28,8 +30,8 @@ class FollowedUp:
         self._next_check_s = 0.0
         self._is_switching = False
         self._locks: dict[int, threading.RLock] = {}
-        """Locks that guard the switch to another cluster, by `fork_count`. A lock of the parent
-        process may be locked for ever.
+        """One thread lock per process, by `fork_count`, held while the client moves to another
+        cluster. A forked child needs its own, because the parent's may stay locked for ever.
         """
 
     def is_used(self, up: ConnectionSettings) -> bool:

@@ -83,8 +83,8 @@ lower than `WRITES_AT_A_TIME`, because the servers need no disk sync for reads.
 """
 
 DEADLINE_STEP_US: Final = 1_000
-"""Deadlines are rounded up to a multiple of this step, because equal deadlines share their place in
-the session's heap.
+"""The step to which the deadlines of operations are rounded up, because equal deadlines share one
+entry in the session's heap.
 """
 
 WAIT_S_MAXIMUM: Final = 3_600.0
@@ -188,8 +188,8 @@ class Link:
         return self._keys.ring is not None and self._keys.ring.is_for_applications
 
     def require_cluster_key(self) -> None:
-        """Raise NotDone with an application key. Servers tell an application only their members,
-        so a status would have zeros instead of figures.
+        """Raise NotDone if the client has only an application key. Servers report only their
+        members to such a client, so the numbers in a status would be zero.
         """
         if self.has_application_key:
             raise NotDone(f"not done: {TEXTS[RefusalReason.FORBIDDEN]}")

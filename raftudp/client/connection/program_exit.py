@@ -11,9 +11,11 @@ from weakref import WeakSet
 from raftudp.common.clock import monotonic_us
 
 BLOCKS_END_US: Final = 2_000_000
-"""How long a program that ends waits for blocks of daemon threads that hold a lock."""
+"""How long an exiting program waits for daemon threads to leave the `with` blocks in which they
+hold a lock.
+"""
 LOCKS_POLL_S: Final = 0.01
-"""Seconds between two checks whether the blocks that hold a lock have ended."""
+"""Seconds between two checks, at program exit, whether threads still hold locks."""
 
 
 class RunningThread(Protocol):
@@ -32,8 +34,8 @@ RUNNING: Final[WeakSet[RunningThread]] = WeakSet()
 
 @atexit.register
 def _release_locks_at_exit() -> None:
-    """The program ends while threads hold locks: tell them, and give them a moment to end their
-    blocks. Otherwise others would have to wait until the locks end by themselves.
+    """At program exit, ask the threads that hold locks to leave their `with` blocks, and wait up to
+    `BLOCKS_END_US` for that. Otherwise other clients would have to wait until the locks expire.
     """
     threads = [thread for thread in RUNNING if not thread.is_forked and thread.has_locks]
     end_us = monotonic_us() + BLOCKS_END_US

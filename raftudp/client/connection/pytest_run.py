@@ -41,7 +41,9 @@ runs: Final[list[PytestRun]] = []
 process.
 """
 mirrors: Final[WeakValueDictionary[int, Syncable]] = WeakValueDictionary()
-"""The blocking mirrors of the clients that follow a run, by `id`. Each test syncs them first."""
+"""The blocking mirrors of clients that move to the shared test cluster under pytest, by `id()`.
+They are synced before each test that uses that cluster.
+"""
 
 
 def connection_at_import() -> ConnectionSettings | None:
@@ -61,8 +63,8 @@ class FollowedRun:
         self._seen = (runs[-1], runs[-1].tests) if runs else None
         self._is_switching = False
         self._locks: dict[int, threading.RLock] = {}
-        """Locks that guard the switch to another cluster, by `fork_count`. A lock of the parent
-        process may be locked for ever.
+        """One thread lock per process, by `fork_count`, held while the client moves to another
+        cluster. A forked child needs its own, because the parent's may stay locked for ever.
         """
 
     def add_mirror(self, mirror: Syncable) -> None:

@@ -80,7 +80,7 @@ class _Found(NamedTuple):
     server: str
     addresses: list[SocketAddress]
     problem: str = ""
-    """Why there are no addresses."""
+    """The error text of a failed name lookup. Empty otherwise."""
     is_reported: bool = False
 
 
@@ -93,9 +93,13 @@ class _ServerAddress:
         self.is_reported = False
         """Whether another server reported `addresses`. Otherwise they come from DNS."""
         self.spare: list[SocketAddress] = []
-        """The addresses from the other source: from DNS if `is_reported`, or else from a report."""
+        """The alternative socket addresses, which are tested with a Hello while the server is
+        silent. They come from DNS if `is_reported`, and otherwise from another replica's report.
+        """
         self.problem = NOT_ANSWERED
-        """Why the name has no address, if known."""
+        """Why the host name could not be resolved. It is meaningful only while `addresses` is
+        empty.
+        """
         self.is_loopback = False
         self.is_fixed = False
         """Whether the server was given by IP address, which needs no lookup."""
@@ -117,15 +121,21 @@ class ServerAddresses:
         self._start = start
         self._places: dict[str, _ServerAddress] = {}
         self._servers: dict[tuple[str, int], str] = {}
-        """The server that each socket address belongs to, by IP address and port."""
+        """The `host:port` by which the session knows each server, by resolved IP address and
+        port.
+        """
         self._found: deque[_Found] = deque()
         """Unprocessed results of lookups, and reported addresses. Other threads append to the deque
         while `refresh` empties it, which is thread-safe.
         """
         self.spares_to_try: dict[str, SocketAddress] = {}
-        """The spare addresses that must get a Hello, by server. The link empties this dict."""
+        """The alternative socket address to test for each silent server, by the server's
+        `host:port`. `Link` sends a Hello to each, and empties the dict.
+        """
         self.moved: set[str] = set()
-        """The servers whose address in use was replaced. The link empties it."""
+        """The `host:port` of the servers whose IP address has changed. `Link` has their unanswered
+        questions resent, and empties the set.
+        """
 
     def address_of(self, server: str, now_us: int) -> SocketAddress | None:
         """The address to which requests for a server are sent. None if it is not known yet."""

@@ -3,8 +3,9 @@
 It has no reference to the `Client`. So a client that is not used any more can be garbage-collected,
 which ends the thread.
 
-Begin with `_run`. Each turn waits for a datagram or a caller, passes new calls to the session, and
-hands out the results. The special cases come last, and in `uwsgi.py` and `program_exit.py`.
+Begin with `_run`. Each loop iteration waits for a datagram or a caller, passes new calls to the
+session, and hands out the results. The special cases come last, and in `uwsgi.py` and
+`program_exit.py`.
 """
 
 from __future__ import annotations
@@ -122,7 +123,9 @@ class SessionThread:
             """Submissions that the thread is passing to the session."""
             self._renewals: deque[_Renewal] = deque()
             self._interrupted: deque[_Outcome] = deque()
-            """Calls whose callers were interrupted."""
+            """The result queues or callbacks of interrupted calls, whose operations the session
+            thread has yet to cancel.
+            """
             self._outcomes: dict[int, _Outcome] = {}
             self._own_locks = own_locks
             self.is_closed = False

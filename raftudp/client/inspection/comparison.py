@@ -22,9 +22,11 @@ from raftudp.version import parse_reported_version
 ANSWER_TIMEOUT_S: Final = 1.0
 """Timeout of one request for a digest, in seconds. A running replica answers at once."""
 PAUSE_S: Final = 0.02
-"""Seconds between two questions for a digest that is not computed yet."""
+"""Seconds between two requests for a replica's data digest while it is not computed yet."""
 FIRST_LEAD: Final = 16
-"""Number of entries by which the compared index is ahead of the replicas at the first retry."""
+"""Number of log entries by which the index to compare is set ahead of the highest applied index,
+after a replica has missed the first choice. Each further miss multiplies it by `LEAD_FACTOR`.
+"""
 LEAD_FACTOR: Final = 4
 PATIENCE_US: Final = 500_000
 """How long to wait for any replica to reach a future index. After that, the comparison assumes that
@@ -38,24 +40,26 @@ class ServerDigest(NamedTuple):
     name: str
     address: str
     digest: str | None
-    """SHA-256 in hexadecimal; None if it is not known."""
+    """The SHA-256 digest of the server's data, in hexadecimal. None if it is not known."""
     keys: int | None
-    """How many keys the server holds."""
+    """How many keys the server holds. None if the digest is not known."""
     error: str | None
-    """Why the digest is not known."""
+    """Why the server's digest is not known. None if it is known."""
 
 
 class Comparison(NamedTuple):
     """Whether all replicas hold the same data."""
 
     equal: bool | None
-    """Whether all replicas are equal. None if the compared ones are, but some could not be
-    compared.
+    """Whether all replicas hold the same data. None if those that were compared do, but some could
+    not be compared.
     """
     index: int  # type: ignore[assignment]  # hides tuple.index, which is not used
     """The log index at which the replicas were compared."""
     different: tuple[str, ...]
-    """The names of the servers that differ from the majority; all names if there is none."""
+    """The names of the servers whose data differs from that of the majority of the compared
+    servers. Without such a majority, the names of all compared servers.
+    """
     servers: tuple[ServerDigest, ...]
 
 
@@ -82,12 +86,14 @@ class ComparisonProgress:
         self._index = max(status.commit_index for status in statuses if status.cluster == cluster)
         self._lead = 0
         self._chosen_us = now_us
-        """When the index was chosen."""
+        """When the log index at which the replicas are compared was last chosen."""
         self._end_us = now_us + timeout_us
         self._answers: dict[str, DigestAnswer] = {}
-        """The latest answer of each server."""
+        """Each server's latest answer to the request for its digest at `_index`, by address."""
         self._able: set[str] = set()
-        """Servers that have answered a request for a digest before."""
+        """The addresses of the servers that have answered a request for a digest, which shows that
+        their version supports it.
+        """
 
     def questions(self) -> TimedQuestions:
         """Return a digest request for each server that has neither failed nor sent its digest."""
@@ -177,7 +183,9 @@ class ComparisonProgress:
 
 
 def _different(servers: Sequence[ServerDigest]) -> tuple[str, ...]:
-    """The names of the servers that differ from the majority; all names if there is none."""
+    """Return the names of the servers whose digest differs from that of the majority. Without a
+    majority, return all that have a digest.
+    """
     compared = [server for server in servers if server.digest is not None]
     counts = Counter(server.digest for server in compared)
     usual = {digest for digest, count in counts.items() if 2 * count > len(compared)}

@@ -14,7 +14,9 @@ from raftudp.formats.wire.client_messages import Status, StatusAnswer
 from raftudp.system.network.addresses import is_same_server
 
 SILENT_TIMEOUT_S = 0.3
-"""The timeout of a status request to a server that did not answer the last one."""
+"""The longest timeout, in seconds, of a status request to a server that did not answer the previous
+one or was told to stop.
+"""
 
 
 class Directory:
@@ -28,7 +30,9 @@ class Directory:
         over one from the membership.
         """
         self._silent: set[str] = set()
-        """Addresses that did not answer the last request."""
+        """The addresses of the servers that did not answer their latest status request, or were
+        told to stop.
+        """
 
     def questions(self, asked: Collection[str], timeout_s: float) -> TimedQuestions:
         """The next status requests: first to the given servers, then to other known ones."""

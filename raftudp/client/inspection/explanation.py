@@ -33,7 +33,9 @@ from raftudp.system.marker.locations import marker_at
 from raftudp.system.marker.search import unused_marker
 
 ELECTION_S: Final = 2.0
-"""Longest wait for the end of an election, in seconds. An election takes about a second."""
+"""The longest time that a diagnosis waits for an election to end, in seconds. An election takes
+about a second.
+"""
 PAUSE_S: Final = 0.2
 PODS_TIMEOUT_S: Final = 2.0
 CERTIFICATES_TIMEOUT_S: Final = 0.5

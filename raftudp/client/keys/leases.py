@@ -42,8 +42,8 @@ if TYPE_CHECKING:  # a blocking program does not load asyncio
 
 REQUEST_TIMEOUT_S_MAXIMUM: Final = 60.0
 EXISTING_INTERVAL_US_MAXIMUM: Final = 60_000_000
-"""Longest time between two renewals of another client's lease, so that the revocation of a long
-lease is noticed.
+"""The longest time between two renewals by `keep_lease_alive`. Only a renewal shows that a lease
+was revoked, so long leases are renewed this often too.
 """
 _GONE: Final = "it was revoked, or has expired"
 _LATE: Final = (
@@ -57,13 +57,15 @@ LeaseT = TypeVar("LeaseT", "Lease", "AsyncLease")
 
 
 class _Kept(NotCopied):
-    """Whether a lease still lives. It depends on the clock, and not on the keeper."""
+    """The state that `Lease` and `AsyncLease` share. Expiry is read from the clock, so it is
+    noticed even if the thread or task that renews the lease is stalled.
+    """
 
     lost: threading.Event | asyncio.Event
 
     def __init__(self, ttl_s: int, lease_id: int) -> None:
         self.id: Final[int] = lease_id
-        """The ID, as etcd's API has it. The shell and `etcdctl` show it in hexadecimal."""
+        """The ID of the lease, as in etcd's API. The shell and `etcdctl` show it in hexadecimal."""
         self.ttl: int = ttl_s
         """The time to live, in seconds."""
         self._until_us = 0
@@ -110,9 +112,10 @@ class Lease(_Kept):
     def __init__(self, ttl_s: int, lease_id: int) -> None:
         super().__init__(ttl_s, lease_id)
         self.lost: threading.Event = LostEvent(lambda: self.left_s)
-        """Set when no renewal was confirmed in time, which is before the keys expire. If another
-        client revokes the lease, it is set at the next renewal. Also set when the client is closed.
-        A lost lease is not renewed any more.
+        """An event that is set when the lease is lost: when no renewal was confirmed in time, which
+        is before the keys expire, or when the client is closed or the `with` block ends. If another
+        client revokes the lease, it is set at the next renewal. A lost lease is not renewed any
+        more.
         """
 
 
@@ -124,7 +127,7 @@ class AsyncLease(_Kept):
 
         super().__init__(ttl_s, lease_id)
         self.lost: asyncio.Event = AsyncLostEvent(lambda: self.left_s)
-        """As `Lease.lost`."""
+        """An event that is set when the lease is lost. See `Lease.lost`."""
 
 
 def confirmed_until_us(lease: Lease) -> int:
@@ -135,7 +138,7 @@ def confirmed_until_us(lease: Lease) -> int:
 
 
 class _LeaseJob(KeeperJob):
-    """Grants, renews and revokes the lease of one block."""
+    """Grants, renews and revokes the lease of one `with` block."""
 
     def __init__(self, lease: _Kept, timeout_s: float, own_locks: OwnLocks) -> None:
         super().__init__(timeout_s)

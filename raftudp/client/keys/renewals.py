@@ -12,7 +12,9 @@ from raftudp.errors import ClientError
 from raftudp.formats.wire.client_messages import RENEWALS_MAXIMUM
 
 REQUESTS_MAXIMUM: Final = 32
-"""Maximum number of renewal requests in flight. Meanwhile the next batches fill up."""
+"""Maximum number of lease renewal requests in flight. Further renewals are collected in batches
+while they wait.
+"""
 
 
 class _Batch:

@@ -37,8 +37,8 @@ from raftudp.formats.wire.client_messages import TxnRequest
 from raftudp.limits import RESERVED_PREFIX
 
 RangeReads: TypeAlias = dict[int, ReadRange]
-"""The requests that read the keys of each range that a transaction has executed, by the number of
-its step.
+"""The requests that fetch the keys for a transaction's range reads, by the index of each read in
+`TxnResult.steps`.
 """
 
 

@@ -20,7 +20,7 @@ class Range(NamedTuple):
     end: bytes = b""
     limit: int = 0
     revision: int = 0
-    """Read the keys as they were at this revision."""
+    """The revision at which the keys are read. 0 means the current one."""
     keys_only: bool = False
     count_only: bool = False
     sort_by: Target = Target.KEY
@@ -37,7 +37,7 @@ class RangeResult(NamedTuple):
     revision: int
     items: tuple[KeyValue, ...]
     more: bool
-    """Whether the limit has cut keys off."""
+    """Whether more keys match than `Range.limit` allowed to be returned."""
     total: int
     """The number of keys in the range, without filters and limit."""
 
@@ -46,13 +46,15 @@ class StepResult(NamedTuple):
     """What one step of a transaction did."""
 
     revision: int
-    """The revision after this step. As in etcd, this is the new revision from the transaction's
-    first change on.
+    """The store's revision after this step. As in etcd, steps before the transaction's first change
+    have the old revision, and all others the new one.
     """
     items: Sequence[KeyValue]
-    """The keys that a range has read."""
+    """The keys and values that this step has read. Empty for a put or a delete."""
     total: int
-    """The number of keys in a range, without its limit; or the number of deleted keys."""
+    """The number of keys that this step found in its range, ignoring the limit, or the number that
+    it deleted.
+    """
 
 
 class TxnResult(NamedTuple):
@@ -73,7 +75,7 @@ class LeaseInfo(NamedTuple):
     ttl: int
     """The time to live with which the lease was granted, in seconds."""
     left_s: float
-    """About how many seconds are left, if nobody renews it."""
+    """The approximate number of seconds until the lease expires, if nobody renews it."""
     keys: tuple[bytes, ...]
     """The lease's keys in order, if they were asked for."""
     revision: int

@@ -33,8 +33,9 @@ from raftudp.errors import ChangesLost, InvalidRequest
 from raftudp.limits import INTEGER_MAXIMUM, RESERVED_PREFIX
 
 BUSY_WAIT_MS: Final = 100
-"""How long a replica may hold the request that follows a change. This is less than `WAIT_MS`, so
-that a lost answer does not delay the next changes for long.
+"""How long a replica may wait for changes before it answers a watch that has just started or
+received a change. This is less than `WAIT_MS`, so that a lost answer does not delay the next
+changes for long.
 """
 
 _POSITION: Final = re.compile(r"([0-9a-f]{32})-([0-9]{1,19})-([0-9a-f]{32})-([0-9]{1,19})")
@@ -49,11 +50,11 @@ WatchStep: TypeAlias = ListKeys | ReadChanges | ReadRange
 
 
 class Position(NamedTuple):
-    """A place in the changes of one cluster."""
+    """A position in the change history of one cluster, from which a watch can continue."""
 
     cluster: Cluster
     revision: int
-    """All changes up to this revision were delivered."""
+    """The revision up to which the watch has delivered all changes."""
 
     def __str__(self) -> str:
         cluster_id, epoch, epoch_id = self.cluster
@@ -91,7 +92,9 @@ class WatchProgress:
         self.prefix: Final = watched if isinstance(watched, bytes) else b""
         self.key: Final = WatchKey()
         self.cluster = after.cluster if isinstance(after, Position) else None
-        """The cluster and the recovery epoch that the revisions belong to."""
+        """The cluster and recovery epoch that this watch's revisions belong to. None until they are
+        known.
+        """
         self.revision = after.revision if isinstance(after, Position) else after
         """The revision up to which the consumer has taken all changes. None until it has taken the
         initial contents.
@@ -108,12 +111,16 @@ class WatchProgress:
             self._start = ReadRange(NO_HISTORY, after, entries=0)
         self._contents: deque[Item] = deque()
         self._changes: deque[SharedChanges] = deque()
-        """Changes that were read and not taken yet. They are delivered after `_contents`."""
+        """The received changes that the consumer has not fully taken, as one batch per answer,
+        oldest first. They are delivered after the initial keys in `_contents`.
+        """
         self._taken = 0
-        """How many changes of the first answer in `_changes` were taken."""
+        """How many changes of the first batch in `_changes` the consumer has taken."""
         self._contents_at = 0
         self.is_current = False
-        """Whether the last answer had everything that its replica knew."""
+        """Whether the watch has caught up: the replica that answered last had no further changes to
+        send.
+        """
         self._wait_ms = BUSY_WAIT_MS
 
     @property

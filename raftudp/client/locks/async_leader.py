@@ -82,7 +82,7 @@ class _AsyncTermination(SigtermHandler):
     def __init__(self) -> None:
         super().__init__()
         self.tasks: dict[asyncio.Task[Any], Callable[[], object]] = {}
-        """The running tasks, each with the function that stops it."""
+        """The tasks that SIGTERM must stop, each mapped to the function that stops it."""
         self.passed_on = asyncio.Event()
         self._has_signal = False
         self._loop = asyncio.get_running_loop()

@@ -86,7 +86,9 @@ class AsyncLock(LockObject[TaskKeeper, AsyncHeld]):
     _current = staticmethod(_current_task)
 
     may_be_taken = False
-    """Whether `take` has taken the lock, or may have. That is possible after an error too."""
+    """Whether the latest call of `take` has acquired the lock, or may have. It can be True even if
+    `take` raised an error.
+    """
 
     @_awaited
     def acquire(

@@ -41,7 +41,9 @@ _KINDS_THAT_RUN_LATER: Final = (
 
 
 class _OneUse(Generic[KeeperT, T]):
-    """Runs one job. The job belongs to the process that enters the block."""
+    """The base of the single-use context managers that run a `KeeperJob` during a `with` block. The
+    job belongs to the process that enters the block.
+    """
 
     def __init__(
         self, keeper: Callable[[], KeeperT], new_job: Callable[[], tuple[KeeperJob, T]]

@@ -1,4 +1,6 @@
-"""What `Client.lock` returns, and what the blocks of both clients get. See also `async_lock`."""
+"""The lock object that `Client.lock` returns, and the held lock that a `with` block gets from
+either client. See also `async_lock`.
+"""
 
 from __future__ import annotations
 
@@ -95,8 +97,8 @@ class HeldByParent(LockLost, AttributeError):
 
 
 class _Validity(NotCopied):
-    """Whether a lock is still held. It depends on the clock, and not on a thread or task that may
-    be late.
+    """The state that `Held` and `AsyncHeld` share. Expiry is read from the clock, so it is noticed
+    even if the thread or task that renews the lock is late.
     """
 
     def __init__(self, name: str, progress: LockProgress) -> None:
@@ -110,14 +112,18 @@ class _Validity(NotCopied):
         does not know yet that it lost the lock, can do no harm.
         """
         self.progress: Final = progress
-        """The state of the lock and its renewals. Only for `Lock`, not for programs."""
+        """The state of the lock and its renewals. It is internal to the client, and not for
+        applications.
+        """
         self.is_released = False
         """Whether the lock was released. Set before the release is sent, for threads and tasks that
-        outlive the block.
+        outlive the `with` block.
         """
         self._has_expired = False
         self._why_ending = ""
-        """Why the block must end although it still has the lock."""
+        """Why the `with` block must end although it may still hold the lock: the client was closed,
+        or the program is stopping. Empty otherwise.
+        """
         self._fork_count = fork_count()
 
     @property
@@ -180,8 +186,9 @@ class Held(_Validity):
     def __init__(self, name: str, progress: LockProgress) -> None:
         super().__init__(name, progress)
         self.lost: Final[threading.Event] = LostEvent(lambda: self.left_s)
-        """Set when this client may no longer hold the lock, and before another one can get it. Also
-        set when the client is closed. Then end the block, so that the lock is released.
+        """An event that is set when this client may no longer hold the lock, before another client
+        can get it. It is also set when the client is closed. Then leave the `with` block, so that
+        the lock is released.
         """
 
     def client_closed(self) -> None:
@@ -203,7 +210,7 @@ class AsyncHeld(_Validity):
 
         super().__init__(name, progress)
         self.lost: Final[asyncio.Event] = AsyncLostEvent(lambda: self.left_s)
-        """As `Held.lost`."""
+        """An event that is set when this client may no longer hold the lock. See `Held.lost`."""
 
     def client_closed(self) -> None:
         """As `Held.client_closed`."""
@@ -212,7 +219,7 @@ class AsyncHeld(_Validity):
 
 
 class LockJob(KeeperJob, Generic[KeeperT, HeldT]):
-    """Gets, renews and releases the lock of one block."""
+    """Gets, renews and releases the lock for one `with` block or call of `acquire`."""
 
     def __init__(self, keeper: KeeperT, wanted: LockWanted, kind: type[HeldT]) -> None:
         super().__init__(wanted.timeout_s)
@@ -223,7 +230,9 @@ class LockJob(KeeperJob, Generic[KeeperT, HeldT]):
         self._progress = wanted.start()
         self.attempt: Final = LockAttempt(wanted, self._progress)
         self.caller: object = None
-        """The thread or task that wants the lock. It may let another task wait for it."""
+        """The thread or task that asked for the lock. The waiting itself may run in another task,
+        for example under `asyncio.wait_for`.
+        """
 
     @property
     def is_held(self) -> bool:
@@ -305,10 +314,13 @@ class AcquireCall:
         `release` by the same caller is refused.
         """
         self.holder = ref(holder) if holder else None
-        """A weak reference to the job that held the lock object during this call, or None."""
+        """A weak reference to the `LockJob` that held the lock through the same lock object when
+        this call ended (until then, when it began). None if there was none.
+        """
         self.has_ended: Callable[[], bool] = lambda: True
         self.order = next(_ORDER)
-        """The call's number from `_ORDER`, taken when the call began or when it raised its error.
+        """A number that orders the calls of `acquire` in time. It is assigned when the call begins,
+        and again if the call raises an error.
         """
 
     def lost_to(self, job: KeeperJob | None) -> bool:
@@ -319,7 +331,9 @@ class AcquireCall:
 
 
 class LockObject(NotCopied, Generic[KeeperT, HeldT]):
-    """The blocks that use one lock object. Each thread or task can have one."""
+    """The base of `Lock` and `AsyncLock`. It tracks the `with` blocks that use one lock object;
+    each thread or task can have one.
+    """
 
     _current: Callable[[], object]
     """Returns the running thread or task."""
@@ -340,10 +354,14 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         start = partial(new_lock, name, ttl, owner, hold)
         self._wanted = partial(LockWanted, name, start, cluster, timeout_s, waits=waits)
         self._keeper = keeper
-        """Returns the keeper of this process. The object may have been created in its parent."""
+        """A function that returns the client's `Keeper`, which renews locks, for the current
+        process. It is called for each use, because this object may have been created before a fork.
+        """
         self._jobs: dict[LockUser | None, LockJob[KeeperT, HeldT]] = {}
         self._inside: dict[int, LockUser] = {}
-        """The `LockUser` whose block runs, by `fork_count`: a forked process has no other threads.
+        """The thread, task or `acquire` call that has taken the lock through this object and not
+        released it, by the `fork_count` of its process. A forked child thus does not take its
+        parent's entry for its own.
         """
 
     @property

@@ -30,8 +30,8 @@ from raftudp.formats.wire.client_messages import RENEWALS_MAXIMUM, RenewalAnswer
 from raftudp.formats.wire.forks import fork_count
 
 CHECK_S: Final = 1.0
-"""Longest time between two turns of the keeper, in seconds. The keeper must look at the clock,
-because timers stand still in a suspended machine.
+"""The longest time between two iterations of the keeper's loop while it has jobs, in seconds. The
+keeper must check the clock regularly, because timers stand still in a suspended machine.
 """
 SEARCH_INTERVAL_US: Final = 25_000
 """The shortest time between two scans for paused jobs that are due, unless a newly added pause
@@ -83,14 +83,16 @@ class Keeper(ABC):
         self._cancels: dict[KeeperJob, Cancel] = {}
         self._exact, self._with_slack = _Pauses(), _Pauses()
         self._renewals: list[tuple[KeeperJob, Renew]] = []
-        """The renewals of leases that are sent at the end of the turn."""
+        """The lease renewals, each with its job, that are sent together at the end of the current
+        loop iteration.
+        """
 
     @abstractmethod
     def _wake(self) -> None:
         """Call `_turn` soon."""
 
     def _post(self, function: Callable[..., None], *arguments: object) -> None:
-        """Call a function in the next turn."""
+        """Have the keeper call a function in its next loop iteration."""
         self._posted.append(partial(function, *arguments))
         self._wake()
 
@@ -109,7 +111,9 @@ class Keeper(ABC):
         self._post(self._interrupt, job)
 
     def _turn(self) -> float | None:
-        """Do what is due. Returns the seconds until the next turn, or None if there is no work."""
+        """Run one iteration of the keeper's loop. Returns the seconds until the next one, or None
+        if there is no work.
+        """
         for _ in range(len(self._posted)):
             self._posted.popleft()()
         now_us = boot_us()

@@ -12,7 +12,9 @@ from raftudp.errors import ClientError, OutcomeUnknown
 from raftudp.formats.wire.forks import fork_count
 
 RELEASE_TIMEOUT_S: Final = 5.0
-"""How long a release waits for its answer. Without a release, the time to live ends by itself."""
+"""The longest time that a caller waits for the release of a lock, lease or key, in seconds. If the
+release fails, the time to live runs out by itself.
+"""
 GIVEN_UP_S: Final = 0.25
 """The longest time that a caller waits for the release if its `with` block was never entered. After
 that, the release continues in the background.
@@ -25,7 +27,9 @@ class AskCluster(NamedTuple):
     operation: ClientOperation
     timeout_s: float
     is_cancellable: bool = True
-    """Whether the request is given up when the caller leaves."""
+    """Whether the request is cancelled when the caller leaves its `with` block, or stops waiting to
+    enter it.
+    """
 
 
 class Renew(NamedTuple):
@@ -42,8 +46,8 @@ class Pause(NamedTuple):
 
     until_us: float
     slack_us: int = 0
-    """How much earlier the pause may end, together with another pause that has slack. This lets
-    jobs share requests.
+    """How many microseconds early the pause may end when another pause with slack is due. Jobs that
+    resume together can share one renewal request.
     """
 
 
@@ -52,25 +56,30 @@ JobSteps: TypeAlias = Generator[JobStep, Any, None]
 
 
 class KeeperJob(ABC):
-    """The work for one block. The caller only starts it, sets `has_left`, and waits. So Ctrl-C and
-    cancellations, which can interrupt the caller anywhere, can't leave the work half done.
+    """Gets, renews and releases the lock, lease or key of one `with` block. The caller only starts
+    it, sets `has_left`, and waits. So Ctrl-C and cancellations, which can interrupt the caller
+    anywhere, can't leave the work half done.
     """
 
     def __init__(self, timeout_s: float) -> None:
         self.timeout_s: Final = timeout_s
         """The timeout for `begin`, which gets the lock, lease or key."""
         self.has_left = False
-        """Whether the block has ended, or its caller has given up before it."""
+        """Whether the caller has left its `with` block, or has stopped waiting to enter it."""
         self.is_client_closed = False
         self.has_begun = False
         """Whether `begin` has ended without an error."""
         self.has_ended = False
         self.error: Exception | None = None
-        """Why the block can't begin."""
+        """The exception that prevented the job from getting its lock, lease or key, or that ended
+        it unexpectedly. The caller raises it on entering the `with` block. None if there is none.
+        """
         self.on_begin: Callable[[], None] = lambda: None
         self.on_end: Callable[[], None] = lambda: None
         self.log: Callable[[Callable[[], None]], None] = lambda write: write()
-        """Runs a call of a logger. Its handlers are the user's, and may block."""
+        """The function through which the job makes its logging calls. The blocking client runs them
+        in another thread, because the user's log handlers may block.
+        """
         self._fork_count = fork_count()
 
     @abstractmethod

@@ -22,12 +22,14 @@ from raftudp.errors import ClientError, InvalidRequest, LockHeld, LockLost
 RETRY_S: Final = 1.0
 """Seconds between a failed attempt to get the lock and the next attempt."""
 BLOCKED_RUNS_MAXIMUM: Final = 3
-"""How often in a row an asyncio function may lose the lock because the event loop stood still. Once
-can be a pause of the process. More often, the function blocks the loop, and would do so for ever.
+"""The number of consecutive losses of the lock, caused by a stalled event loop, at which
+`AsyncClient.run_as_leader` raises `LockLost`. One loss can be a pause of the process. Several
+suggest that the user's function blocks the loop, and would do so for ever.
 """
 STEADY_RUN_US: Final = 600_000_000
-"""How long a lock must have been renewed for the count of blocked runs to be reset. Otherwise three
-pauses of a machine, weeks apart, would end a healthy worker.
+"""How long `run_as_leader` must have kept renewing its lock for the count towards
+`BLOCKED_RUNS_MAXIMUM` to be reset. Otherwise three pauses of a machine, weeks apart, would end a
+healthy worker.
 """
 _LOST: Final = "the lock %r was lost; waiting for it again. The reason: %s"
 _NEEDS_ASYNC: Final = "an `async def` function needs `AsyncClient.run_as_leader`"
@@ -38,7 +40,9 @@ LockT = TypeVar("LockT", bound=LockObject[Any, Any])
 
 
 class WrongFunction(InvalidRequest):
-    """The function is for the other client. It is not started again, even after a loss."""
+    """The user's function is of the wrong kind for this client, for example an `async def` for
+    `Client`. It is not started again, even if the lock was lost.
+    """
 
 
 class Candidate(ABC, Generic[LockT, HeldT]):

@@ -21,11 +21,12 @@ before the deadline would often be abandoned while it is executed.
 CLOCK_TOLERANCE_S: Final = 0.01
 """Seconds by which a call may end before its timeout and still count as timed out."""
 OUTDATED_S: Final = 2 * WAIT_MS / 1_000
-"""Seconds without an answer after which the state of a lock counts as unknown. A leader answers a
-waiting client after `WAIT_MS`. A longer silence has another cause.
+"""Seconds without an answer after which a timed-out wait reports the state of the lock as unknown.
+A leader answers a waiting client within `WAIT_MS`, so a much longer silence is not caused by the
+lock being held.
 """
 _PASSING: Final = (ChangesLost, OutcomeUnknown)
-"""After these errors, another attempt may succeed."""
+"""The errors after which a client keeps trying to get a lock, if it has time left."""
 
 
 class LockWanted(NamedTuple):
@@ -34,7 +35,9 @@ class LockWanted(NamedTuple):
     name: str
     start: Callable[[], LockProgress]
     cluster: Callable[[], Cluster | None]
-    """The cluster that answered last."""
+    """A function that returns the client's current cluster and recovery epoch, or None if they are
+    not known yet.
+    """
     timeout_s: float
     own_locks: OwnLocks
     waits: bool

@@ -36,20 +36,23 @@ from raftudp.limits import LOCK_PREFIX as LOCK_PREFIX  # noqa: PLC0414  # export
 
 RENEWALS_PER_TTL: Final = 3
 RETRY_US: Final = 100_000
-"""Microseconds between a failed request and the next one."""
+"""Microseconds between a failed request for a lock or lease and the next attempt."""
 SPREAD_US_MAXIMUM: Final = 200_000
-"""Longest random delay before a waiting client tries to get a released lock. Then the first one has
-the lock before most others try.
+"""The longest random delay before a waiting client tries to take a released lock, if the leader
+does not queue the waiters. The first client then has the lock before most others try.
 """
 SPREAD_US_MINIMUM: Final = 20_000
 """The lower limit to which `SPREAD_US_MAXIMUM` shrinks while a client waits for a lock. A client
 that has waited long thus tends to try before those that have just arrived.
 """
 SPREAD_SHARE: Final = 10
-"""The longest random delay shrinks by the time already waited, divided by this number."""
+"""The divisor of the time that a client has waited for a lock. The quotient is subtracted from
+`SPREAD_US_MAXIMUM`, the limit of its random delay after a release.
+"""
 KNOWS_QUEUES: Final = 1
-"""The least fencing token that a client asks for. Leaders raise it to their time of day. Version
-0.3.0 asks for 0, which tells a leader that the client does not wait in its queue.
+"""The minimum fencing token that this client asks for, which also tells the leader that the client
+supports its queue of lock waiters. Version 0.3.0 does not, and asks for 0. Leaders raise the token
+to their time of day.
 """
 
 LockRequest: TypeAlias = PutWithTtl | Get | ReadChanges | RenewTtl
@@ -85,14 +88,14 @@ class _Phase(Enum):
     """What the client is doing."""
 
     TRYING = auto()
-    """The client writes the key if it is absent."""
+    """The client tries to take the lock, by writing the lock's key if it is absent."""
     READING = auto()
-    """The client has the lock, and reads its token, because the result of the write did not have
-    it.
+    """The client has taken the lock, and reads the key to learn its fencing token, which the result
+    of the write did not contain.
     """
     BEGINNING = auto()
-    """The client has the lock, and must renew it first: the answers took long, or the lock has a
-    hold.
+    """The client has taken the lock, and must renew it before using it: either the time to live ran
+    out before the answers came, or the renewal must start the `hold` time.
     """
     WAITING = auto()
     """Another client has the lock."""
@@ -118,16 +121,21 @@ class LockProgress:
         self._ttl_ms = ttl_ms
         self._hold_ms = hold_ms
         self._stays_until_us = 0
-        """The time until which the lock stays taken, even if it is released. 0 if it has no hold.
+        """The end of the `hold` time, until which the lock stays taken even if it is released. 0 if
+        the lock has no `hold` time, or that has not begun.
         """
         self._asked_us = 0
-        """The time to live in the latest request that had one."""
+        """The time to live, in microseconds, that the latest write or renewal of the lock asked
+        for.
+        """
         self._random = random
         self._phase = _Phase.TRYING
         self._sent_us = 0
         """When the latest request was sent."""
         self._cluster: Cluster | None = None
-        """The cluster of the latest attempt, in its recovery epoch. None if it is not known."""
+        """The cluster and recovery epoch in which the client last tried to take the lock. None if
+        they are not known.
+        """
         self._is_read_stale = False
         """Whether any replica may answer the read of the token. A replica has the token if it has
         this client's write. Otherwise the leader is asked.
@@ -139,21 +147,29 @@ class LockProgress:
         self._is_free = False
         """Whether the lock was free at revision `_read_up_to`. Used while the client waits."""
         self._try_us = 0
-        """When to try to get the lock, if it is free."""
+        """When the waiting client tries to take the lock. It applies only while `_is_free`."""
         self._pause_us = 0
-        """How long to leave the lock to others at first, if the leader has no queue."""
+        """The delay before this client retakes a lock that it has just released, so that others can
+        get it. It is used only if the leader does not queue the waiters.
+        """
         self._first_wait_us = 0
-        """How long the leader may delay its answer to the first request that waits for the lock."""
+        """How long the leader may delay its answer to the first wait request of a client that wants
+        back a lock it has just released. 0 if the caller's timeout is too short for that.
+        """
         self._is_unwanted = False
-        """Whether no other client wanted the lock when it was released."""
+        """Whether the leader reported, when this client released the lock, that no other client was
+        waiting for it.
+        """
         self._waiting_since_us: int | None = None
-        """When this client learned first that another one had the lock."""
+        """When this client first learned that another client held the lock. None until then."""
         self.releases_missed = 0
         """How often the lock was released while this client waited, and another one got it."""
         self.revision = 0
-        """The revision of the key, once this client has the lock."""
+        """The revision of the write with which this client took the lock. 0 until then."""
         self.value = b""
-        """The value of the key, once its token was read."""
+        """The value of the lock's key: the fencing token, a space and the owner. Empty until this
+        client has taken the lock and learned the token.
+        """
         self.token = 0
         """The fencing token, once the lock is held."""
         self.due_us = 0

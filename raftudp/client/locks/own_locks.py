@@ -14,9 +14,13 @@ if TYPE_CHECKING:
     from raftudp.client.locks.lock_progress import LockProgress
 
 TURN_US: Final = 200_000
-"""For how long a client may take the same lock again and again without a pause."""
+"""How long a client may hold a lock, or keep retaking it, before it must pause after a release to
+give other clients a chance. The pause applies only if the leader does not queue the waiters.
+"""
 PAUSE_US: Final = 100_000
-"""Microseconds between a release and the next attempt, once the client has used up `TURN_US`."""
+"""How long a client that has had a lock for `TURN_US` waits between releasing and retaking it. A
+shorter gap does not interrupt the count towards `TURN_US`.
+"""
 
 
 class _Turn(NamedTuple):
@@ -27,7 +31,7 @@ class _Turn(NamedTuple):
     began_us: int
     ended_us: int
     progress: "LockProgress"
-    """The state of the last lock that was held in this time."""
+    """The state of the last acquisition of the lock in this period."""
 
 
 class _Held(NamedTuple):
@@ -51,7 +55,9 @@ class OwnLocks:
         """
         self.is_closed = False
         self.on_end: Callable[[], None] = lambda: None
-        """Called when a lock was released."""
+        """The callback that is called when a keeper job for a lock, lease or `present` key has
+        ended.
+        """
 
     def add(self, job: "KeeperJob", on_close: Callable[[], None]) -> None:
         self._jobs[job] = on_close

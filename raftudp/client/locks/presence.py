@@ -33,7 +33,7 @@ from raftudp.core.store.commands import RenewTtl, Transaction
 from raftudp.errors import ClientError, OutcomeUnknown
 
 RETRY_S: Final = 1.0
-"""The longest pause after a failed request."""
+"""The longest pause before a failed renewal of a `present` key is retried, in seconds."""
 _FAILS: Final = "the key %r can't be renewed: %s"
 _FAILS_FOR_GOOD: Final = "the key %r can't be renewed, and waiting does not help: %s"
 _LOG: Final = logging.getLogger(__name__)
@@ -49,13 +49,17 @@ class Presence:
         ttl_s = self._renew.ttl_ms / 1_000
         self._interval_s = ttl_s / RENEWALS_PER_TTL
         self._warned: set[str] = set()
-        """The warnings since the last answer. Each is logged once."""
+        """The format strings of the warnings logged since the last successful request, so that each
+        is logged only once.
+        """
         self.warn: Callable[..., None] = _LOG.warning
         self.first: Final = calls.put(key, value, ttl)
         self._revision: int | None = None
         """The revision of this client's latest write of the key. None if its outcome is unknown."""
         self.timeout_s: Final = min(ttl_s, RELEASE_TIMEOUT_S)
-        """Timeout in seconds for all requests but the first."""
+        """The timeout, in seconds, of the requests that renew, recreate or delete the key. The
+        first write uses the caller's timeout.
+        """
         self.request: ClientOperation = self._renew
         self.pause_s = self._interval_s
         """How long to wait before `request` is sent."""

@@ -33,7 +33,9 @@ class TaskKeeper(Keeper):
         self._require_open = require_open
         self._settle = settle
         self._woken_in: asyncio.AbstractEventLoop | None = None
-        """The event loop that is about to run a turn."""
+        """The event loop in which the keeper's next iteration is already scheduled with
+        `call_soon`, or None.
+        """
         self._timer: asyncio.TimerHandle | None = None
 
     async def enter(self, job: KeeperJob) -> None:
@@ -77,7 +79,7 @@ class TaskKeeper(Keeper):
             self._woken_in = self._loop
 
     def _timed_turn(self) -> None:
-        """Run a turn, and set the timer for the next one."""
+        """Run one iteration of the keeper's loop, and set the timer for the next one."""
         self._woken_in = None
         if self._timer is not None:
             self._timer.cancel()

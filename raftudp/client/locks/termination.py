@@ -21,8 +21,8 @@ from raftudp.common.stop_signals import StopSignals
 from raftudp.formats.wire.forks import fork_count
 
 EARLIER_HANDLER_S: Final = 5.0
-"""Longest delay before the program's earlier SIGTERM handler is called, in seconds. The function
-may be waiting for it, for example for a flag that it sets.
+"""Longest delay before the program's earlier SIGTERM handler is called, in seconds. The user's
+function may be waiting for that handler, for example for a flag that the handler sets.
 """
 
 

@@ -19,7 +19,9 @@ from raftudp.common.clock import monotonic_s
 from raftudp.errors import ClientError, OutcomeUnknown
 
 LINGER_S: Final = 0.1
-"""How long the thread waits for another job, so that a loop does not start one for each block."""
+"""Seconds for which the idle keeper thread waits for another job before it ends, so that a loop of
+`with` blocks does not start a thread for each.
+"""
 
 
 class _SessionThread(Protocol):
@@ -98,7 +100,7 @@ class ThreadKeeper(Keeper):
                 self._running.release()
 
     def _wait(self, wait_s: float | None) -> bool:
-        """Wait for the next turn. Returns whether the thread is still needed."""
+        """Wait for the keeper's next loop iteration. Returns whether the thread is still needed."""
         if wait_s is None and (self.own_locks.is_closed or uwsgi_will_fork()):
             return False
         try:

@@ -48,7 +48,7 @@ class AsyncJobQueue(Generic[T]):
         self._keys = keys
         self._stop = QueueStop()
         self.failed: Final[AsyncTypedView[T]] = _FailedView(keys.client, keys.failed, kind)
-        """As `JobQueue.failed`."""
+        """A view of the jobs that have used up their attempts, by job ID. See `JobQueue.failed`."""
 
     async def put(self, value: T, *, timeout: float | None = None) -> str:
         """Add a job, and return its ID."""

@@ -26,13 +26,15 @@ class JobFailure(NamedTuple):
 
     id: str
     data: bytes
-    """The job as it is stored. It may not fit the type of the queue."""
+    """The job's value, as the stored bytes. It may not be valid for the type of the queue."""
     reason: str | None = None
     """The error of the last attempt."""
     time: datetime | None = None
-    """When the job was put aside, in UTC, by the worker's clock."""
+    """When the job was moved to `failed`, in UTC, by the worker's clock."""
     worker: str | None = None
-    """`HOST:PROCESS` of the worker that put the job aside."""
+    """The host name and process ID (`HOST:PROCESS`) of the worker that moved the job to
+    `failed`.
+    """
     attempts: int | None = None
 
 

@@ -60,8 +60,8 @@ class JobQueue(Generic[T]):
         self._keys = keys
         self._stop = QueueStop()
         self.failed: Final[TypedView[T]] = _FailedView(keys.client, keys.failed, kind)
-        """The jobs that were put aside, by their IDs. `items` leaves out those that do not fit the
-        type. See also `failures`.
+        """A view of the jobs that have used up their attempts, by job ID. `items` leaves out those
+        that do not fit the queue's type. See also `failures`.
         """
 
     def put(self, value: T, *, timeout: float | None = None) -> str:

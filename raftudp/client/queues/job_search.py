@@ -26,7 +26,9 @@ SURVEY_S_MAXIMUM: Final = 10.0
 grows with the number of claims, because the workers share that task.
 """
 PAGE_KEYS: Final = 1_000
-"""Number of waiting jobs whose age a worker learns with one survey."""
+"""Maximum number of keys of waiting jobs that a worker reads at a time when it scans the queue for
+the oldest jobs.
+"""
 WINDOW_MAXIMUM: Final = 512
 """Maximum number of the oldest jobs among which a worker chooses."""
 BATCH_MAXIMUM: Final = 32
@@ -36,9 +38,9 @@ batch grows only if its jobs are small and quickly done.
 """
 PAUSE_S_PER_WORKER: Final = 0.01
 PAUSE_S_MAXIMUM: Final = 2.0
-"""The pause per idle worker and the longest pause, in seconds. After a change, an idle worker
-pauses for each idle worker before it. So the first one has the job before the others look, and the
-rate of their reads does not grow with their number.
+"""The delay per preceding idle worker, and the longest total delay, in seconds, before an idle
+worker checks a queue that has changed. The first worker then has the job before the others look,
+and the rate of their reads does not grow with their number.
 """
 
 
@@ -61,8 +63,8 @@ class JobSearch:
         """
         self._is_announced = False
         self._lease_check_s = inf
-        """When `_check_lease` must next verify that no stray claim is attached to the worker's
-        lease.
+        """When the worker must next verify that its lease has no claim for a job that it is not
+        running. Infinite if no check is planned.
         """
         self._unclaimed: list[bytes] = []
         self._oldest = OldestJobs()
@@ -73,10 +75,11 @@ class JobSearch:
         single worker keeps the order of the jobs.
         """
         self._has_missed = False
-        """Whether the latest offer could not be claimed."""
+        """Whether this worker's latest attempt to claim a job has failed."""
         self._missed: set[bytes] = set()
-        """Waiting jobs that could not be claimed since the survey. One may stay for long, if a
-        running job has the same ID.
+        """The keys of waiting jobs that this worker has failed to claim since it last counted the
+        queue's keys. It skips them, because such a job may stay for long if a running job has the
+        same ID.
         """
 
     @property

@@ -28,7 +28,7 @@ class JobState(NotCopied, Generic[LeaseT, T]):
         self, queue: QueueKeys[T], claim: JobClaim, lease: LeaseT, group: WorkerGroup | None = None
     ) -> None:
         self.value: Final[T] = queue.values.decode(queue.running + claim.id, claim.data)
-        """What was given to `put`."""
+        """The job's value, as it was given to `put`."""
         self.id: Final[str] = key_text(claim.id)
         """The ID that `put` has returned. It is the same in each attempt."""
         self.attempt: Final[int] = claim.attempt
@@ -40,8 +40,8 @@ class JobState(NotCopied, Generic[LeaseT, T]):
         self._was_finish_called = False
         self._is_finished = False
         self._was_told_of_loss = False
-        """Whether the function was told that its job is lost. If so, the function may have returned
-        without doing its work.
+        """Whether the user's function was told that its job is lost, by `JobLost` from `check` or
+        by a cancellation. If so, the function may have returned without doing its work.
         """
 
     def __repr__(self) -> str:

@@ -10,8 +10,8 @@ from raftudp.core.store.keys.records import KeyValue
 from raftudp.limits import INTEGER_MAXIMUM
 
 KNOWN_MAXIMUM: Final = 2_000
-"""Maximum number of waiting jobs that a worker remembers. Younger jobs are forgotten. A later page
-has them again.
+"""The number of oldest waiting jobs that a worker remembers after each page of its scan. Younger
+jobs are forgotten until the scan reaches them again.
 """
 _ID_OF_PUT: Final = re.compile(rb"\d{19}-[0-9a-f]{12}")
 
@@ -26,7 +26,9 @@ class OldestJobs:
     def __init__(self) -> None:
         self._created: dict[bytes, int] = {}
         self.next_page = b""
-        """The first key of the page that was read longest ago. Empty for the first page."""
+        """The key at which the scan of the waiting jobs continues. Empty if it starts again at the
+        first key.
+        """
 
     def add_page(self, first: bytes, items: Sequence[KeyValue], *, is_last: bool) -> None:
         """Replace what is known about the keys from `first` to the end of this page."""

@@ -47,7 +47,7 @@ class JobCounts(NamedTuple):
 
     waiting: int
     running: int
-    """Jobs that a worker has, and those that wait for their next attempt."""
+    """The number of jobs that a worker is running, or that wait for their next attempt."""
     failed: int
 
 
@@ -58,9 +58,13 @@ class JobClaim(NamedTuple):
     data: bytes
     attempt: int
     token: bytes
-    """The value of the claim's key. No other claim has it."""
+    """The value stored at the key `claims/ID`: the worker's name and a random part that makes it
+    unique.
+    """
     revision: int = 0
-    """A revision at which the worker had the claim."""
+    """The revision of the transaction that made or confirmed the claim. 0 until the job is
+    claimed.
+    """
     has_expired: bool = False
     """Whether the claim's lease is lost. The claim is then valid until another worker claims the
     job.
@@ -85,7 +89,9 @@ class QueueSurvey(NamedTuple):
     records: int
     """Number of failure records below `why-failed/`."""
     idle_before: int
-    """Number of idle workers whose keys come before that of this worker."""
+    """The number of idle workers whose keys below `idle/` sort before this worker's. It decides
+    which new job this worker tries, or how long it waits first.
+    """
     own_idle: int
     """Number of this worker's keys below `idle/`: 1 if it is announced as idle, otherwise 0."""
 

@@ -126,7 +126,7 @@ class _Worker(QueueWorker[AsyncLease, T]):
         super().__init__(work.keys, work.group, until_empty=work.until_empty)
         self._call = work
         self._task: asyncio.Future[object] | None = None
-        """The call of the function, while this worker has its job."""
+        """The task that runs the user's function for this worker's current job, or None."""
 
     @property
     def can_be_cancelled(self) -> bool:

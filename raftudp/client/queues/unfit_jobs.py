@@ -16,13 +16,15 @@ from raftudp.core.store.keys.records import KeyValue
 
 PATIENCE_S_MINIMUM: Final = 1.0
 SAMPLE_MAXIMUM: Final = 8
-"""Maximum number of running jobs that are read, to see whether one of them has another type."""
+"""Maximum number of running jobs that a worker reads to see whether one does not fit its own job
+type. Such a job suggests that a newer version of the program is working on the queue.
+"""
 
 
 class _Left(NamedTuple):
     until_s: float
-    """The time until which the job is left to other workers. Infinite while it depends on a claim.
-    The end of that claim causes a survey.
+    """The monotonic time, in seconds, until which the job is left to other workers. Infinite while
+    a busy worker may still take it; the time is reviewed when that worker's claim ends.
     """
     revision: int
     """The revision at which the job was found without a claim."""

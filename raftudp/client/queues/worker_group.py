@@ -35,11 +35,13 @@ class WorkerGroup:
         self.is_stopping = False
         """Whether the workers end after their present jobs."""
         self.interruption = ""
-        """Why the running functions should end now. `job.check` raises it."""
+        """Why the running job functions should end now, for example because the client was closed.
+        If it is not empty, `job.check` raises `JobLost` with this text.
+        """
         self.job_ids: set[bytes] = set()
         """The IDs of the jobs that the group's workers have at present."""
         self.claimants: set[object] = set()
-        """The workers that have a claim, or have asked for one."""
+        """The workers that hold a claim on a job, or have sent a request to claim one."""
         self.endless: Final = EndlessClaims()
         self.unfit: Final = UnfitJobs()
         self._wake = wake

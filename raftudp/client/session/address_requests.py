@@ -40,11 +40,13 @@ class AddressRequests:
         self._asked: OrderedDict[int, str] = OrderedDict()
         """The server whose address is needed, by request number."""
         self._asked_us: OrderedDict[str, int] = OrderedDict()
-        """When each server's address was last requested."""
+        """When each server's IP address was last requested, by the server's `host:port`."""
         self._reported: list[ReportedAddress] = []
 
     def ask(self, server: str, now_us: int) -> None:
-        """Ask the servers that answered most recently, unless that was done a short time ago."""
+        """Request the IP address of `server` from the servers that answered most recently, unless
+        it was requested within the last `ASK_US`.
+        """
         asked_us = self._asked_us.get(server)
         if asked_us is not None and now_us - asked_us < ASK_US:
             return

@@ -45,13 +45,15 @@ from raftudp.formats.wire.client_messages import Answer, RefusalReason, RequestR
 
 
 class ActionAttempt:
-    """The request with one challenge."""
+    """One attempt at an administrative request: the message with one challenge, which one server
+    process executes at most once.
+    """
 
     def __init__(self, message: Admin, server: KnownServer, process: bytes) -> None:
         self.message = message
         self.server = server
         self.process = process
-        """The process that created the challenge."""
+        """The ID of the server process that created the challenge."""
         self.times_sent = 0
         self.is_accepted = False
         """Whether the process appended the change to its log, and lost leadership before the
@@ -78,7 +80,9 @@ class _FinalRefusal(NamedTuple):
 
 
 class PendingAction(PendingRequest):
-    """One request. `number` is that of its request for a challenge; each attempt has another."""
+    """An unfinished administrative request. `number` is the request number of its
+    `ChallengeRequest`; each attempt has a number of its own.
+    """
 
     def __init__(self, submission: Submission, operation: Administer, client_name: str) -> None:
         """Start an administrative request. Request IDs begin with `client_name`."""
@@ -91,16 +95,22 @@ class PendingAction(PendingRequest):
         self._latest: ActionAttempt | None = None
         """The attempt with the latest challenge. None while there is no challenge."""
         self._open_attempts: dict[int, ActionAttempt] = {}
-        """Attempts that were not refused for good, by number, oldest first."""
+        """The attempts that may have been executed, or may still be, by request number, oldest
+        first.
+        """
         self._refusal: _FinalRefusal | None = None
-        """The final refusal, while earlier attempts are still open."""
+        """The final refusal of the latest attempt, kept while the client waits for the outcome of
+        earlier attempts. None otherwise.
+        """
         self._obstacle = ""
         """The text of the latest refusal that was caused by a member's version or state machine.
         The request is retried, and this text explains a timeout. Empty if there was no such
         refusal.
         """
         self._unconfirmed_skip = 0
-        """The number of an attempt to skip that got NOT_READY. Its entry may be in the log."""
+        """The request number of the latest `SkipCommand` or `ForceSkip` attempt that was refused
+        with NOT_READY, or 0. Its entry may be in the log despite the refusal.
+        """
 
     @property
     def waits_for_leader(self) -> bool:
@@ -135,7 +145,7 @@ class PendingAction(PendingRequest):
         self.enqueue()
 
     def renumber(self) -> None:
-        """Start again without a challenge."""
+        """Give the request a new number, and forget its latest challenge."""
         self._latest = self._challenger = None
         self._is_challenge_due = False
         super().renumber()
@@ -221,7 +231,9 @@ class PendingAction(PendingRequest):
         self.requests.by_number.pop(attempt.message.request, None)
 
     def _act_on_refusal(self, server: KnownServer, answer: RequestRefused, now_us: int) -> None:
-        """Ask again if that can help."""
+        """Retry the refused request with a new challenge if that can help, or else work out its
+        outcome.
+        """
         _, reason, hint, member = answer
         text = refusal_text(server, reason, member.name if member else "")
         self.renumber()

@@ -60,11 +60,13 @@ from raftudp.formats.wire.client_messages import (
 from raftudp.limits import INTEGER_MAXIMUM, WATCH_WAIT_MS_MAXIMUM
 
 MARGIN_US: Final = 150_000
-"""Time allowed for an answer beyond the requested wait. A replica with many watches answers late by
-up to this margin.
+"""Time that a watch allows for an answer, beyond the requested wait and the usual response timeout.
+A replica with many watches answers late by up to this margin.
 """
 SHORT_MARGIN_US: Final = 1_000
-"""Like `MARGIN_US`, for the first repetition, which finds out whether the replica still runs."""
+"""The margin that replaces `MARGIN_US` when a late watch request is resent for the first time. That
+message finds out whether the replica still runs.
+"""
 PROBE_INTERVAL_US: Final = 50_000
 """Shortest time between two status probes of one server. Requests that are sent within this time
 share one question for the server's status.
@@ -86,8 +88,9 @@ wait longer at the replica.
 FEW_WATCHES: Final = 8
 """Highest number of watches with which a session prefers the leader."""
 EQUAL_WITHIN_US: Final = 100_000
-"""Largest difference between the times of requests that share a message. It is small, because such
-requests also time out together.
+"""The largest difference between the submission times of identical watch requests that share one
+message. Their timeouts are compared in steps of the same size. It is small, because such requests
+also time out together.
 """
 ROUNDS_MAXIMUM: Final = 2
 """The maximum number of further rounds in which silent or unready servers are asked, when other
@@ -125,16 +128,19 @@ class WatchedServers:
         self.answered_us = 0
         """When a request for changes was last answered."""
         self.behind_us = -1
-        """When a watch was last refused by a follower that is behind."""
+        """When a watch was last refused by a follower that lags behind the leader. -1 if never."""
         self._probed_us: dict[str, int] = {}
         """When each server was last asked for its status, by address."""
         self._silent_us: dict[str, int] = {}
         """When each server last answered neither a watch nor the status probe, by address."""
         self._lost_us = 0
-        """When a watched server last announced its end, or fell silent."""
+        """When a server last announced its shutdown, or stopped answering watches and status
+        requests. 0 if never.
+        """
         self.searching: dict[PendingChanges, KnownServer] = {}
-        """Maps each request to the server that it waits for, if that server had not answered since
-        `_lost_us` when it was asked.
+        """The watch requests that wait at a server that may be gone, each mapped to that server. It
+        was not confirmed (see `is_confirmed`) when it was asked, so the request may move to a
+        server that answers the leader search.
         """
         self.leaving: dict[tuple[ReadChanges, int], PendingChanges] = {}
         """The unsent requests whose result an identical request can share, by query and rounded
@@ -232,23 +238,29 @@ class PendingChanges(PendingRequest):
         self._held_from: KnownServer | None = None
         """The server that has sent the changes in `_held`."""
         self.avoided: set[str] = set()
-        """Addresses of servers that did not help in this round."""
+        """Addresses of the servers that refused this request, lacked its changes or were silent.
+        They are skipped until all other servers have been tried.
+        """
         self.without_changes: set[str] = set()
-        """Addresses of servers that do not have these changes any more."""
+        """Addresses of the servers that lack the requested changes or belong to another cluster.
+        This request does not ask them again.
+        """
         self.beginnings: list[tuple[int, Loss]] = []
-        """The revision after which each server in `without_changes` has all changes, and why it
-        lacks earlier ones.
+        """One pair for each answer that a server lacks the requested changes: the revision after
+        which that server has all changes, and why it lacks earlier ones.
         """
         self.other_cluster: Cluster | None = None
         """The cluster and recovery epoch that a server has reported, if they differ from those of
         the watch.
         """
         self._rounds = 0
-        """How often all servers were asked."""
+        """The number of times that this request has tried all servers without success."""
         self._leader: KnownServer | None = None
-        """The server that was chosen for being the leader."""
+        """The server last chosen for this request, if it was chosen because it is the leader. None
+        otherwise.
+        """
         self._late_at: KnownServer | None = None
-        """The server that is asked again, because its answer is late."""
+        """The server to which this request is resent because its answer is late, or None."""
         self._late_count = 0
         """How often the answer of `_late_at` was late."""
         self._due_us = 0
@@ -261,7 +273,9 @@ class PendingChanges(PendingRequest):
         own message.
         """
         self._equals: list[PendingChanges] = []
-        """The requests that have this one as their `_first`."""
+        """The identical requests that send no message of their own and share this request's
+        result.
+        """
         self._is_time_over = False
 
     def _join_equal(self) -> bool:
@@ -278,7 +292,9 @@ class PendingChanges(PendingRequest):
 
     @property
     def waits_for_leader(self) -> bool:
-        """Whether the search must go on, because it also finds a server for this request."""
+        """Whether the leader search must continue, because it also finds a running server for this
+        request.
+        """
         server = self._watched.searching.get(self)
         return server is not None and not self._watched.is_confirmed(server)
 

@@ -150,8 +150,9 @@ class Session:
         self._random = random
         self._writes = Writes(client_id, self._requests, random)
         self._all_writes = [self._writes]
-        """All `Writes` of this client, in the order of sending. If `_writes` is too full for a
-        renewal, a second one is inserted before it.
+        """The `Writes` objects of this client, one per replicated session, in the order in which
+        they send. If `_writes` is too full to renew a lock or lease in time, a second one for
+        renewals is inserted before it.
         """
         self._gets = GetBatches(self._requests)
         self._watched: WatchedServers | None = None

@@ -26,15 +26,18 @@ from raftudp.formats.wire.client_messages import (
 )
 
 PROBE_OFFSET: Final = 2**62
-"""Added to the number of a write's attempt to form the number of its probe."""
+"""The offset that is added to a write's attempt number to number its probe. A probe is a copy of a
+write whose answer is late. It is addressed to no process, so it is never executed.
+"""
 CREDITS_PER_PAGE: Final = 1 / 48
 CREDITS_PER_TURN: Final = 1 / 2
-"""Credits for early repetitions that a page of changes, and a turn for a lock, earn. A lock that is
-waited for takes at least 14 datagrams, and a repetition only one.
+"""Credits that are earned by an answer with changes, and by a `LockTurn` (the leader's notice that
+a waiter may try the lock). Credits pay for resending requests before their timeout. A lock that is
+waited for takes at least 14 datagrams, and resending only one.
 """
 KEPT_US: Final = 2_000_000
-"""How long an answered request is remembered. A replica sends an answer again only within this
-time.
+"""How long an answered Watch or LockWait request is remembered. A replica resends an answer only
+within this time.
 """
 
 
@@ -51,21 +54,24 @@ class _Answered:
     server: KnownServer
     when_us: int
     successor: Delivery | None = None
-    """The next request for the same key."""
+    """The transmission of the next Watch or LockWait for the same key to the same server. None
+    until there is one.
+    """
 
 
 class EarlyRequests:
-    """The early repetitions of one session."""
+    """Decides which requests of a session are resent before their timeout, and resends them."""
 
     def __init__(self, transport: RequestTransport) -> None:
         self._transport = transport
         self.calls: Final = RepetitionBudget()
         self._first_waits = {Watch: RepetitionBudget(), LockWait: RepetitionBudget()}
-        """Separate budgets for repeating the first Watch or LockWait of a key. Such requests are
-        often late without a loss, so they must not use up the credits of others.
+        """The budgets for resending the first Watch or LockWait of a key before its timeout, by
+        request type. Such requests are often late without a loss, so they must not use up the
+        budget of other requests.
         """
         self._answered: OrderedDict[bytes, _Answered] = OrderedDict()
-        """The recently answered requests, by the first key that each waited for, oldest first."""
+        """The recently answered Watch and LockWait requests, by their `key` field, oldest first."""
         self._keys: dict[int, bytes] = {}
         """The keys of `_answered`, by request number."""
 
@@ -117,7 +123,9 @@ class EarlyRequests:
                 self._transport.send(server.address, request, now_us, delivery.cluster)
 
     def note_end(self, server: KnownServer, delivery: Delivery) -> None:
-        """Called when nobody waits for the answer any more, usually because it has come."""
+        """Record the response time of a request that no longer waits, if the server has answered
+        since it was sent. Requests that the replica may delay are not measured.
+        """
         request, sent_us, now_us = delivery.request, delivery.progress_us, server.answered_us
         if request is None or now_us is None or now_us < sent_us:
             return
@@ -125,7 +133,9 @@ class EarlyRequests:
             self.calls.note_answer(type(request), sent_us, now_us)
 
     def receive(self, server: KnownServer, delivery: Delivery, answer: Answer, now_us: int) -> None:
-        """Called for the first answer to a request."""
+        """Process the first answer to a Watch or LockWait: earn credits for resending, and remember
+        the request if another is expected to follow it. Other requests are ignored.
+        """
         request = delivery.request
         if not _is_held(request):
             return

@@ -30,7 +30,9 @@ from raftudp.formats.wire.client_messages import Answer, GetRequest, Read, ReadA
 from raftudp.limits import BODY_BYTES_MINIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
 
 SMALL_BYTES: Final = 768
-"""The greatest total size of a key and its value. Every datagram has room for it."""
+"""The greatest total size of a key and its value for which the fast path is used. Such a request
+always fits into one datagram.
+"""
 assert min(KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM) >= SMALL_BYTES, "what is small is within limits"
 assert SMALL_BYTES + 128 <= BODY_BYTES_MINIMUM, "a request has some 100 bytes besides"
 _OPERATIONS: Final = (Put, PlainPut, Increment, Get)
@@ -45,7 +47,9 @@ class _Route(NamedTuple):
 
     leader: KnownServer
     sender: SenderIdentity
-    """The sender of the leader's answers."""
+    """The server identity, process ID and cluster that an answer must name to count as the
+    leader's.
+    """
     writes: WriteSession
 
 
@@ -76,14 +80,20 @@ class _Request:
         self.submitted_us = submitted_us
         self.deadline_us = deadline_us
         self.due_us = deadline_us
-        """When the ordinary session must take over."""
+        """When the ordinary session takes over if the request is still unanswered: the earliest
+        time to resend the request, or the caller's deadline.
+        """
         self.asked_us: int | None = None
         """When the request was sent, or None."""
         self.message: messages.Request | None = None
         self.number = 0
-        """The number in the answer: the sequence number of a write, or the number of a read."""
+        """The number by which the answer refers to this request: the sequence number of a write, or
+        the request number of a read. 0 until the request is sent.
+        """
         self.attempt = 0
-        """The number of a write's attempt."""
+        """The `attempt` number of the `Write` message. 0 for a read, and until the write is
+        sent.
+        """
 
 
 def _executed(answer: Answer, writes: WriteSession, sequence: int) -> Executed | None:

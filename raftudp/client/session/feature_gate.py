@@ -48,12 +48,15 @@ class FeatureGate:
         self.level = 0
         self.has_machine = False
         self._asked: dict[int | None, FeatureChange] = {}
-        """The requests to raise the feature level, by level. The key None is for the state machine.
+        """The latest request to raise the cluster to each feature level, by level; it may have
+        ended. The key None is for the request that enables the user's state machine.
         """
         self._questions: dict[int, LevelQuestion] = {}
 
     def learn(self, opened: SessionOpened) -> None:
-        """Process the report of the leader."""
+        """Record the feature level and the use of a state machine that the leader reported when it
+        opened a session.
+        """
         self.level = max(self.level, opened.level)
         self.has_machine |= opened.machine_version is not None
 

@@ -18,33 +18,38 @@ from raftudp.diagnosis.failed_request import Condition
 from raftudp.formats.wire.client_messages import Hello, HelloAnswer, LeaderHint, RefusalReason
 
 ASKED_AT_A_TIME: Final = 3
-"""Number of servers that are asked in one round. A server that is down then costs no time."""
+"""Number of servers that are asked at once in one round of the leader search, so that a server that
+is down causes no delay.
+"""
 ROUND_US_MAXIMUM: Final = 150_000
-"""The longest time between rounds. It is short, because an election takes a few hundred
-milliseconds. If answers take longer, rounds are further apart.
+"""The usual limit of the time between two rounds of the leader search. It is short, because an
+election takes a few hundred milliseconds. Slow answers or a long search raise the limit.
 """
 SLOWER_US_PER_ROUND: Final = 10_000
 SLOW_ROUND_US_MAXIMUM: Final = 500_000
-"""The growth per round of the time between rounds, and its limit. If an election takes seconds, for
-example with slow disks, rounds get further apart.
+"""The limit of the time between rounds in a long leader search: `SLOWER_US_PER_ROUND` for each
+round so far, up to `SLOW_ROUND_US_MAXIMUM`. It applies once it exceeds `ROUND_US_MAXIMUM`, for
+example when slow disks make an election take seconds.
 """
 PAUSE_US_MINIMUM: Final = 10_000
 PAUSE_US_MAXIMUM: Final = 75_000
-"""The limits of the pause before the next round, after the leader has refused a request. A planned
-handover takes milliseconds, so the first pause is short. Each later one is as long as the time
-since that refusal.
+"""The limits of the pause before the next round of the leader search, after the leader has refused
+a request. A planned handover takes milliseconds, so the first pause is short. Each later one is as
+long as the time since that refusal.
 """
 HANDOVER_US: Final = 500_000
 """Longest gap between two refusals that belong to the same change of leader."""
 UNANSWERED_US: Final = RETRY_US_MINIMUM * 3 // 4
-"""The age at which a Hello counts as unanswered: the shortest time between ordinary rounds."""
+"""The age at which a Hello counts as unanswered: the shortest time between ordinary rounds of the
+leader search.
+"""
 HINTS_PER_ROUND: Final = 3
-"""Number of hints per round that are followed at once. More wait for the next round, because two
-servers may name each other.
+"""The maximum number of leader hints that are followed in one round of the search. Further hints in
+that round are ignored, because two servers may name each other.
 """
 ROUNDS_BEFORE_GIVING_UP: Final = 3
-"""Number of unanswered rounds after which a server counts as unreachable. The search does not wait
-for it.
+"""How often the leader search must have asked each server before it stops waiting for the silent
+ones. It then gives up only if the answers show that the cluster needs an administrator.
 """
 HELLOS_REMEMBERED_MAXIMUM: Final = 256
 
@@ -82,21 +87,27 @@ class LeaderSearch:
         self._is_wanted = is_wanted
         self._on_leader = on_leader
         self._on_lost = on_lost
-        """Called if no leader is possible, according to all answers since the given time."""
+        """The callback that is called when the search gives up because no leader is possible. Its
+        argument is the time at which the search began.
+        """
         self.leader: KnownServer | None = None
         """The leader, if known. It may not be open to clients yet."""
         roster.is_leader = lambda server: server is self.leader
         self._is_doubted = False
-        """Whether a request to the leader was not answered, and no later one was."""
+        """Whether the known leader may have failed or been replaced, usually because it left a
+        request unanswered. An answer that only a leader can give resets the flag.
+        """
         self._is_busy = False
-        """Whether the leader has answered a Hello since it was doubted, and still claims to lead.
-        Then the search pauses until another answer is late.
+        """Whether the leader is considered slow rather than gone: it answered a Hello while
+        `_is_doubted` was set, and still claims to lead. The search then pauses until another answer
+        is late.
         """
         self._asked: OrderedDict[int, _PendingHello] = OrderedDict()
         self.latest_round_trip_us = 0
         self._round_trips = RoundTrips()
-        """Round trips of Hellos. If many clients lose their leader, too many questions would keep
-        the servers from electing a new one.
+        """The measured round-trip times of Hellos, which set the shortest time between rounds of
+        the search. If many clients lose their leader, too many Hellos would keep the servers from
+        electing a new one.
         """
         self._round_timer: Timer | None = None
         self._rounds = 0

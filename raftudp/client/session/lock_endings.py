@@ -17,8 +17,8 @@ from raftudp.core.store.commands import PutWithTtl, Transaction
 from raftudp.errors import ClientError
 
 ENDING_US: Final = 600_000_000
-"""For how long the session asks for the outcome after the caller's time is over. Without an answer,
-the lock ends by itself.
+"""How long the session continues a write that takes or releases a lock after the caller's deadline.
+If no answer comes, the lock expires with its time to live.
 """
 
 
@@ -32,18 +32,22 @@ class LockEndings:
 
     def __init__(self) -> None:
         self.releases: dict[int, int] = {}
-        """The releases whose callers still wait. Maps each handle to the microseconds for which the
-        release continues after its timeout.
+        """The lock releases whose callers still wait. Maps each operation's handle to the
+        microseconds for which the release continues after its timeout; 0 if it ends at the timeout.
         """
         self._writes: dict[int, PutWithTtl | None] = {}
         """The writes without a caller, by handle: the write that wants a lock, or None for a
         release.
         """
         self._next: list[Transaction] = []
-        """Releases that must be submitted."""
+        """The transactions, not yet submitted, that release locks which were acquired after their
+        callers had given up.
+        """
 
     def __bool__(self) -> bool:
-        """Whether a lock is being released."""
+        """Whether a release, or an attempt to take a lock whose caller has given up, is
+        unfinished.
+        """
         return bool(self._writes or self._next or self.releases)
 
     def __contains__(self, handle: object) -> bool:

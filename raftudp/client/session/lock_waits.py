@@ -1,8 +1,8 @@
-"""Asks the leader for this client's turn to get a lock. The leader is found as for a read.
+"""Waits at the leader until this client may try to take a lock. The leader is found as for a read.
 
-Beside clients of 0.3.0, the leader has no queue, and answers as to a watch of the lock's key.
-Followers up to 0.11.0 do that too, and their changes would cost the client its place. So such an
-answer counts only after its server has said that it leads.
+If clients of 0.3.0 use the lock too, the leader has no queue, and answers as to a watch of the
+lock's key. Followers up to 0.11.0 do that too, and their changes would cost the client its position
+in the queue. So such an answer counts only after its server has said that it leads.
 """
 
 from __future__ import annotations
@@ -44,9 +44,12 @@ class PendingLockWait(PendingRequest):
         super().__init__(submission, REQUESTS[LockWait], window=window)
         self._wanted = wanted
         self._server: KnownServer | None = None
-        """The server that was asked with the current number."""
+        """The server to which the request was sent under its current request number. None if it has
+        not been sent under that number.
+        """
         self._unconfirmed: Changes | ChangesLost | None = None
-        """The server's answer in the form of a watch, kept until the server confirms that it leads.
+        """The result of a server that answered as if the lock's key were watched, kept until that
+        server confirms that it is the leader. None if there is no such result.
         """
 
     def send(self, now_us: int) -> None:

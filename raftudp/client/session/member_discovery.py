@@ -15,8 +15,8 @@ from raftudp.client.session.timers import Timer, Timers
 from raftudp.formats.wire.client_messages import Status, StatusAnswer
 
 ENOUGH_SERVERS: Final = 3
-"""Number of configured servers from which a client does not ask the leader for the members. Two of
-them can then fail.
+"""The smallest number of configured servers with which a client does not ask the leader for the
+member list. With that many, the client still knows a server after two have failed.
 """
 ASK_AGAIN_US: Final = 500_000
 TRIES_MAXIMUM: Final = 3

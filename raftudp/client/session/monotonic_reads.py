@@ -31,7 +31,9 @@ REVISION_FIELDS: Final[dict[type, str]] = {
     wire.LeasesAnswer: "revision",
     wire.RenewalAnswer: "revision",
 }
-"""The field of each result that says how recent it is. `Replied` has a log index there."""
+"""The name of the field that holds a result's revision, by result type. In `Replied`, that field
+holds a log index.
+"""
 
 
 class HighWaterMark:
@@ -41,15 +43,18 @@ class HighWaterMark:
 
     def __init__(self) -> None:
         self.highest = 0
-        """The highest value returned in the current recovery epoch."""
+        """The highest revision or log index that the session has returned in the current recovery
+        epoch, or 0.
+        """
         self.before_recovery = 0
-        """The highest value returned before the latest recovery. It counts until it turns out that
-        the recovery has lost it.
+        """The highest revision or log index that the session returned before the latest recovery,
+        or 0. Stale reads must reach it too. It is lowered if no replica turns out to have it,
+        because the recovery may have lost those writes.
         """
 
     @property
     def minimum(self) -> int:
-        """What a replica must have reached to answer a new read."""
+        """The revision or log index that a replica must have reached to answer a new stale read."""
         return max(self.highest, self.before_recovery)
 
     def epoch_changed(self, *, is_same_cluster: bool) -> None:
@@ -66,13 +71,16 @@ class StaleRead:
         self._mark = mark
         self._terms = terms
         self._minimum = mark.minimum
-        """The session's high-water mark when the read began. Later results don't raise it.
-        Otherwise a follower might never be recent enough.
+        """The revision or log index that an answer must reach: the highest that the session had
+        returned when this read began. Later results don't raise it, or a follower might never be
+        recent enough.
         """
         self.behind: dict[KnownServer, int] = {}
         """The servers whose answers were too old, with their revisions."""
         self._asked: set[str] = set()
-        """The addresses that were tried in this round."""
+        """The addresses of the servers already tried in the search for a recent enough answer. The
+        set is emptied when all servers have been tried.
+        """
 
     def accepts(self, server: KnownServer | None, revision: int) -> bool:
         """Whether the caller may get an answer of this revision."""

@@ -1,8 +1,9 @@
-"""What a session does about replicas that have not said a current protocol.
+"""Handles replicas that have not reported a current protocol version.
 
-Their status has the version. It is asked for beside the first request, so no call waits for it. If
-the leader is older than the previous release, all reads and writes end with an error. Backups,
-questions about servers and changes of members go on. An older follower only counts as silent.
+A replica's status contains its version. The status is requested along with the first request, so no
+call waits for it. If the leader is older than the previous release, all reads and writes end with
+an error. Backups, questions about servers and changes of members go on. An older follower only
+counts as silent.
 """
 
 from __future__ import annotations
@@ -26,7 +27,9 @@ class OldReplicas:
         self._versions: WeakKeyDictionary[KnownServer, tuple[bytes, wire.StatusAnswer]] = (
             WeakKeyDictionary()
         )
-        """The process and the latest status of each server that is too old."""
+        """The process ID and the latest status of each server whose version was found to be too old
+        for this client.
+        """
 
     def takes(
         self, server: KnownServer | None, source: AnswerSource, answer: wire.Answer, now_us: int

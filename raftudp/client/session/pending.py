@@ -74,7 +74,9 @@ class PendingRequests:
     def window_for(
         self, kind: object, size: int, growth: int = GROWTH_MAXIMUM
     ) -> RequestWindow[PendingRequest]:
-        """The window of this kind of request. A cheap kind never waits for an expensive one."""
+        """Return the send window for this kind of request, creating it on first use. Each kind has
+        its own, so that cheap requests never wait for expensive ones.
+        """
         window = self._windows.get(kind)
         if window is None:
             timers = self.response_timers.timers
@@ -145,7 +147,7 @@ class PendingOperation(ABC):
         return self.is_for_leader
 
     def extend_deadline(self, _now_us: int, /) -> bool:
-        """Called when the caller's time is over. Returns whether the operation has got more."""
+        """Called at the operation's deadline. Returns whether the deadline was extended."""
         return False
 
     @abstractmethod
@@ -159,12 +161,12 @@ class PendingRequest(PendingOperation):
     handle: int
     is_ended = False
     response_timer: ResponseTimer | None = None
-    """The timer of the latest message."""
+    """The timer that waits for the answer to this request's latest message, or None."""
     tries = 0
     """How often the request was sent with its current number."""
     _refusals = 0
     overloaded_server: KnownServer | None = None
-    """The server whose latest refusal said that it is overloaded."""
+    """The server that last refused this request, if the reason was overload. None otherwise."""
 
     def __init__(
         self,

@@ -12,10 +12,12 @@ from raftudp.client.session.timers import Timer, Timers, retry_us
 from raftudp.formats.wire.parts import PartReceiver, TransferKey, Unacknowledged
 
 UNANSWERED_MAXIMUM: Final = 6
-"""How often an acknowledgement is repeated for a replica up to version 0.4."""
+"""The maximum number of times in a row that an acknowledgement is resent to a replica up to version
+0.4. If still no part arrives, the incomplete answer is dropped.
+"""
 GAP_PAUSE_US: Final = 5_000
-"""Delay before a gap is reported to a replica up to version 0.4. Such a replica sends the missing
-parts again for each acknowledgement.
+"""Delay before missing parts of an answer are reported to a replica up to version 0.4. Such a
+replica sends the missing parts again for each acknowledgement.
 """
 
 
@@ -27,7 +29,9 @@ class _Reminder:
         self.timer: Timer | None = None
         self.unanswered_count = 0
         self.is_pausing = False
-        """Whether a gap waits to be reported."""
+        """Whether parts of the answer are missing, and the acknowledgement that reports them is
+        being delayed by `GAP_PAUSE_US`.
+        """
 
 
 class PulledParts:

@@ -47,12 +47,12 @@ from raftudp.formats.wire.client_messages import (
 from raftudp.limits import BODY_BYTES_MINIMUM, COMMANDS_PER_REQUEST_MAXIMUM, RIGHTS_PREFIXES
 
 READ_OVERHEAD_BYTES: Final = 16
-"""Size in bytes of a Read without its gets."""
+"""Bytes of a datagram that are reserved for a `Read` message, not counting its gets."""
 GET_OVERHEAD_BYTES: Final = 16
-"""Size in bytes of a get without its key."""
+"""Bytes that are reserved for each get in a `Read` message, in addition to its key."""
 QUESTIONS_AT_A_TIME: Final = 256
-"""The initial limit on unanswered questions of one kind. Each question is a datagram, and Linux's
-default socket buffer holds 500.
+"""The initial limit on unanswered `Question` requests of one message type. Each is a datagram, and
+Linux's default socket buffer holds 500.
 """
 GETS_AT_A_TIME: Final = 1_024
 """The initial limit on unanswered gets. It is higher than `QUESTIONS_AT_A_TIME`, because gets share
@@ -61,16 +61,22 @@ datagrams.
 
 
 class PendingQuestion(PendingRequest):
-    """Any question in the table of requests. Its result is the answer."""
+    """An unfinished request that is safe to repeat, of any type in `REQUESTS`. Its result is the
+    server's answer.
+    """
 
     asked_us = 0
-    """When the current server was first asked."""
+    """When this request was first sent to the server that it now waits for. The round-trip time is
+    measured from then.
+    """
     is_pausing = False
-    """Whether the latest message was refused, and the next one waits for the end of a pause."""
+    """Whether the request waits for a pause to end before it is resent: after a refusal, or after a
+    stale read has tried all servers.
+    """
     _was_refused_for_epoch = False
     _stale_read: StaleRead | None = None
-    """Rejects answers that are too old for a stale read. None if the leader answers, or the server
-    that the caller has named.
+    """The check that rejects answers that are too old for a stale read. None if this is not a stale
+    read, or if the caller has named a server.
     """
 
     def __init__(self, submission: Submission, question: Question) -> None:
@@ -127,7 +133,7 @@ class PendingQuestion(PendingRequest):
         expect_answers([self], server, delivery, now_us)
 
     def receive(self, source: AnswerSource, answer: Answer, now_us: int) -> None:
-        """Process the answer, if it is of the kind in the table."""
+        """Process the answer, if `REQUESTS` lists its type for this kind of request."""
         if type(answer) in self.kind.answers:
             self._note_answer(source, now_us)
             self._take(source, answer, now_us)

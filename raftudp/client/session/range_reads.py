@@ -33,8 +33,8 @@ from the history before the last page.
 """
 VERY_LONG_READS_MAXIMUM: Final = 2
 VERY_LONG_READ_PAGES: Final = 8
-"""Number of pages above which one of etcd's ranges is very long. Only `VERY_LONG_READS_MAXIMUM`
-such reads run at a time, because each keeps all its keys in memory.
+"""Number of pages above which a range read of etcd's API counts as very long. Only
+`VERY_LONG_READS_MAXIMUM` such reads share a send window, because each keeps all its keys in memory.
 """
 
 
@@ -57,7 +57,8 @@ def start_read(submission: Submission, wanted: ListKeys | ReadRange, deadlines: 
 
 
 class PendingRange(PendingQuestion):
-    """One of etcd's ranges. Each page has the whole timeout.
+    """An unfinished read of a key range, as in etcd's API. The timeout applies to each page
+    separately.
 
     The first page is asked for alone, and names the revision. The replica then sends the others
     without waiting for the client.
@@ -87,16 +88,18 @@ class PendingRange(PendingQuestion):
             self._stale_read = StaleRead(self.requests.seen_keys, self.requests.terms)
         self._timeout_us = deadlines.time_of(self.handle) - self.submitted_us
         self._turn_us: int | None = None
-        """When the read was first sent in its current send window. None until then, and 0 once a
-        page has arrived.
+        """When the read was first sent after entering its current send window. None until then, and
+        0 once a page has arrived.
         """
         self._starts = 1
         self._server: KnownServer | None = None
         """The server that sent the latest page."""
         self._early: dict[bytes, wire.RangePage] = {}
-        """Pages that arrived before the previous one, by their start."""
+        """Pages that arrived before the preceding page, by the key at which they start."""
         self._sunk_count = 0
-        """The number of keys that the sink has got."""
+        """The number of keys received so far for `wanted.sink`, which consumes the pages as they
+        arrive. These keys are not kept in `_items`.
+        """
         self._begin()
 
     def _window(
@@ -110,7 +113,7 @@ class PendingRange(PendingQuestion):
             self.wanted.sink.begin()
         self._sunk_count = 0
         self._is_stopped = False
-        """Whether the sink wants no more."""
+        """Whether `wanted.sink`, the consumer of the pages, has declined further pages."""
         self._first: wire.RangePage | None = None
         self._size_bytes = 0
         self._more = True
@@ -118,7 +121,7 @@ class PendingRange(PendingQuestion):
         """The revision of the read. If the caller gave none, it is 0 until the first page names it.
         """
         self._start = self.wanted.fetch.key
-        """Where the next page begins."""
+        """The key at which the next page must start."""
 
     @property
     def _count(self) -> int:

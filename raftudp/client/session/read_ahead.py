@@ -18,11 +18,11 @@ from raftudp.errors import ClientError, NoAnswer
 from raftudp.limits import KEY_MEMORY_BYTES, KIB, MIB
 
 CHECK_US: Final = 250_000
-"""How often it is checked whether a consumer has stopped asking."""
+"""The time between two checks for watches whose consumers have stopped asking for changes."""
 TIMEOUT_US: Final = 10_000_000
 BYTES_MAXIMUM: Final = 16 * MIB
-"""Total size of the changes that a session reads ahead. Beyond it, only watches with less than
-`LITTLE_BYTES` read on.
+"""The total size of changes, read ahead and not yet consumed, at which a session stops reading
+ahead. Watches that hold less than `LITTLE_BYTES` continue even then.
 """
 LITTLE_BYTES: Final = 16 * KIB
 
@@ -38,9 +38,11 @@ class _Paused:
         self.changes: list[KeyChange] = []
         self.size_bytes = 0
         self.handle: int | None = None
-        """The handle of the request that reads ahead."""
+        """The handle of the pending request that reads ahead for this watch, or None."""
         self.is_new = True
-        """Whether `ReadAhead._check` has not seen this watch yet."""
+        """Whether the watch has paused since the latest periodic check. Reading ahead starts only
+        at the second check, so that a prompt consumer causes none.
+        """
         self.is_stopped = False
 
 

@@ -27,7 +27,8 @@ PERMANENT: Final = frozenset(
     }
 )
 _FINAL: Final = frozenset({RefusalReason.INVALID, RefusalReason.TOO_LARGE, RefusalReason.FORBIDDEN})
-"""Refusals that are about the request itself. The other permanent refusals can end with an upgrade.
+"""Refusals that are about the request itself, so that repeating it can never succeed. The other
+`PERMANENT` refusals may stop after an upgrade.
 """
 DATA_LOST: Final = frozenset({RefusalReason.QUORUM_LOST, RefusalReason.TOTAL_LOSS})
 NOT_THE_LEADER: Final = frozenset(
@@ -40,8 +41,8 @@ NOT_THE_LEADER: Final = frozenset(
         *DATA_LOST,
     }
 )
-"""Refusals after which another server may accept the request. Lost data is believed only if no
-server disagrees.
+"""Refusals after which another server may accept the request. They include reports of lost data,
+which the client believes only if no server disagrees.
 """
 OF_VERSIONS: Final = frozenset(
     {
@@ -51,7 +52,8 @@ OF_VERSIONS: Final = frozenset(
         RefusalReason.OTHER_MACHINE,
     }
 )
-"""Refusals about the version or state machine of a member. They and their texts name that member.
+"""Refusals that are caused by the version or state machine of a member. Their error texts name that
+member.
 """
 TEXTS: Final = {
     RefusalReason.UNKNOWN: "this client is too old to know the reason. Upgrade it to see why",

@@ -16,7 +16,7 @@ class Receiver(Enum):
     """Who is asked, if the caller names no server."""
 
     LEADER = auto()
-    """The leader is asked, or any server if the message says `stale`."""
+    """The request goes to the leader, or to any server if its `stale` field is set."""
     ANY = auto()
 
 
@@ -24,8 +24,9 @@ class Scope(Enum):
     """What a request is about."""
 
     STORE = auto()
-    """The request is about the data. The envelope names the cluster and its recovery epoch, and an
-    answer proves that they are open to clients. After a recovery, a question starts again.
+    """The request is about the stored data. Its datagram names the cluster and the recovery epoch,
+    and an answer proves that the cluster is open to clients in that epoch. A pending read starts
+    again after a recovery.
     """
     MEMBER = auto()
     """The request is about one server. Its answer counts only if it belongs to the session's
@@ -36,7 +37,7 @@ class Scope(Enum):
 
 
 class RequestKind(NamedTuple):
-    """A row of the table."""
+    """The properties of one request type: its answer types, its receiver and its scope."""
 
     answers: tuple[type[wire.Answer], ...]
     receiver: Receiver
@@ -83,4 +84,6 @@ def _find_scope(message: type) -> Scope | None:
 
 
 scope_of: Final[Callable[[type], Scope | None]] = cache(_find_scope)
-"""The scope of a request or an answer, by its class. None if no row has it."""
+"""Returns the `Scope` of a request class or answer class, or None if `REQUESTS` does not list the
+class.
+"""

@@ -30,11 +30,13 @@ class Outgoing(NamedTuple):
     server: str
     body: bytes
     cluster: Cluster | None
-    """The cluster and recovery epoch in the envelope. Replicas of another one do not execute a
-    request that uses the store.
+    """The cluster and recovery epoch that the datagram names, or None if it names none. Replicas of
+    another cluster or epoch do not execute a request that uses the store.
     """
     request: Request | Run
-    """The request before encoding, for the simulator. A run of parts has an empty `body`."""
+    """The request before encoding, as the simulator uses it. It can also be a `Run`, consecutive
+    parts of a large request, which is encoded when it is sent; `body` is then empty.
+    """
 
 
 class Delivery:
@@ -45,8 +47,8 @@ class Delivery:
     def __init__(self, request: Request | None, cluster: Cluster | None, now_us: int) -> None:
         self._sent_us = now_us
         self.request = request
-        """The request, kept for an early repetition. None if it is too large for one, or needs none
-        any more.
+        """The request, kept so that it can be resent before its timeout. None if it is too large
+        for that, or has been answered, refused, cancelled or has timed out.
         """
         self.cluster = cluster
 
@@ -144,18 +146,22 @@ class RequestTransport:
         self._numbers: Iterator[int] = count(FIRST_TRANSFER + 1)
         self._out: list[Outgoing] = []
         self._senders: dict[str, PartSender] = {}
-        """The sender of parts for each server. Senders are kept when they are idle, because they
-        know the path.
+        """The senders of requests that need several datagrams, by server address. Idle senders are
+        kept, because they hold what was measured about the network path.
         """
         self._clusters: dict[int, Cluster | None] = {}
-        """The cluster that all parts of a transfer name, also after a recovery, by transfer number.
+        """The cluster and recovery epoch of each request that is being sent in parts, by transfer
+        number. All parts name the same one, even if a recovery happens meanwhile.
         """
         self._wake_up: tuple[int, Timer] | None = None
         self._receiver = PartReceiver()
         self._unacknowledged: Unacknowledged[tuple[str, bytes]] = Unacknowledged()
         """The transfers whose received parts are not acknowledged yet, by server and process."""
         self._latest_parts: dict[str, tuple[int, bool]] = {}
-        """When the latest part from each server arrived, and whether that part was paced."""
+        """The latest part of a large answer from each server, by address: when it arrived, and
+        whether the server paces its parts with congestion control (replicas up to version 0.4 do
+        not).
+        """
 
     def take_outgoing(self, now_us: int) -> list[Outgoing]:
         """The messages to send now: small requests, acknowledgements, and then parts."""

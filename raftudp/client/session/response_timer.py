@@ -14,8 +14,9 @@ from raftudp.client.session.timers import RoundTrips, Timer, Timers, retry_us
 from raftudp.limits import TRANSFER_SILENCE_US
 
 IDLE_US: Final = 150_000
-"""Time without an answer after which a client counts as idle. A leader that is told to stop answers
-for at least this long. A client that has not heard from it for longer may have missed its end.
+"""Time without an answer from the leader after which a client counts as idle, and searches for the
+leader as soon as an answer is late. A leader that is told to stop answers for at least this long,
+so only an idle client can have missed the shutdown.
 """
 
 
@@ -58,9 +59,11 @@ class ResponseTimer:
         self.server = server
         self.delivery = delivery
         self.unanswered = 1
-        """How many answers are missing."""
+        """The number of requests in the message that still wait for an answer. The timer is
+        cancelled when it reaches 0.
+        """
         self.checked_us = 0
-        """When the request timed out."""
+        """When the request timed out. 0 until then."""
         self._wait_us = wait_us
         self._on_timeout = on_timeout
         self._timer: Timer | None = None

@@ -13,12 +13,12 @@ from raftudp.limits import MEMBERS_MAXIMUM
 from raftudp.system.network.addresses import is_same_server
 
 UNANSWERED_MAXIMUM: Final = 8
-"""A server that was only named by a hint is dropped after this many unanswered questions, unless it
-is the leader.
+"""The number of unanswered requests in a row after which a server is forgotten, unless the user
+configured it or it is the leader.
 """
 OUTDATED_US: Final = 1_000_000
-"""Age above which a server's answer is outdated. An older answer explains no error, if its server
-has missed several requests since.
+"""Age above which a server's latest answer no longer shows that the server is running. If the
+server has also missed several requests, error messages treat it as silent.
 """
 
 
@@ -57,7 +57,9 @@ class KnownServer:
         self.member_address = address
         """The form of the address that the replicas use, as far as is known."""
         self.configured = configured
-        """Whether the user named the server. Otherwise a hint did."""
+        """Whether the server is one of those with which the client was created. Others are added
+        later, for example from leader hints or the member list.
+        """
         self.name: str | None = None
         self.process: bytes | None = None
         self.is_open = False
@@ -74,15 +76,21 @@ class KnownServer:
         late.
         """
         self.told_cluster: Cluster | None = None
-        """The cluster of the server's latest answer."""
+        """The cluster and recovery epoch that the server's latest answer named. None if the server
+        has not answered, or belongs to no cluster.
+        """
         self.told_leader: LeaderHint | None = None
-        """The leader that the server has named. It counts only while the server is `SERVING`."""
+        """The leader that this server last reported, or None before its first report. It is
+        meaningful only while `condition` is `SERVING`.
+        """
         self.checked_process: bytes | None = None
         """The ID of the server's process, once that process has shown that it speaks this version's
         protocol. Otherwise None.
         """
         self.ended_process: bytes | None = None
-        """The process that has announced its end, until another process answers here."""
+        """The ID of the server's process if that process has announced its shutdown. None
+        otherwise, and once another process answers at this address.
+        """
 
     @property
     def is_answering(self) -> bool:
@@ -113,26 +121,38 @@ class Roster:
         self._places = places
         self.servers = {address: KnownServer(address, configured=True) for address in addresses}
         self.cluster: Cluster | None = None
-        """The first cluster that was seen open, in the latest epoch that was seen."""
+        """The session's cluster: the first one that was seen open to clients (or its replacement
+        after a total loss), in the latest known recovery epoch. None until one is seen.
+        """
         self.resolution_problem: Callable[[str], str] = lambda _server: ""
-        """Why a server's name can't be resolved. Empty if it can. Set by the object that resolves
-        names.
+        """A function that returns why the host name in a server's address can't be resolved, or ""
+        if no problem is known. `Link` sets it.
         """
         self.is_leader: Callable[[KnownServer], bool] = lambda _server: False
-        """Whether requests for the leader go to this server. Set by the search for the leader."""
+        """A function that returns whether the session takes a server for the leader. `LeaderSearch`
+        sets it.
+        """
         self._is_lost = False
-        """Whether the servers reported that all data of the cluster is lost. Only an administrator
+        """Whether a server has reported that all data of the cluster is lost. Only an administrator
         can create another cluster then.
         """
         self._replacement: Cluster | None = None
-        """The cluster that was created after the session's cluster lost all data."""
+        """The cluster that was created after the session's cluster lost all data, until the session
+        adopts it. None otherwise.
+        """
         self._foreign: Cluster | None = None
-        """The latest open cluster that the session refused, because no loss was reported."""
+        """The latest other cluster that a server reported as open to clients, or None. The session
+        did not adopt it, because no server had reported the loss of the session's own cluster.
+        """
         self.has_key = True
-        """Whether datagrams are encrypted. Set by the object that encrypts them."""
+        """Whether the client has a shared key and encrypts its datagrams. `Link` sets it, and error
+        messages use it.
+        """
         self.is_in_pod = False
         self.timer_us = 0
-        """When the session last looked for late answers."""
+        """The time of the latest `Session.handle_timer` call. It serves as the current time when an
+        error is explained.
+        """
         self.members: tuple[str, ...] = ()
         """Addresses of the cluster's members, as a server reported them. They are asked when all
         other servers are silent.
@@ -141,7 +161,9 @@ class Roster:
         self._turn = 0
         self._newly_silent: set[str] = set()
         self.maybe_moved: set[str] = set()
-        """Servers whose address the link should ask the other replicas for. The link empties it."""
+        """The `host:port` of servers that left a request unanswered, and so may have a new IP
+        address. `Link` asks the other replicas for those addresses, and empties the set.
+        """
 
     def server_of(self, source: AnswerSource) -> KnownServer | None:
         """Return the server that answered. The process ID counts first, because addresses can be

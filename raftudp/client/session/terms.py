@@ -14,9 +14,13 @@ from raftudp.formats.wire.client_messages import StatusAnswer
 
 TERMS_PER_EPOCH: Final = 1_000_000_000
 INTERVAL_US: Final = 100_000
-"""How long a server's term counts as current. That is less than the default election timeout."""
+"""The shortest time between two status requests that check one server's Raft term. It is less than
+the default election timeout.
+"""
 REACHABLE_US: Final = 3_000_000
-"""How long after its status a server of a later term is expected to answer reads."""
+"""How long a server counts as reachable after it has reported the highest known term. During that
+time, stale reads reject the answers of servers with an older term.
+"""
 
 
 def rising_term(cluster: Cluster, term: int) -> int:
@@ -33,15 +37,17 @@ class Terms:
         self._roster = roster
         self.is_followed = False
         self.due_us: dict[str, int] = {}
-        """When each server must be asked for its status again, ahead of the next request, by
-        address.
+        """The time from which the next request to each server is preceded by a status request that
+        checks its term, by server address.
         """
         self.latest: dict[bytes, int] = {}
-        """The highest `rising_term`, by the ID of the cluster."""
+        """The highest term that servers have reported, combined with the recovery epoch by
+        `rising_term`, by cluster ID.
+        """
         self._told: dict[str, int] = {}
         """The `rising_term` in each server's latest status, by address."""
         self._latest_us = 0
-        """When a server last told the highest term."""
+        """When a server last reported the highest known term."""
 
     def take_due(self, addresses: Iterable[str], now_us: int) -> list[str]:
         """Return the addresses whose servers must be asked for their status now, and schedule their

@@ -9,18 +9,20 @@ from random import Random
 from typing import Final, TypeAlias
 
 RETRY_US_MINIMUM: Final = 100_000
-"""The wait before the first repetition of a request. Each later one is twice as long."""
+"""The lower limit of a request's timeout, before random variation. The timeout doubles with each
+retry.
+"""
 RETRY_US_MAXIMUM: Final = 1_000_000
-"""Longest wait before a request is repeated. A replica drops a queued request that is not repeated
-within twice this time.
+"""The upper limit of a request's timeout, before random variation. A replica drops a queued request
+that is not repeated within twice this time.
 """
 UNUSED_TIMES_MAXIMUM: Final = 1_024
-"""Number of deadlines of ended operations that may stay in the heap, besides one for each other
-deadline.
+"""How far the heap of `Deadlines` may grow beyond twice the number of deadlines in use. A larger
+heap is rebuilt without the deadlines of ended operations.
 """
 
 TimerAction: TypeAlias = Callable[[int], None]
-"""Called with the current time in microseconds."""
+"""A timer's callback. Its argument is the current time in microseconds."""
 
 
 def retry_us(
@@ -49,7 +51,9 @@ class RoundTrips:
         self._smoothed_us: int | None = None
         self._variation_us = 0
         self.timeout_us = RETRY_US_MINIMUM
-        """The timeout of a first request."""
+        """How long to wait for an answer after the first transmission of a request, before random
+        variation.
+        """
         self._was_late = False
 
     def note_unless_lost(self, round_trip_us: int) -> None:
@@ -91,8 +95,8 @@ class Deadlines:
     def __init__(self) -> None:
         self._times: list[int] = []
         self._handles: dict[int, dict[int, None]] = {}
-        """The waiting operations of each deadline, in order of submission. The heap may also have
-        times at which none waits any more.
+        """The handles of the unfinished operations, as ordered sets, by deadline. The heap `_times`
+        may also contain deadlines that are no longer keys here.
         """
         self._time_of: dict[int, int] = {}
 

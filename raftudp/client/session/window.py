@@ -20,15 +20,17 @@ from raftudp.limits import INTEGER_MAXIMUM
 
 SIZE_MINIMUM: Final = 16
 SIZE_LOST: Final = 8
-"""Number of requests by which a window shrinks for each request that the cluster could not
-serve.
+"""Number of requests by which a send window shrinks when a request that was sent is refused as
+overload, or its caller gives up.
 """
 SLOW_GROWTH: Final = 1 / 16
-"""How much a window grows for each answer while callers give up. Otherwise it grows by 1."""
+"""How much a full send window grows per answer, in requests, during an overload (a caller has
+recently given up on an unsent request). Otherwise it grows by 1.
+"""
 CREDITS_MAXIMUM: Final = 256
 CREDITS_PER_ANSWER: Final = 2
-"""Credits for repetitions that each answer earns. It is more than one, so that the repetitions
-speed up again after an outage.
+"""Credits that each answer earns; resending one request costs one credit. It is more than one, so
+that resending speeds up again after an outage.
 """
 CREDITS_PER_TICK: Final = 8
 TICK_US: Final = 250_000
@@ -37,9 +39,13 @@ BACKLOG_US: Final = 1_000_000
 oldest request alternately.
 """
 GIVEN_UP_US_MINIMUM: Final = 100_000
-"""Shortest wait after which a caller that gives up is a sign of overload."""
+"""How long the oldest unsent request must have waited for its timeout or cancellation to count as a
+sign of overload.
+"""
 GIVEN_UP_KEPT_US: Final = 1_000_000
-"""How long a window counts as overloaded after a caller gave up."""
+"""How long a send window counts as overloaded after the caller of its oldest unsent request has
+given up.
+"""
 
 T = TypeVar("T")
 
@@ -55,18 +61,26 @@ class RequestWindow(Generic[T]):
         self.round_trips = RoundTrips()
         """How long the answers to this kind of request take."""
         self.progress_us = 0
-        """When a list in this window last got a page."""
+        """When a range read in this window last received a page. 0 if none has."""
         self.sent: set[T] = set()
         """The requests in flight, which count towards the size of the window."""
         self._waiting: OrderedDict[T, int] = OrderedDict()
-        """The requests that wait for a place, each with the time of its submission, oldest first.
+        """The unsent requests that wait for room in the window, each mapped to the time of its
+        submission, oldest first.
         """
         self._passed_over: OrderedDict[T, int] = OrderedDict()
-        """The waiting requests whose callers will probably give up before an answer comes."""
+        """The unsent requests whose callers will probably give up before an answer comes, each
+        mapped to the time of its submission. During an overload, they are sent only if no other
+        request waits.
+        """
         self._repetitions: OrderedDict[T, None] = OrderedDict()
-        """Requests that wait for a credit."""
+        """An ordered set of the late or refused requests that wait to be resent. Resending each
+        costs one of `_credits`.
+        """
         self.has_work = False
-        """Whether a request may wait to be sent or repeated. `take_new` brings it up to date."""
+        """Whether there may be requests to send or resend. It can remain True after they have
+        ended, until the next `take_new`.
+        """
         self._credits = CREDITS_MAXIMUM
         self._next_tick_us = 0
         self._wake_up_us = 0
@@ -129,7 +143,9 @@ class RequestWindow(Generic[T]):
         self._size = max(self._size - SIZE_LOST, min(SIZE_MINIMUM, self._first_size))
 
     def remove(self, request: T, *, is_answered: bool) -> None:
-        """Called when a request has ended, or gives up its place."""
+        """Remove a request that has ended, or that must wait elsewhere. An answered request can
+        enlarge the window and earn credits.
+        """
         if request not in self.sent:
             self._remove_waiting(request)
             return

@@ -100,24 +100,27 @@ from raftudp.limits import (
 )
 
 WRITE_OVERHEAD_BYTES: Final = 48
-"""The bytes of a Write without its commands."""
+"""Bytes of a datagram that are reserved for a `Write` message, not counting its commands."""
 COMMAND_HEAD_BYTES: Final = 5
-"""The bytes before each command of a Write."""
+"""Bytes that are reserved for the header of each command in a `Write` message."""
 
 BATCH_BYTES_IN_PARTS: Final = SHORT_BYTES - WRITE_OVERHEAD_BYTES
-"""Writes that are sent in parts share a message up to this size. That fills the datagrams, and
-saves acknowledgements.
+"""The total size up to which commands share one `Write` message that is split into several
+datagrams. Sharing fills the datagrams, and saves acknowledgements.
 """
 UNPACED_ATTEMPTS_MAXIMUM: Final = 128
-"""Number of unanswered attempts from which small writes are sent in parts too. Single datagrams
-leave at once, so more of them would overflow the queue of a slow link.
+"""Number of unanswered `Write` messages from which small writes are combined into larger messages,
+whose parts are paced. Single datagrams leave at once, so more of them would overflow the queue of a
+slow link.
 """
 RENEWALS_ALONE_MAXIMUM: Final = 64
-"""Maximum number of simultaneous renewals that each get a Write of their own, because a replica
-handles a small Write at once. If there are more, they share Writes with each other.
+"""Maximum number of simultaneous lock or lease renewals that each get a Write of their own, because
+a replica handles a small Write at once. If there are more, they share Writes with each other.
 """
 LONG_WRITES_MINIMUM: Final = 2
-"""The first size of the window for long writes, and its size after a caller has given up."""
+"""The initial and smallest size, in requests, of the send window for large or expensive writes (see
+`is_long`).
+"""
 RENEWALS: Final = (RenewTtl, KeepLease)
 """The types of writes that renew a time to live. They are sent before all other writes, because a
 late renewal loses a lock or a key.
@@ -134,8 +137,9 @@ _RETRY_LATER: Final = frozenset(
 _PERMANENT: Final = PERMANENT | {RefusalReason.STORE_FULL}
 
 _REASONS_WITH_LEADER: Final = frozenset({"slow", "closed"})
-"""The reasons of `NoAnswer` with which the caller may still read the key to check a write. With the
-other reasons, reads fail too.
+"""The values of `NoAnswer.reason` with which the cluster may still serve reads. The error of a
+write with an unknown outcome then advises reading the key now, and otherwise when the cluster works
+again.
 """
 
 
@@ -162,10 +166,12 @@ class PendingWrite(PendingOperation):
         self.is_ended = False
         self.was_repeated_early = False
         self.attempts: dict[int, Attempt] = {}
-        """The attempts that were not refused for good."""
+        """The `Write` messages that carried this write and were not definitely refused, by attempt
+        number.
+        """
         self.latest: Attempt | None = None
         self.refusal: RefusalReason | None = None
-        """The latest refusal."""
+        """The reason for the latest refusal of this write, or None."""
         self.refusals = 0
         """How often the write was refused and told to try later."""
 
@@ -255,7 +261,9 @@ class Attempt:
     ) -> None:
         self.number = number
         self.process = process
-        """The only process that can accept this attempt."""
+        """The ID of the server process to which this message is addressed. No other process accepts
+        it.
+        """
         self.delivery = delivery
         self.writes = writes
         """The writes in this attempt that have no outcome yet, by sequence number."""
@@ -281,7 +289,9 @@ class WriteSession:
         the session.
         """
         self.request_prefix = f"{client_id[:CLIENT_ID_BYTES_SHOWN].hex()}-"
-        """The beginning of the request IDs in the replicas' logs."""
+        """The prefix of this session's request IDs, as shown in the replicas' logs. A write's
+        sequence number completes the ID.
+        """
         self._first_incomplete = 1
         """A lower bound for the pending sequence numbers, cached by `first_incomplete`."""
 
@@ -330,7 +340,9 @@ class Writes:
         self._random = random
         self._gate = FeatureGate(requests, self._feature_answered)
         self._held: dict[PendingWrite, FeatureRequest] = {}
-        """Writes that wait until the cluster supports them."""
+        """Writes that wait for a feature level or for the user's state machine, each mapped to the
+        request that enables or checks that feature.
+        """
         self._current = WriteSession(client_id)
         self._sessions = {client_id: self._current}
         """The current session, and earlier ones that still have pending writes, by client ID."""
@@ -345,15 +357,20 @@ class Writes:
         number when its window admits it.
         """
         self._count = 0
-        """How many writes with a handle have not ended."""
+        """The number of unfinished writes, not counting the commands that open a session."""
         self._ready: deque[PendingWrite] = deque()
         """Writes that must be sent, for the first time or again."""
         self._attempts: dict[int, Attempt] = {}
         self._attempt_numbers: Iterator[int] = count(1)
         self._answered_up_to_us = 0
-        """The latest `progress_us` of an attempt that has got a result."""
+        """When the most recently sent `Write` message that has a result was sent (its
+        `progress_us`). The leader answers in order, so an older message without a result is not
+        just waiting in its queue.
+        """
         self._quiet_since_us = 0
-        """When the latest result arrived, or a message in parts was repeated for lack of one."""
+        """When the latest write result arrived, or when a `Write` of several datagrams was last
+        queued for resending because results had stopped arriving.
+        """
 
     def window_of(self, operation: Operation) -> RequestWindow[PendingWrite]:
         """The window for a write."""
@@ -402,7 +419,7 @@ class Writes:
         asked: SentRequest,
         attempt: int,
     ) -> None:
-        """Add a write that was already sent in the idle session."""
+        """Add a write that the fast path has already sent, and wait for its answer."""
         server, sequence, delivery = asked
         assert server.process is not None, "it was sent to some process"
         write = PendingWrite(self, handle, operation, submitted_us)

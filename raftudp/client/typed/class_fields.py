@@ -30,7 +30,9 @@ class RecordField(NamedTuple):
     is_stored: bool = True
     """Whether the field is part of the stored value, as its class declares."""
     exclude_if: Callable[[Any], bool] | None = None
-    """A function that returns True for the values of the field that are not stored."""
+    """A function that returns True for the values of the field that are not stored (pydantic's
+    `exclude_if`). None if the field declares none.
+    """
 
 
 def is_model(kind: object) -> bool:

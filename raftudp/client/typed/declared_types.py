@@ -15,11 +15,11 @@ class PathStep(NamedTuple):
     """One step from a value to a part of it."""
 
     owner: Any
-    """The record or collection, as it was read back."""
+    """The class instance or collection that contains the selected field or item."""
     name: Any
-    """The name of a field, a key, or an index."""
+    """The field name, dict key or index that selects a part of `owner`."""
     is_key: bool = False
-    """Whether the step leads to the key itself, and not to its value."""
+    """Whether the step selects a dict's key itself, and not the value at that key."""
 
 
 def hints_at(kind: Any, path: Iterable[PathStep]) -> list[Any]:

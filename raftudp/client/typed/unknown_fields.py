@@ -40,17 +40,19 @@ class _OldPart:
     stored: Any
     """The parsed JSON from which `value` was read."""
     unknown: dict[Any, Any]
-    """The parsed JSON of the unknown fields, by key, or by index for a Struct that is stored as an
-    array.
+    """The parsed JSON of the stored fields that the type does not declare, by JSON key, or by index
+    for a Struct that is stored as an array.
     """
     inner: dict[Any, _OldPart]
     has_unknown: bool
     """Whether this part, or any part inside it, has unknown fields."""
     items: list[object] | None = None
-    """The contents of each item, if this part is a collection."""
+    """A hashable copy of each item (see `contents_of`), for matching old and new items after the
+    update. None unless this part is a sequence or set.
+    """
     written: object = None
-    """The JSON that this type writes for the part, if it is a collection. `==` misses a change from
-    1 to True.
+    """The JSON encoding of the items before the update, if this part is a sequence or set;
+    otherwise None. It reveals changes that `==` misses, such as from 1 to True.
     """
 
 
@@ -61,11 +63,14 @@ class UnknownFields:
         self._form = form
         self._by_identity: dict[int, _OldPart] = {}
         self._additions: dict[Any, list[tuple[Any, Any]]] = defaultdict(list)
-        """The unknown fields to add, by class and key: each object of the new JSON that gets the
-        field, with the field's value.
+        """The unknown fields to add to the new JSON. Each key is a pair of a class and the field's
+        JSON key or index. Each value lists pairs of a JSON object or array that gets the field, and
+        the field's stored value.
         """
         self.are_dropped = False
-        """Whether an item with unknown fields has gone from a collection that got a new item."""
+        """Whether the update may have lost unknown fields, because a collection's items were
+        replaced or could not be matched with their JSON. The caller then logs a warning.
+        """
         may_have_some = form.is_json and type(value) not in SCALARS
         with suppress(TypeError, ValueError):
             may_have_some = may_have_some and plain_json(value) != data

@@ -138,7 +138,9 @@ class ValueFormat:
         return [one for one in found if not self._is_conversion(one)] if found else found
 
     def _is_conversion(self, difference: ValueDifference) -> bool:
-        """Whether this difference is a conversion that the manual allows."""
+        """Whether this difference is a conversion that raftudp/docs/reference/typed-values.md
+        allows.
+        """
         path, written, read = difference
         if written is ABSENT or read is ABSENT:
             return False

@@ -30,11 +30,13 @@ if TYPE_CHECKING:  # a blocking program does not load asyncio
     import asyncio
 
 RETRY_S: Final = 1.0
-"""How long to wait after a failure before the replicas are asked again."""
+"""Seconds that a mirror waits after a failure before it asks the replicas again. It is also the
+shortest time between two reloads of a mirror whose thread has not started (under uWSGI).
+"""
 RESTART_S: Final = 1.0
 """The longest time that the first read in a forked process waits for `on_change` to return, or for
-the contents of a mirror with `wait=False`. It is also the timeout of a read that reloads the
-contents itself.
+the contents of a mirror with `wait=False`. It is also the timeout for reloading a mirror whose
+thread has not started (under uWSGI).
 """
 SYNC_POLL_S: Final = 0.002
 """How often `sync` checks whether the mirror has caught up."""
@@ -50,7 +52,9 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
     """The logic of both kinds of mirrors. A driver runs `_follow` in a thread or a task."""
 
     _has_tried: threading.Event | asyncio.Event
-    """Set when `_follow` has read the contents, or has failed to."""
+    """An event that is set when the mirror's thread or task has first loaded the contents, or has
+    failed to.
+    """
 
     def __init__(
         self,
@@ -68,11 +72,13 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
         self._start_watch = start_watch
         self._waits = wait
         self._is_restarting = False
-        """Whether the mirror is reloading its contents after a fork. Reads then wait, so that they
-        don't see an empty mirror.
+        """Whether the mirror is reloading its contents, for example after a fork. Reads then wait
+        (or raise an error, with asyncio), so that they don't see an empty mirror.
         """
         self._failure: ClientError | None = None
-        """Why the latest attempt to read has failed."""
+        """The error of the mirror's latest attempt to read from the replicas, or None if it
+        succeeded.
+        """
         self._reset()
 
     def _reset(self) -> None:
@@ -82,15 +88,17 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
         self._lock = threading.Lock()
         self._items: dict[K, V] = {}
         self._source: WatchState | None = None
-        """The watch that delivered the current contents."""
+        """The watch that delivered the current contents. None until the mirror has contents."""
         self._current_us = -math.inf
-        """When a replica last told that the contents are complete."""
+        """The boot-clock time at which a replica last confirmed that the mirror is up to date.
+        Minus infinity before the first answer.
+        """
         self._shown: Position | None = None
-        """The position up to which the contents have all changes, and `on_change` has returned for
-        them.
+        """The position up to which the mirror has applied all changes and `on_change` has returned
+        for them. `sync` waits for it to advance. None before the first contents.
         """
         self._notifier: object = None
-        """The thread or task that is in `on_change`."""
+        """The ID of the thread, or the task, that is running `on_change`. None between calls."""
         self._fork_count = fork_count()
 
     @property
@@ -353,11 +361,15 @@ class ThreadMirror(MirrorState[Watch, K, V]):
             raise InvalidRequest("an `async def` function needs `AsyncClient.mirror`")
         super().__init__(form, start_watch, on_change, wait=wait)
         self._restarts: dict[int, threading.Lock] = {}
-        """Locks that guard the start of the mirror's thread, by `fork_count`."""
+        """One thread lock per process, by `fork_count`, held while the mirror's thread is
+        started.
+        """
         if followed := self._watch._client._raftudp_pytest:
             followed.add_mirror(self)
         self._is_deferred = uwsgi_will_fork()
-        """Whether the thread has yet to start. Until then, reads load the contents themselves."""
+        """Whether the start of the mirror's thread is postponed, because uWSGI will fork this
+        process. Until it starts, reads reload the contents themselves.
+        """
         self._next_load_s = -math.inf
         """The monotonic time from which a read reloads the contents itself, while the start of the
         mirror's thread is deferred.

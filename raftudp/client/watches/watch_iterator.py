@@ -54,8 +54,8 @@ class WatchState(NotCopied, ABC):
 
     @property
     def position(self) -> str | None:
-        """The place after the latest change that was returned. None until the initial contents have
-        been returned.
+        """The position after the latest change that was returned. None until the initial contents
+        have been returned.
 
         `client.watch(prefix, after=position)` continues there, also in another process.
         """
@@ -64,8 +64,8 @@ class WatchState(NotCopied, ABC):
 
     @property
     def revision(self) -> int | None:
-        """All changes up to this revision were returned. It is None during the initial contents,
-        and then begins at their revision.
+        """The revision up to which all changes were returned. It is None while the initial contents
+        are being returned, and then begins at their revision.
         """
         return self._progress.revision
 
@@ -76,7 +76,9 @@ class WatchState(NotCopied, ABC):
 
     @property
     def is_current(self) -> bool:
-        """Whether the last answer had everything that its replica knew."""
+        """Whether the watch has caught up: the replica that answered last had no further changes to
+        send.
+        """
         return self._progress.is_current
 
     def take_all(self) -> list[Change]:
