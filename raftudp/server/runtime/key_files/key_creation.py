@@ -16,7 +16,7 @@ def new_key_text() -> str:
 
 
 def create_key_file(path: Path, text: str | None = None) -> None:
-    """Write `text` or a new key into a new file. After a crash the file is complete or absent.
+    """Write `text` or a new key into a new file. The file is durable when this returns.
 
     Raises OSError.
     """
