@@ -557,7 +557,11 @@ async def ask_history(
 
 
 async def compare(client: ClientBase, *, timeout: float | None) -> Comparison:
-    """Ask for digests until all servers have one of the same index."""
+    """Compare the servers' data by polling them for digests computed at the same log index.
+
+    Servers that don't answer are not waited for. After `timeout`, polling ends as soon as no server
+    is still computing its digest.
+    """
     timeout_us = int(calls.call_timeout(timeout, client._timeout_s) * 1_000_000)
     progress = ComparisonProgress(
         await _reports(client, STATUS_TIMEOUT_S), monotonic_us(), timeout_us

@@ -251,8 +251,9 @@ class ReadChanges(NamedTuple):
     the leader, which answers when this client may try to take the lock, or after `wait_ms`.
     """
     range: WatchedRange | None = None
-    """The key range that a watch of etcd's API uses in place of `prefix`, or None. If the replica
-    reports a failure such as a compaction, the result is its `EventsAnswer`.
+    """The key range to watch in place of `prefix`, for etcd's API; otherwise None. If the replica
+    reports a failure other than `FORGOTTEN`, such as a compaction, the request returns the
+    replica's `EventsAnswer` instead of `Changes`.
     """
     watch: WatchKey | None = None
     is_one_key: bool = False

@@ -908,11 +908,12 @@ class Writes:
         return NotDone(f"not done{refusal}: ").because(why or f"the write {what}")
 
     def epoch_changed(self) -> None:
-        """Called when the cluster was recovered. Writes that may have run in the old epoch must
-        never run again.
+        """Handle unfinished writes after a recovery of the cluster.
 
-        The others wait for their feature level again, because the recovered log may not have it. If
-        they name a revision, they end: in the new epoch, it can be that of another write.
+        A write that may have reached the cluster ends with an error, so that it never runs twice.
+        So does a write that refers to a revision, which may identify a different write in the new
+        epoch. All other writes are resubmitted. They wait again for the feature level that they
+        need, because the recovered cluster may have a lower one.
         """
         what = "was not answered before the cluster was recovered"
         self._gate = FeatureGate(self._requests, self._feature_answered)

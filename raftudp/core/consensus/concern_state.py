@@ -106,7 +106,9 @@ class DiscoveryState:
     deadline_us: int = NEVER
     """The earliest time for the next discovery messages."""
     cluster_seen: Cluster | None = None
-    """The cluster whose member answered this server while this server was empty."""
+    """The existing cluster that this server discovered while its role was `EMPTY`. None until a
+    member of a cluster answers its discovery messages.
+    """
     leader_seen: tuple[str, str] | None = None
     """Name and `host:port` of the leader, as reported by a member."""
     is_dismissed: bool = False

@@ -122,9 +122,10 @@ def machine_obstacle(state: State, now_us: int) -> tuple[Refusal, str] | None:
 
 
 def forget_levels_of_too_old(state: State, now_us: int) -> None:
-    """Forget the level of each follower that has restarted with a version that is too old.
+    """Forget the feature level of each follower that has restarted with a version that is too old.
 
-    One that has answered recently keeps it, because the old process may be another one.
+    A follower that has answered recently keeps its level, because the outdated process may be a
+    different server with the same name.
     """
     for follower, progress in state.as_leader.progress.items():
         if follower.name in state.levels.too_old_peers and not state.is_answering(progress, now_us):

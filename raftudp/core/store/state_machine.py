@@ -296,8 +296,9 @@ class ReplicatedState:
         return store.revisions.of_index(min(index, store.changed_at))
 
     def read_command(self, data: bytes) -> tuple[CommandKey, Operation | None]:
-        """Check the bytes of a command. Returns its key, and its operation. That is None if the
-        native module found a small put. Raises DecodeError.
+        """Validate an encoded command, and return its `CommandKey` and operation. The operation is
+        None for a small put that the native module has validated. Raises DecodeError if the command
+        is invalid.
         """
         if APPLIER is not None and (key := APPLIER.key_of(data)) and not APPLIER.parts_of(data):
             return key, None

@@ -1,4 +1,6 @@
-"""A client that creates long times to live, renews them, and asks what is left."""
+"""A simulated client that creates keys, counters and leases with long times to live, renews some of
+them, and queries their remaining time.
+"""
 
 from __future__ import annotations
 

@@ -129,9 +129,9 @@ def _parts_of(outgoing: list[Outgoing]) -> list[wire.Part]:
 
 
 def pages_of_two_series(seed: int) -> None:
-    """A list has each key once and in order, in whatever order its pages arrive.
+    """Check that a listing has each key once and in order, even if its pages arrive shuffled.
 
-    The request was repeated, and the pages of the two series end at different keys.
+    Simulates a request that was answered twice, with different page boundaries in each answer.
     """
     session = _session(seed)
     session.submit(ListKeys(stale=True, server=_LEADER.server), 0, _LATE_US)

@@ -283,8 +283,8 @@ def index_from(payload: bytes) -> Index:
 
 
 def entries_record_from(payload: bytes) -> tuple[Index, tuple[Entry, ...]]:
-    """Decode an ENTRIES: the index of the first entry, and all entries. Raises DecodeError if it is
-    invalid.
+    """Decode the payload of an `ENTRIES` record. Returns the log index of its first entry, and its
+    entries. Raises DecodeError if the payload is invalid.
     """
     first, entries = array(cbor.decode(payload), 2)
     return integer(first, minimum=1), entries_from(entries)

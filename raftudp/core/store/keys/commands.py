@@ -273,8 +273,8 @@ class AdvanceRevision(NamedTuple):
 
 
 class AdvanceEpoch(NamedTuple):
-    """Like `AdvanceRevision`, once after each recovery. The survivor or a leader appends it, in no
-    session.
+    """The command that begins a new epoch after a recovery, and raises the revision to at least
+    `minimum`. The surviving replica or a leader appends it to the log, outside any client session.
     """
 
     minimum: int

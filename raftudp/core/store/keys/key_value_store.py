@@ -98,7 +98,9 @@ class KeyValueStore:
         return HistoryReach(history.size_bytes, oldest, oldest - revisions.offset)
 
     def memory_of(self, key: bytes) -> int:
-        """What a key and its value count for the data limit; 0 if the key is absent."""
+        """The number of bytes that a key and its value count toward the data limit, including a
+        fixed overhead per key. 0 if the key is absent.
+        """
         record = self.records.get(key)
         if record is None:
             return 0

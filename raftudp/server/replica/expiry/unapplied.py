@@ -108,7 +108,9 @@ class UnappliedCommands:
         return self._is_pending((_END, name))
 
     def may_change_token(self, key: bytes) -> bool:
-        """Whether a command may write or delete this key below `RIGHTS_PREFIXES`."""
+        """Whether a command that is not applied yet might write or delete `key`, or end its lease.
+        `key` must start with one of `RIGHTS_PREFIXES`.
+        """
         record = self._state_machine.store.records.get(key)
         if record and (lease := lease_of(record)) and self.may_end(lease_name(lease)):
             return True

@@ -5,10 +5,11 @@ A backup is requested like a linearizable read, and the store is frozen when it 
 index of that read. So the backup contains everything that was done before the request. The download
 then needs no leader.
 
-A `MemberBackup` needs no read index. It has the store as it is, and the rest of the log.
+A `MemberBackup` needs no read index. It contains this replica's current store and the log entries
+that are not applied yet.
 
-Only one user can freeze the store at a time, and a follower that needs a snapshot has priority. The
-client then starts again, as it does if this process has dropped its backup.
+The store can be frozen for only one backup or snapshot at a time. If a follower needs a snapshot,
+an unfinished backup is dropped. A client whose backup was dropped, for any reason, starts again.
 """
 
 from __future__ import annotations

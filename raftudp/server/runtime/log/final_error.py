@@ -18,10 +18,12 @@ from raftudp.server.runtime.log.telemetry import Telemetry, configure_logging
 def report(
     error: RaftudpError, options: Mapping[str, str | None], from_environment: Collection[str] = ()
 ) -> None:
-    """Write an error to the log, in the format that the settings say. It is printed instead if the
-    log is a terminal, and also if only standard error is one.
+    """Log an error in the configured format.
 
-    `options` are those of `configuration_from`, and may be wrong.
+    If standard output is a terminal and the format is `auto`, the error is printed to standard
+    error instead. If only standard error is a terminal, it is both logged and printed.
+
+    `options` are the settings for `configuration_from`, and may be invalid.
     """
     lines = _as_written(error, from_environment).splitlines()
     chosen = (options.get("log_format") or "").lower()
