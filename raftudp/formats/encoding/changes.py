@@ -3,7 +3,7 @@ so the changes are encoded only once.
 
 A `WatchPage` has a CBOR array of six arrays of equal length: the keys, the values (null for a
 deletion), the revisions, the create revisions, the versions and the leases. Such columns can be
-checked without a step of Python for each change.
+checked without a Python loop over the changes.
 """
 
 from __future__ import annotations

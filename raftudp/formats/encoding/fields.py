@@ -74,14 +74,14 @@ def octets(value: object, length_maximum: int) -> bytes:
 
 
 def identifier(value: object) -> bytes:
-    """Exactly `IDENTIFIER_BYTES` bytes."""
+    """Check that a value is a byte string of exactly `IDENTIFIER_BYTES` bytes."""
     if type(value) is not bytes or len(value) != IDENTIFIER_BYTES:
         raise DecodeError("not an identifier")
     return value
 
 
 def instance_id(value: object) -> bytes:
-    """The ID of one specific instance, so not `ANY_INSTANCE`."""
+    """Check that a value is the ID of one specific instance. `ANY_INSTANCE` is rejected."""
     if value == ANY_INSTANCE:
         raise DecodeError("the instance ID is missing")
     return identifier(value)
@@ -95,7 +95,7 @@ def text(value: object, bytes_maximum: int) -> str:
 
 
 def name(value: object) -> str:
-    """A replica's name."""
+    """Check that a value is a valid replica name."""
     if type(value) is not str or not is_name(value):
         raise DecodeError("not a name")
     return value
@@ -111,10 +111,10 @@ def address(value: object) -> str:
 
 
 def key(value: object) -> bytes:
-    """A key of the store."""
+    """Check that a value is a valid key: a byte string of at most `KEY_BYTES_MAXIMUM` bytes."""
     return octets(value, KEY_BYTES_MAXIMUM)
 
 
 def stored_value(value: object) -> bytes:
-    """Bytes that are not too long for a value. Raises DecodeError otherwise."""
+    """Check that a value is a byte string of at most `VALUE_BYTES_MAXIMUM` bytes."""
     return octets(value, VALUE_BYTES_MAXIMUM)

@@ -1,8 +1,9 @@
 """Encodes the commands of `core.store.keys.commands`, and their results.
 
 A command is a CBOR array of its fields. A transaction is one flat array, because CBOR's depth is
-limited. Each element is an array with its kind and its fields. For a transaction these are the
-numbers of its comparisons and of the steps in each branch, which follow it in this order.
+limited. Each element is an array with its kind and its fields. The fields of a transaction's
+element count its comparisons and the steps in each branch. The comparisons and steps follow that
+element, in this order.
 
 The prefixes of `within` are a last field, which is left out if it is None.
 """
@@ -55,7 +56,7 @@ _RELATIONS: Final = tuple(Relation)
 
 
 def signed(value: object) -> int:
-    """An integer of 64 bits with a sign, such as the ID of a lease."""
+    """Check that a value is a signed 64-bit integer, such as the ID of a lease."""
     return integer(value, minimum=-INTEGER_MAXIMUM - 1)
 
 
@@ -73,7 +74,7 @@ def failure_from(value: object) -> Failure:
 
 
 def record_from(value: object) -> bytes:
-    """The record of a key."""
+    """Check the type and length of a key's record (metadata and value). Raises DecodeError."""
     record = octets(value, LONG_HEAD_BYTES + VALUE_BYTES_MAXIMUM)
     if len(record) < REVISION_BYTES or len(record) < head_bytes(record):
         raise DecodeError("not the record of a key")
@@ -168,7 +169,9 @@ def encode_operation(operation: KeyspaceOperation) -> bytes:
 
 
 def _without_defaults(operation: tuple[object, ...]) -> tuple[object, ...]:
-    """The fields of a command, up to the last one in use, so that older versions can read it."""
+    """The fields of a command without the trailing optional fields that have their default, so that
+    older versions can read the command.
+    """
     count, default = _OPTIONAL_FIELDS[type(operation)]
     end = len(operation)
     while end > len(operation) - count and operation[end - 1] == default:
@@ -191,7 +194,7 @@ def _split_within(fields: object, count: int) -> tuple[object, Prefixes | None]:
 
 
 def _elements_of(txn: Txn) -> list[tuple[Any, ...]]:
-    """A transaction as a flat sequence."""
+    """Flatten a transaction and its nested transactions into the list of elements to encode."""
     compares, success, failure, within = txn
     elements = [(0, len(compares), len(success), len(failure), *_optional(within))]
     for part in (*compares, *success, *failure):
@@ -285,9 +288,9 @@ def _element_from(elements: Iterator[object], kinds: Sequence[type[Any]], depth_
 
 
 def encode_result(receipt: Receipt, pages: Sequence[Page | None]) -> bytes:
-    """The answer to a command: its receipt, and the first page of each Range that was executed. A
-    page is None if the client must ask for it. Raises `EncodeError` if no client would accept the
-    receipt.
+    """Encode the answer to a command: its receipt, and the first page of each range read that was
+    executed. A page is None if the client must request it separately. Raises `EncodeError` if no
+    client would accept the receipt.
     """
     if type(receipt.failure) is not Failure:
         raise EncodeError(f"a receipt has {receipt.failure!r} in place of a Failure")

@@ -1,7 +1,8 @@
-"""The format of the log entries that a member has not applied. They begin its `MemberBackup`.
+"""The format of a member's unapplied log entries, which are the first part of a `MemberBackup`.
 
-Each record is CBOR, preceded by its length in four bytes. It is an array of entries, except for the
-last one, which is the index before the first entry. Unless that is 0, a snapshot up to it follows.
+Each record is CBOR, preceded by its length in four bytes. Every record but the last is an array of
+entries. The last record is the log index before the first entry. Unless that index is 0, a snapshot
+of the state at that index follows.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ def _record(value: object) -> bytes:
 
 
 class TailDecoder:
-    """Decodes the records as they arrive."""
+    """Decodes the output of `encode_tail`, a member's unapplied log entries, incrementally."""
 
     def __init__(self) -> None:
         self.entries: list[Entry] = []

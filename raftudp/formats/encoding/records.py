@@ -197,7 +197,8 @@ def encode_command(command: Command) -> bytes:
 
 
 def is_plain_write(data: bytes) -> bool:
-    """Whether an encoded command only writes data, and so can't pass a lock to another client.
+    """Whether an encoded command counts as a plain write of data, which is not expected to release
+    a lock. A transaction counts unless it is small and contains a deletion.
 
     The command is not validated.
     """
@@ -216,7 +217,9 @@ def encode_put(
     first_incomplete: int,
     put: Put | keyspace.PlainPut,
 ) -> bytes:
-    """Encode a command that is a put, which is the most frequent one."""
+    """Encode a put command. This is a shortcut for `encode_command`, because puts are the most
+    frequent commands.
+    """
     key, value = put
     code = _PUT if type(put) is Put else _PLAIN_ASSIGN
     head = _pack_command(client_id, opened_at, sequence, first_incomplete, code, len(key))
@@ -483,7 +486,7 @@ def membership_from(value: object) -> Membership:
 
 
 def membership_or_empty_from(value: object) -> Membership:
-    """Check a decoded membership. It may be empty, if the sender doesn't know one yet."""
+    """Check a decoded membership. It is empty if the sender doesn't know the members yet."""
     members, dismissed = array(value, 2)
     membership = Membership(
         each(_member_from, members, MEMBERS_MAXIMUM), each(name, dismissed, DISMISSED_MAXIMUM)

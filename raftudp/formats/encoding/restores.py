@@ -1,7 +1,8 @@
 """Encodes the commands of a restore, for the log and for snapshots.
 
-A command is a CBOR array of its fields. In a block, the slices follow the number directly. Each is
-an array of its kind and its fields, like a record of a snapshot (`formats.encoding.snapshots`).
+A command is a CBOR array of its fields. In a `RestoreBlock`, the slices directly follow the block
+number. Each slice is an array of its kind and its fields, like a record of a snapshot
+(`formats.encoding.snapshots`).
 
 Replicas check thousands of keys for each block, so the checks work on whole arrays.
 """

@@ -22,7 +22,7 @@ The kinds come in this order:
     3  parts      term, size and data of an incomplete command in several entries; exactly once
     4  end        the SHA-256 of all bytes before this record; the last record
 
-A snapshot from below the floor lacks some of this: see `common.compat.formats`.
+A snapshot written at an old feature level lacks some of these records: see `common.compat.formats`.
 
 The decoder accepts bytes as they arrive and returns slices for a new state machine. It accepts only
 what a store can contain, in the store's order.
@@ -120,7 +120,7 @@ _FIRST_LONG = long_start(1)
 
 
 def encode_slice(content: Slice) -> bytes:
-    """The record of one slice."""
+    """Encode one slice of the state as a snapshot record, including its length prefix."""
     match content:
         case SessionsSlice():
             return _record((_SESSIONS, *content.sessions))
@@ -153,13 +153,13 @@ def _record(value: tuple[object, ...]) -> bytes:
 
 
 class SnapshotEncoder:
-    """Creates the stream, one record at a time."""
+    """Encodes a snapshot as a stream of bytes, one record at a time."""
 
     def __init__(self) -> None:
         self._digest = hashlib.sha256()
 
     def head(self, head: SnapshotHead) -> bytes:
-        """Return the first record."""
+        """Encode `head` as the first record of the snapshot."""
         *fields, level = head
         return self._hashed(_record((_HEAD, FORMAT_VERSION + level, *fields)))
 
@@ -170,7 +170,7 @@ class SnapshotEncoder:
         return self._hashed(encode_slice(content))
 
     def end(self) -> bytes:
-        """Return the last record."""
+        """Return the snapshot's last record, which holds the SHA-256 of all earlier records."""
         return _record((_END, self._digest.digest()))
 
     def _hashed(self, record: bytes) -> bytes:
@@ -179,7 +179,7 @@ class SnapshotEncoder:
 
 
 class SnapshotDecoder:
-    """Decodes the stream as it arrives. Don't use it any more after a `DecodeError`."""
+    """Decodes a snapshot as its bytes arrive. The decoder is unusable after a `DecodeError`."""
 
     def __init__(self) -> None:
         self.head: SnapshotHead | None = None
@@ -396,14 +396,14 @@ class SnapshotDecoder:
 
 
 def times_to_live(read: Callable[[int], bytes]) -> Iterator[TtlsSlice]:
-    """Decode only the times to live of a stream that was checked before. Raises `DecodeError`."""
+    """Decode only the times to live of an already validated snapshot. Raises `DecodeError`."""
     slices = _some_slices(read, lambda record: record.startswith(_TTLS_START))
     return (one for one in slices if isinstance(one, TtlsSlice))
 
 
 def keys_and_leases(read: Callable[[int], bytes], are_wanted: Iterator[bool]) -> Iterator[Slice]:
-    """Decode only the leases and some slices of keys of a stream that was checked before.
-    `are_wanted` says for each slice of keys whether to decode it.
+    """Decode only the leases and some slices of keys of an already validated snapshot. `are_wanted`
+    says for each slice of keys whether to decode it.
     """
 
     def is_wanted(record: bytes) -> bool:

@@ -133,7 +133,9 @@ _ACTION_CODES = {kind: code for code, (kind, _) in ACTIONS.items()}
 
 
 def fields_of(request: Request) -> tuple[object, ...]:
-    """The fields of a request as they are sent: an action begins with its code."""
+    """The fields of a request as they are sent. The action of an `Admin` request is prefixed with
+    its type code.
+    """
     if isinstance(request, wire.Admin):
         action = request.action
         return (request.request, request.challenge, (_ACTION_CODES[type(action)], *action))

@@ -15,14 +15,14 @@ class DiagnosisRequest(NamedTuple):
 
 
 class Heard(NamedTuple):
-    """When a server last heard another one."""
+    """The time since the answering server last heard from the server `name`."""
 
     name: str
     ago_us: int
 
 
 class Figure(NamedTuple):
-    """A measured value."""
+    """A named measurement in a `DiagnosisAnswer`."""
 
     name: str
     value: int
@@ -62,8 +62,8 @@ class DiagnosisAnswer(NamedTuple):
 
 
 class DigestRequest(NamedTuple):
-    """Ask for the digest of the replica's store at an index that it has applied last, or will reach
-    soon.
+    """Ask for the digest of the replica's store at the log index `index`. The index must be the
+    replica's last applied index, or an index that it will reach soon.
     """
 
     request: int
@@ -143,7 +143,7 @@ class SummarisedEntry(NamedTuple):
 
 
 class PastEvent(NamedTuple):
-    """Something that a replica did."""
+    """An event in a replica's recent history, as reported in a `HistoryAnswer`."""
 
     ago_us: int
     action: str
@@ -157,7 +157,7 @@ class PastEvent(NamedTuple):
 
 
 class HistoryAnswer(NamedTuple):
-    """The latest entries and events."""
+    """The answer to `HistoryRequest`, with a replica's latest log entries and events."""
 
     request: int
     commit_index: int
@@ -206,7 +206,7 @@ class CreateCluster(NamedTuple):
 
 
 class OpenCluster(NamedTuple):
-    """Accept clients. Sent after the marker file reached its last state."""
+    """Open the new cluster to clients. Sent after the marker file has reached its final state."""
 
     cluster: Cluster
 
@@ -256,7 +256,7 @@ class ForceLevel(NamedTuple):
 
 
 class StartMachine(NamedTuple):
-    """Let the log use the user's own state machine that the replicas run.
+    """Activate in the log the user's own state machine that the replicas run.
 
     Only the leader can do it.
     """
@@ -296,8 +296,8 @@ AdminAction: TypeAlias = (
 
 
 class Admin(NamedTuple):
-    """An administrative request with its challenge. A repetition gets the answer of the
-    first one.
+    """An administrative request with its challenge. A retransmission gets the same answer as the
+    original request.
     """
 
     request: int
@@ -306,7 +306,9 @@ class Admin(NamedTuple):
 
 
 class AdminAnswer(NamedTuple):
-    """The request was accepted. OpenCluster, RemoveMember and AddMember are already committed."""
+    """The answer to an accepted `Admin` request. For `OpenCluster`, `RemoveMember` and `AddMember`,
+    it also means that the change is committed.
+    """
 
     request: int
 

@@ -1,4 +1,4 @@
-"""The complete tables of messages, by type code."""
+"""The complete tables that map type codes to message classes and their decoders."""
 
 from __future__ import annotations
 

@@ -137,7 +137,7 @@ def _encrypt(
 
 
 def join_runs(envelopes: Sequence[EnvelopeT], at: int = -1) -> list[EnvelopeT]:
-    """Join neighbours whose messages form a run, and whose other fields are equal.
+    """Join consecutive envelopes whose messages form a `Run`, and whose other fields are equal.
 
     An envelope is a tuple with a valid message at the index `at`. `cut_runs` does the opposite.
     """

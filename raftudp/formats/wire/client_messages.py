@@ -137,7 +137,8 @@ class Hello(NamedTuple):
 
 
 class HelloAnswer(NamedTuple):
-    """The answer to Hello. A Write must name this `process`.
+    """The answer to `Hello`. Its `process` is the process ID that a `Write` to this replica must
+    carry.
 
     The envelope has the sender, its cluster and its epoch.
     """
@@ -183,7 +184,9 @@ class WriteResult(NamedTuple):
 
 
 class SessionOpened(NamedTuple):
-    """The result of an OpenSession. With it, a client need not ask what the log supports."""
+    """The result of an `OpenSession`. It includes the feature level and the state machine's
+    version, so that the client need not ask for them.
+    """
 
     client_id: bytes
     opened_at: int
@@ -246,14 +249,14 @@ class Ask(NamedTuple):
 
 
 class LifetimeRequest(NamedTuple):
-    """Ask the leader how long a key lives at most."""
+    """Ask the leader for an upper bound of a key's remaining time to live."""
 
     request: int
     key: bytes
 
 
 class LifetimeAnswer(NamedTuple):
-    """How long the key lives at most, if nobody renews it."""
+    """The answer to `LifetimeRequest`: an upper bound of the key's remaining time to live."""
 
     request: int
     left_us: int | None
@@ -286,7 +289,7 @@ class GetRequest(NamedTuple):
 
 
 class Read(NamedTuple):
-    """Requests for keys, each with its own request number."""
+    """A batch of reads of single keys, each with its own request number."""
 
     stale: bool
     """Whether this replica may answer from its own data, which may be out of date. If False, the
@@ -296,7 +299,7 @@ class Read(NamedTuple):
 
 
 class GetResult(NamedTuple):
-    """The value of one key. None if the key is absent."""
+    """The result of a `GetRequest`. `value` is None if the key is absent."""
 
     request: int
     value: bytes | None
@@ -367,7 +370,9 @@ class BackupBlock(NamedTuple):
 
 
 class BackupSaved(NamedTuple):
-    """Tell the replica that its backup is saved, for its metrics."""
+    """Tell a replica that the client has saved the backup, so that the replica can update its
+    metrics.
+    """
 
     request: int
     token: bytes
@@ -380,7 +385,9 @@ class BackupNoted(NamedTuple):
 
 
 class Watch(NamedTuple):
-    """Request the next changes of a range. Any replica answers, as soon as there are changes."""
+    """Request the next changes in a key range. Any replica can answer, and does so when there are
+    changes or `wait_ms` has passed.
+    """
 
     request: int
     key: bytes
@@ -405,8 +412,8 @@ def watch_of(request: int, prefix: bytes, place: Place, wait_ms: int) -> Watch:
 
 
 class WatchPage(NamedTuple):
-    """The next changes of a prefix. If one revision is too large for a page, the page ends within
-    that revision.
+    """An answer to `Watch`, with the next changes of the keys that have the watched prefix. If one
+    revision is too large for a page, the page ends within that revision.
     """
 
     request: int
@@ -423,9 +430,9 @@ class WatchPage(NamedTuple):
 
 
 class LockWait(NamedTuple):
-    """Wait for a lock. The leader answers with `LockTurn`, or with an empty `WatchPage` when the
-    time is over. Other replicas answer with `LockTurn` at once: the client's attempt to take the
-    lock then leads it to the leader.
+    """A request to wait for a lock. The leader answers with `LockTurn`, or with an empty
+    `WatchPage` after `wait_ms`. Other replicas answer with `LockTurn` at once, so that the client
+    tries to take the lock and is redirected to the leader.
     """
 
     request: int
@@ -436,7 +443,9 @@ class LockWait(NamedTuple):
 
 
 class LockTurn(NamedTuple):
-    """The lock is free, and this client has waited for longest. It can try to get the lock now."""
+    """The answer to `LockWait` that tells the client to try to take the lock now. From the leader,
+    it means that the lock is free and this client has waited longest.
+    """
 
     request: int
 
@@ -464,7 +473,7 @@ class RangePages(NamedTuple):
 
 
 class RangePage(NamedTuple):
-    """One of the answers to `RangePages`. They may arrive in any order."""
+    """One page of keys in answer to `RangePages`. The pages may arrive in any order."""
 
     request: int
     failure: Failure
@@ -516,7 +525,7 @@ class LeaseRequest(NamedTuple):
 
 class LeaseCheck(NamedTuple):
     """Request a short page of the keys of a lease, to check a caller's rights. The leader answers
-    with the keys that it has, also in the middle of a long command.
+    from its current data, even while a long command is only partly applied.
     """
 
     request: int
@@ -584,7 +593,9 @@ class LeasesAnswer(NamedTuple):
 
 
 class EventsAnswer(NamedTuple):
-    """The next changes. They may end in the middle of a revision."""
+    """The answer to a `Watch` for etcd's API, with the next changes. The changes may end in the
+    middle of a revision.
+    """
 
     request: int
     failure: Failure
@@ -692,7 +703,9 @@ class AddressRequest(NamedTuple):
 
 
 class AddressAnswer(NamedTuple):
-    """The address at which the answering replica reaches that server."""
+    """The answer to `AddressRequest`: the address at which the answering replica reaches the
+    requested server.
+    """
 
     request: int
     address: str
@@ -731,7 +744,7 @@ class PartsArrived(NamedTuple):
 
 
 def probe_arrived(probe: Part) -> PartsArrived:
-    """The acknowledgement of a probe."""
+    """Build the acknowledgement of an MTU probe (see `PROBE`)."""
     return PartsArrived((ArrivedParts(probe.transfer, b"\x01"),))
 
 

@@ -74,7 +74,7 @@ CLIENT_NAME: Final = f"p{PROTOCOL}"
 
 
 class Kind(IntEnum):
-    """What the body contains."""
+    """The kind of message in a datagram's body."""
 
     SERVER = 1
     """A `core.consensus.messages.Message`."""
@@ -126,7 +126,7 @@ class _Prefix(NamedTuple):
 
 
 class _Process:
-    """What is stored for each sending process."""
+    """The replay window and the cached header prefixes of one sending process."""
 
     __slots__ = ("prefixes", "window")
 
@@ -192,13 +192,14 @@ class DatagramEncryptor:
         return self.encrypt_after(self.prefixes[kind, sender, receiver, cluster], body)
 
     def encrypt_after(self, prefix: bytes, body: bytes) -> bytes:
-        """Like `encrypt`, with one of this encryptor's prefixes."""
+        """Like `encrypt`, but take a header prefix that this encryptor has already built."""
         counter = self.take_counters(1).to_bytes(_COUNTER_BYTES)
         header = prefix + counter
         return header + self.cipher.encrypt(_NONCE_HEAD + counter, body, header)
 
     def take_counters(self, count: int) -> int:
-        """Return the first of the next `count` counters. Each must be used for one datagram.
+        """Reserve `count` consecutive datagram counters, and return the first. Counters are nonces,
+        so each may be used for only one datagram.
 
         Raises RaftudpError after a fork.
         """
@@ -212,7 +213,9 @@ class DatagramEncryptor:
         return first
 
     def prefixes_of_answers(self, sender: ServerId, cluster: Cluster | None) -> PrefixCache[bytes]:
-        """Return the prefixes of answers by the client's process, until the keys are replaced."""
+        """Return the cache of header prefixes for answers, keyed by the client's process ID. The
+        cache is valid until the keys are replaced.
+        """
         known = self._of_answers
         if known is None or known[0] != sender or known[1] != cluster:
 
@@ -223,7 +226,9 @@ class DatagramEncryptor:
         return known[2]
 
     def prefixes_of_requests(self, sender: ServerId) -> PrefixCache[Cluster | None]:
-        """Return the prefixes of requests to any server by cluster, until the keys are replaced."""
+        """Return the cache of header prefixes for requests, keyed by cluster. The cache is valid
+        until the keys are replaced.
+        """
         known = self._of_requests
         if known is None or known[0] != sender:
 
@@ -265,8 +270,9 @@ class DatagramEncryptor:
 class DatagramDecryptor:
     """Decrypts datagrams and accepts each authentic one once. Not thread-safe.
 
-    It stores data only for processes that sent an authentic datagram, and drops the one that was
-    silent for longest. So forged datagrams neither use memory nor displace real senders.
+    It stores data only for processes that sent an authentic datagram, and at its limit drops the
+    process that was silent for longest. So forged datagrams neither use memory nor displace real
+    senders.
     """
 
     def __init__(self, keys: KeyRing | None) -> None:
@@ -385,7 +391,9 @@ def _parse_prefix(prefix: bytes, cipher: Cipher) -> _Prefix:
 
 
 def _parse_name(data: bytes) -> tuple[str, bytes]:
-    """Split off a name. Returns the name and the rest."""
+    """Parse the length-prefixed name at the start of `data`. Returns the name and the remaining
+    bytes.
+    """
     if not data or len(data) <= data[0]:
         raise EnvelopeError("malformed")
     name = data[1 : 1 + data[0]].decode("latin-1")

@@ -20,8 +20,8 @@ DecoderRow: TypeAlias = tuple[type[T], Check[T]]
 
 
 def record(kind: type[RecordT], /, **checks: Check[object]) -> Check[RecordT]:
-    """Build a check for an array with the fields of a named tuple. A field that is not named here
-    is an integer.
+    """Build a check for an array with the fields of a named tuple. A field without an entry in
+    `checks` must be an integer.
 
     Further fields are ignored, and those with a default may be missing. So a message can grow.
     """

@@ -51,8 +51,10 @@ def fork_count() -> int:
 
 
 def keep_inherited(owner: object) -> None:
-    """Keep an object of the parent process from closing its files in this one.
+    """Keep an object inherited from the parent process alive, so that garbage collection does not
+    close its file descriptors in the child.
 
-    A daemon closes all files after its fork, so their numbers may belong to other files by now.
+    A daemon closes all descriptors after its fork, so their numbers may belong to other files by
+    now.
     """
     _INHERITED.append(owner)

@@ -67,8 +67,8 @@ class Checksum:
 
 
 class KeyRing:
-    """The shared keys. The first one encrypts and all decrypt, so keys can be changed without a
-    stop.
+    """The shared keys of a cluster. The first key encrypts and all keys decrypt, so keys can be
+    rotated without downtime.
     """
 
     def __init__(self, shared_keys: Sequence[bytes]) -> None:
@@ -172,7 +172,9 @@ class KeyRing:
 
 
 def application_key_text(cluster_key_text: str) -> str:
-    """The key file for applications, from that of the cluster. Raises KeyFileError."""
+    """Derive the text of the application key file from the text of the cluster key file. Raises
+    KeyFileError.
+    """
     return KeyRing.parse(cluster_key_text).application_text()
 
 

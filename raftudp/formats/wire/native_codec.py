@@ -88,7 +88,9 @@ they are set, so `formats.wire.codec` encodes these answers in Python.
 
 
 def make_codec() -> _native.Codec | None:
-    """Tell the native module the classes and limits of messages. None if it is not active."""
+    """Create the native codec, configured with the message classes and limits. Returns None if the
+    native module is not active.
+    """
     if native.Codec is None:
         return None
     codes = codes_in(MESSAGES, REQUESTS, ANSWERS)

@@ -107,7 +107,7 @@ class OutgoingParts(PieceProgress):
         return Part(self.transfer, number, self.count, self.size_bytes, data)
 
     def keys(self, numbers: range) -> range:
-        """The keys of these parts in the `Flight`."""
+        """The integers by which `Flight` tracks the parts with the given numbers."""
         first = self.transfer << _NUMBER_BITS
         return range(first + numbers.start, first + numbers.stop)
 
@@ -117,13 +117,13 @@ class OutgoingParts(PieceProgress):
         return not self._body
 
     def end(self) -> None:
-        """Free the data."""
+        """Mark the message as ended, and free its data."""
         self._body = b""
 
 
 class PartSender:
-    """The large messages for one receiver. They share one window, so the acknowledgement of a later
-    message also shows which parts of an earlier one are lost.
+    """Sends large messages to one receiver, in parts. The messages share a congestion window, so
+    the acknowledgement of a later message also shows which parts of an earlier message are lost.
     """
 
     def __init__(self, body_bytes: int) -> None:
@@ -178,7 +178,7 @@ class PartSender:
     ) -> dict[int, int]:
         """Adapt the part size after the path's datagram size has changed. Messages that have not
         begun use the new size. Messages that have begun with larger parts begin again as new
-        transfers. Returns the new transfer numbers, by the old ones.
+        transfers. Returns a mapping from their old transfer numbers to the new numbers.
         """
         self.body_bytes = body_bytes
         self.path.resize(part_bytes := self._part_bytes)
@@ -202,7 +202,7 @@ class PartSender:
             self.ended.append(message)
 
     def cancel_all(self) -> None:
-        """Send no more parts."""
+        """Cancel all unfinished messages."""
         for message in list(self._messages.values()):
             self.cancel(message)
 
@@ -251,7 +251,9 @@ class PartSender:
             self._repeat_missing(acknowledgement.transfers[0].transfer, missing, now_us)
 
     def _repeat_missing(self, transfer: int, missing: Iterable[int], now_us: int) -> None:
-        """Mark the parts that an acknowledgement lists as missing."""
+        """Mark as lost the parts that an old receiver lists as `missing`, so that they are resent.
+        Does nothing within two round trips of the last progress or the last such marking.
+        """
         # An acknowledgement that lists gaps says nothing about the parts after the last one. So it
         # may never show that the repetition of a missing part was overtaken.
         message = self._messages.get(transfer)
@@ -280,7 +282,8 @@ class PartSender:
         """Return the parts that may be sent now, lost parts first. Only the last part may end
         beyond `bytes_maximum`.
 
-        If the receiver has been silent for too long, all messages end instead.
+        If the receiver has been silent for `TRANSFER_SILENCE_US`, all messages are cancelled
+        instead.
         """
         if now_us - self._heard_us >= TRANSFER_SILENCE_US:
             self.cancel_all()

@@ -90,10 +90,10 @@ class IncomingParts:
 
 
 class PartReceiver:
-    """The large messages from all senders.
+    """Reassembles the large messages of all senders from their parts.
 
-    If the memory for them is used up, new messages are not acknowledged, so their senders wait.
-    Dropping old ones instead could keep all of them from ever being completed.
+    If the memory for incomplete messages is used up, new messages are not acknowledged, so their
+    senders wait. Dropping older messages instead could keep every message from being completed.
     """
 
     def __init__(self) -> None:
@@ -111,13 +111,14 @@ class PartReceiver:
         self._bytes_of: Counter[bytes] = Counter()
 
     def __contains__(self, key: TransferKey) -> bool:
-        """Whether this message is incomplete."""
+        """Whether the message `key` has begun to arrive and is still incomplete."""
         return key in self._incoming
 
     def receive(self, process: bytes, parts: Part | Run, now_us: int) -> bytes | None:
-        """Process a part or a run of them. Returns the whole message when it is complete, once.
+        """Process a part, or a `Run` of parts. Returns the whole message if this call completes it,
+        otherwise None.
 
-        Raises DecodeError if they contradict the others.
+        Raises DecodeError if the parts of the message contradict each other.
         """
         part = first_part(parts)
         key = (process, part.transfer)
@@ -178,7 +179,9 @@ class PartReceiver:
         return (1 << count) - 1
 
     def acknowledgements(self, process: bytes, transfers: Iterable[int]) -> list[PartsArrived]:
-        """The messages that tell a sender what has arrived of these transfers."""
+        """Build the messages that tell the sender `process` which parts of `transfers` have
+        arrived.
+        """
         messages: list[PartsArrived] = []
         group: list[ArrivedParts] = []
         group_bytes = 0
@@ -234,7 +237,7 @@ def first_part(parts: Part | Run) -> Part:
 
 
 def ranges_in(bits: int) -> Iterator[range]:
-    """The numbers of the bits that are set, lowest first."""
+    """Yield the positions of the set bits as ranges of consecutive positions, lowest first."""
     while bits:
         lowest = bits & -bits
         carried = bits + lowest  # clears the lowest range, and sets the bit after it

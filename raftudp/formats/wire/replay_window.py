@@ -18,7 +18,9 @@ _WHOLE: Final = (1 << REPLAY_WINDOW_BITS) - 1
 
 
 class ReplayWindow:
-    """Accepts each counter once, in any order, from `REPLAY_WINDOW_BITS` below the highest one."""
+    """A replay filter that accepts each datagram counter once, in any order. It rejects counters
+    that are `REPLAY_WINDOW_BITS` or more below the highest counter seen.
+    """
 
     __slots__ = ("_greatest", "_seen")
 
@@ -43,5 +45,5 @@ class ReplayWindow:
 
 
 def new_replay_window() -> ReplayWindow | _native.ReplayWindow:
-    """Return a new window, which is the native module's if that is active."""
+    """Return a new replay window. It uses the native module if that module is active."""
     return ReplayWindow() if native.ReplayWindow is None else native.ReplayWindow()

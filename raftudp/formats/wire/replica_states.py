@@ -1,6 +1,7 @@
-"""States in `StatusAnswer.state` that are used by name. Some differ from the manual's word.
+"""Constants for the values of `StatusAnswer.state` that the code refers to.
 
-Scripts and dashboards compare these texts, so they stay.
+Some values differ from the manual's terms. They can't change, because scripts and dashboards
+compare them.
 """
 
 from typing import Final

@@ -47,7 +47,7 @@ class LogState:
 
 
 class DiskLog:
-    """The log of one replica. It is used for all its instances."""
+    """The on-disk log of one replica. The same object serves the replica's successive instances."""
 
     def __init__(self, files: Files, server: str, segment_bytes: int = SEGMENT_BYTES) -> None:
         self._files = files
@@ -68,8 +68,8 @@ class DiskLog:
     # ---- instances
 
     def begin(self, identity: ServerId) -> None:
-        """Called when a new, empty instance starts. It writes nothing until it belongs to a
-        cluster.
+        """Reset the log's state for a new, empty instance. Nothing is written until the instance
+        belongs to a cluster.
         """
         assert self._segment is None
         self._identity = identity
@@ -88,7 +88,8 @@ class DiskLog:
         """Continue with the recovered state. All of it is written again, because the data that was
         read may have been only in the page cache.
 
-        `tail`: the records after the latest of `snapshots`. `level`: the one in the manifest.
+        `tail`: the records after the latest of `snapshots`. `level`: the feature level in the
+        manifest.
         """
         self._identity, self._log_state, self._level = identity, replace(log_state), level
         self._last_index_before = dict(segments)
@@ -99,8 +100,8 @@ class DiskLog:
         self._drop_old()
 
     def set_aside(self) -> None:
-        """The instance has ended: set its files aside, so that the next instance does not use
-        them.
+        """Move the files of an instance that has ended into a set-aside folder, and reset the
+        manifest, so that the next instance starts empty.
         """
         if self._segment is not None:
             self._segment.close()
@@ -112,7 +113,7 @@ class DiskLog:
     # ---- writing
 
     def fits(self, writings: Sequence[Writing]) -> bool:
-        """Whether these writings can be made durable with one write and one sync."""
+        """Whether `writings` can be appended to the current segment with one write and one sync."""
         size_bytes = 0
         for writing in writings:
             if writing.installed is not None or writing.cluster or writing.level > self._level:
@@ -175,7 +176,9 @@ class DiskLog:
     # ---- segments
 
     def _raise_level(self, level: int) -> None:
-        """Change the manifest before the log has entries that older versions can't read."""
+        """Record a higher feature level in the manifest. This must happen before the log gets
+        entries that older versions can't read.
+        """
         self._level = level
         newest = max(self._last_index_before, default=0)
         write_manifest(self._files, Manifest(self._server, newest, level))
@@ -266,8 +269,8 @@ def is_data_file(name: str) -> bool:
 
 
 def set_all_aside(files: Files) -> str | None:
-    """Set all segments and snapshots aside, durably. Returns the folder; None if there were no
-    files.
+    """Move all segments and snapshots into a new set-aside folder, durably. Returns the folder's
+    name, or None if there were no such files.
     """
     return set_aside(files, [name for name in files.names() if is_data_file(name)])
 

@@ -43,7 +43,7 @@ def make_directory(path: Path) -> None:
     """Create a directory that only its owner can use, and its missing parents, durably.
 
     An existing directory is synced too, because the process that created it may have been killed
-    before that. May raise OSError.
+    before its sync. May raise OSError.
     """
     is_new = not path.is_dir()
     if is_new:

@@ -36,7 +36,7 @@ class File(Protocol):
         """
 
     def sync(self) -> None:
-        """Wait until everything that was written is durable, and the size of the file."""
+        """Wait until all written data and the file's size are durable."""
 
     def size(self) -> int:
         """The size in bytes."""
@@ -49,7 +49,7 @@ class File(Protocol):
 
 
 class Files(Protocol):
-    """One directory."""
+    """The operations on the files and folders of one directory, real or simulated."""
 
     def names(self) -> list[str]:
         """The names of the files, in order."""
@@ -185,7 +185,7 @@ class RealFiles:
         self._changed_folders.add(folder)
 
     def remove_folder(self, folder: str) -> None:
-        """Delete the whole tree."""
+        """Delete a folder and its content."""
         shutil.rmtree(self.path / folder)
         self._changed_folders.discard(folder)
 

@@ -41,7 +41,7 @@ from raftudp.system.disk.snapshot_file import read_snapshot, snapshot_index, sna
 
 
 class SegmentFacts(NamedTuple):
-    """One segment of the log."""
+    """The result of inspecting one segment of the log."""
 
     name: str
     size_bytes: int
@@ -64,7 +64,7 @@ class SegmentFacts(NamedTuple):
 
 
 class SnapshotFacts(NamedTuple):
-    """One snapshot."""
+    """The result of inspecting one snapshot file."""
 
     name: str
     size_bytes: int
@@ -157,8 +157,9 @@ def inspect(files: Files, *, is_set_aside: bool = False) -> Inspection:
 
 
 def read_items(files: Files, found: Inspection) -> Iterator[Item]:
-    """The keys and values, in order, with all entries of the log: it is not known which of the last
-    ones were committed. Raises DamageError if the directory can't be read.
+    """Yield the keys and values of a data directory, in key order. All log entries are applied,
+    because it is unknown which of the last entries were committed. Raises DamageError if the
+    directory can't be read.
     """
     if found.log is None and found.damage is not None:
         raise DamageError(found.damage)
@@ -168,7 +169,9 @@ def read_items(files: Files, found: Inspection) -> Iterator[Item]:
 
 
 def replay_directory(files: Files, found: Inspection, replay: Replay) -> SnapshotHead:
-    """Give the snapshot to a replay of the log, and finish it. Raises DamageError."""
+    """Load the directory's snapshot, if any, into `replay`, and apply the log entries. Returns the
+    `SnapshotHead` of the resulting state. Raises DamageError.
+    """
     index = found.base_index
     return replay.finish(read_snapshot(files, index, replay.load) if index else NOTHING)
 
@@ -180,7 +183,9 @@ def _levels_in(log: LogContent | None) -> Iterator[int]:
 
 
 def _inspect_segments(files: Files, numbers: list[int]) -> list[SegmentFacts]:
-    """Read from the newest to the oldest, because each segment says where the previous one ends."""
+    """Inspect the segments with the given numbers. They are read from newest to oldest, because
+    each header says where the previous segment ends.
+    """
     facts: list[SegmentFacts] = []
     until: RecordBoundary | None = None
     for number in reversed(numbers):

@@ -100,8 +100,9 @@ def make_segment(files: Files, header: Header, name: str, *, for_large_batches: 
     """Create a segment with its header, and with zeros after that. Its content is durable, but not
     its name.
 
-    If the zeros are written, later syncs need not change the file system's own records. That pays
-    off only for many small batches, because the disk writes each byte twice.
+    Writing the zeros spares later syncs a change of the file system's metadata. That pays off only
+    for many small batches, because the disk writes each byte twice. With `for_large_batches`, the
+    space is therefore only reserved, if possible.
     """
     file, size = files.create(name), header.size_bytes
     if not (for_large_batches and file.reserve(size)):
@@ -155,8 +156,9 @@ def read_header(file: File, number: int) -> Header:
 
 
 def read_segment(file: File, number: int, until: RecordBoundary | None) -> SegmentContent:
-    """Read a whole segment. It ends at `until`, which the next segment names. The last segment has
-    no such end, and its last write may be incomplete. Raises DamageError if records are missing.
+    """Read a segment up to `until`, the end that the next segment's header records. For the last
+    segment, `until` is None and the last write may be incomplete. Raises DamageError if records are
+    missing.
     """
     header = read_header(file, number)
     reader = _Reader(Sectors(file.read(0, header.size_bytes)), number, header.before)
@@ -181,8 +183,8 @@ class _Reader:
         self._name = segment_name(number)
 
     def records(self) -> Iterator[Record]:
-        """Returns the records after the header. Raises DamageError if they are followed by
-        something else than the end or an incomplete write.
+        """Yield the records after the header. Raises DamageError if they are followed by anything
+        but the end of the segment or an incomplete write.
         """
         sectors = self._sectors
         sector = 1  # after the header
@@ -207,8 +209,9 @@ class _Reader:
             sector = end
 
     def _check_end(self, sector: int) -> None:
-        """Check that the segment may end here. This sector was never written. If later sectors
-        were, they must belong to one incomplete batch whose first sector is missing after a crash.
+        """Check that the segment may end at `sector`, which was never written. Any later written
+        sectors must belong to one incomplete batch that lost its first sector in a crash. Raises
+        DamageError otherwise.
         """
         sectors = self._sectors
         if sectors.is_all_zero_from(sector):
@@ -218,9 +221,11 @@ class _Reader:
         self.is_torn = True
 
     def _check_bad_record(self, sector: int, offset: int, needed: int) -> None:
-        """Decide whether an invalid record is damage or an interrupted write. This is an incomplete
-        write only if one of its sectors was never written and no later batch exists: a later batch
-        is written only when this one is durable.
+        """Set `is_torn` if an invalid record comes from an interrupted write; otherwise raise
+        DamageError.
+
+        A write was interrupted only if a sector of the record was never written and no later batch
+        exists, because a batch is written only after the previous batch is durable.
         """
         sectors = self._sectors
         first, last = sector + offset // ROOM, sector + (offset + needed - 1) // ROOM

@@ -106,7 +106,9 @@ class Header(NamedTuple):
 
 @dataclass(slots=True)
 class Writing:
-    """The encoded records of one step, and what they change in the next header."""
+    """The log records that one step of the consensus core needs written, and their effect on the
+    next segment's header.
+    """
 
     records: list[Record]
     cluster: Cluster | None = None
@@ -144,7 +146,9 @@ def frame(records: Sequence[Record], place: RecordBoundary) -> tuple[bytes, Reco
 
 
 class BadRecord(Exception):
-    """There is no valid next record. A valid one would need `needed` bytes."""
+    """Raised if no valid record starts at an offset. `needed` is the number of bytes that the
+    record would occupy, as far as is known.
+    """
 
     def __init__(self, needed: int) -> None:
         super().__init__(needed)
@@ -180,7 +184,9 @@ def unframe(batch: bytes, begin: int, place: RecordBoundary) -> tuple[Record, in
 
 
 def writing_of(outputs: Outputs, identity: ServerId) -> Writing:
-    """The records for the outputs of a step, in the right order."""
+    """Encode the outputs of one step of the consensus core as log records, in the order in which
+    they must be written.
+    """
     records = []
     last_index = None
     if outputs.joined_cluster is not None:
@@ -245,7 +251,7 @@ def header_record(header: Header) -> Record:
 
 
 def header_from(payload: bytes) -> Header:
-    """Decode a HEADER. Raises DecodeError if it is invalid."""
+    """Decode the payload of a `HEADER` record. Raises DecodeError if it is invalid."""
     fields = array(cbor.decode(payload), 1 + len(Header._fields))
     if fields[0] != FORMAT:
         raise DecodeError("a segment in an unknown format")
@@ -267,17 +273,19 @@ def header_from(payload: bytes) -> Header:
 
 
 def binding_from(payload: bytes) -> Cluster:
-    """Decode a BINDING. Raises DecodeError if it is invalid."""
+    """Decode the payload of a `BINDING` record. Raises DecodeError if it is invalid."""
     return cluster_from(cbor.decode(payload))
 
 
 def hard_state_from(payload: bytes) -> HardState:
-    """Decode a HARD_STATE. Raises DecodeError if it is invalid."""
+    """Decode the payload of a `HARD_STATE` record. Raises DecodeError if it is invalid."""
     return _hard_state_from(cbor.decode(payload))
 
 
 def index_from(payload: bytes) -> Index:
-    """Decode an INSTALLED or a CUT. Raises DecodeError if it is invalid."""
+    """Decode the log index in an `INSTALLED` or `CUT` record. Raises DecodeError if it is
+    invalid.
+    """
     (index,) = array(cbor.decode(payload), 1)
     return integer(index)
 

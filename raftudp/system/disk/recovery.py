@@ -54,7 +54,9 @@ from raftudp.system.disk.snapshot_file import load_snapshot, snapshot_index, sna
 
 
 class StoredInstance(NamedTuple):
-    """An instance that continues after a restart."""
+    """The identity and state, read from disk, with which a replica's instance continues after a
+    restart.
+    """
 
     identity: ServerId
     state: RecoveredState
@@ -130,8 +132,9 @@ def _require_empty(files: Files) -> None:
 
 
 def unannounced_segments(files: Files, found: Manifest) -> list[str]:
-    """The names of segments that the manifest does not name yet. They are empty or have only their
-    first batch, and a start deletes them. Raises DamageError if one has more.
+    """The names of segments that the manifest does not list yet. Such a segment is empty or has
+    only its first batch, and is deleted when the replica starts. Raises DamageError if a segment
+    has records although it was created without a first batch.
     """
     names = []
     for name in files.names():
@@ -173,7 +176,9 @@ def _read_state(
     make_state_machine: Callable[[], ReplicatedState],
     recovery: Recovery,
 ) -> None:
-    """Read the latest undamaged state, and write it again."""
+    """Load the latest undamaged snapshot and the log after it into `recovery`. Those log entries
+    are rewritten to a new segment, to make sure that they are durable.
+    """
     covered = read_covered(files, found.newest_segment)
     snapshots = sorted(index for name in files.names() if (index := snapshot_index(name)))
     useless: list[str] = []

@@ -28,7 +28,9 @@ class Replay:
     def __init__(
         self, entries: Sequence[Entry], machine: MachineRunner | None, *, keys_only: bool
     ) -> None:
-        """`entries` follow the snapshot. `keys_only` leaves out a user's state machine."""
+        """Prepare to replay `entries`, the log entries after the snapshot. `keys_only` leaves out a
+        user's state machine.
+        """
         self._entries = entries
         self._keys_only = keys_only
         decode = KeysDecoder(entries).decode if keys_only else decode_command
@@ -42,7 +44,9 @@ class Replay:
             self.state.load(taken)
 
     def finish(self, base: SnapshotHead) -> SnapshotHead:
-        """Apply the entries, and describe the result. Without a snapshot, `base` is `NOTHING`."""
+        """Apply the entries, and return the `SnapshotHead` of the resulting state. `base` is the
+        head of the loaded snapshot, or `NOTHING` without a snapshot.
+        """
         if base.index:
             self.state.finish_loading(base.index, base.level)
         log = Log()

@@ -75,8 +75,8 @@ class Sectors:
         return BEGINS in self._left[number + 1 :] or BEGINS in self._right[number + 1 :]
 
     def batch_at(self, number: int) -> tuple[bytes, int]:
-        """The bytes of the batch that starts in this sector, up to the first sector that does not
-        continue it, and the number of that sector.
+        """Return the bytes of the batch that starts in sector `number`, and the number of the first
+        sector that does not continue the batch.
         """
         left, right, count = self._left, self._right, len(self._left)
         end = number + 1

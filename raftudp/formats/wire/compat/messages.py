@@ -102,7 +102,7 @@ class ListPages(NamedTuple):
 
 
 class ListPage(NamedTuple):
-    """One of the answers to `ListPages`. They may arrive in any order."""
+    """One page of keys in answer to `ListPages`. The pages may arrive in any order."""
 
     request: int
     applied_index: int
@@ -127,9 +127,9 @@ this and answer like any WatchRequest.
 class WatchRequest(NamedTuple):
     """Request the changes after a revision of all keys that begin with `prefix`.
 
-    Any replica answers, as soon as there are changes: with a `WatchPage` if the number has
-    `NEW_CLIENT`. Other clients get a `WatchAnswer`, and so do all from versions up to 0.5.0.
-    Version 0.1.0 does not answer.
+    Any replica answers, as soon as there are changes: with a `WatchPage` if the request number has
+    the flag `NEW_CLIENT`, otherwise with a `WatchAnswer`. Replicas up to 0.5.0 always send a
+    `WatchAnswer`. Version 0.1.0 does not answer.
     """
 
     request: int
@@ -141,7 +141,7 @@ class WatchRequest(NamedTuple):
 
 
 class WatchAnswer(NamedTuple):
-    """All changes up to a revision."""
+    """The answer to `WatchRequest`, with all requested changes up to `revision`."""
 
     request: int
     begins_after: int
@@ -158,7 +158,9 @@ class WatchAnswer(NamedTuple):
 
 
 class ContinueWatch(NamedTuple):
-    """Request the `WatchPage` after one that ended within a revision, from the same replica."""
+    """Request the next `WatchPage` from the same replica, after a page that ended within a
+    revision.
+    """
 
     request: int
     prefix: bytes
@@ -185,7 +187,7 @@ class RangeRequest(NamedTuple):
 
 
 class RangeAnswer(NamedTuple):
-    """The first keys of a range."""
+    """The answer to `RangeRequest`, with the first keys of the range."""
 
     request: int
     failure: Failure

@@ -1,4 +1,6 @@
-"""Receives the parts of all versions. Senders up to 0.4 wait for each acknowledgement."""
+"""Receives and acknowledges the parts of large messages from senders of any version. Senders up to
+0.4 wait for each acknowledgement.
+"""
 
 from __future__ import annotations
 
@@ -26,10 +28,11 @@ version 0.4 or older.
 
 
 class PartsReceived(PartsArrived):
-    """The acknowledgement of versions up to 0.4, and of a probe up to version 0.6.0. To its
-    receiver it is a `PartsArrived` with the parts that have certainly arrived.
+    """The old acknowledgement of parts. Versions up to 0.4 use it for all parts, and versions up to
+    0.6.0 for MTU probes. Its receiver treats it as a `PartsArrived` with the parts that have
+    certainly arrived.
 
-    All parts below `received_below` have arrived, and the later ones seen so far except `missing`.
+    All parts below `received_below` have arrived. `missing` lists gaps among the later parts.
     """
 
     transfer: int
@@ -49,7 +52,9 @@ class PartsReceived(PartsArrived):
         return self
 
     def __iter__(self) -> Iterator[Any]:
-        """The fields for the encoder."""
+        """Iterate over the three fields that are sent, so that the encoder writes the old
+        format.
+        """
         return iter((self.transfer, self.received_below, self.missing))
 
 
@@ -64,7 +69,9 @@ class PartReceiver(current.PartReceiver):
         return key in self._completed
 
     def acknowledgements(self, process: bytes, transfers: Iterable[int]) -> list[PartsArrived]:
-        """The messages that tell a sender what has arrived of these transfers."""
+        """Build the messages that tell the sender `process` which parts of `transfers` have
+        arrived.
+        """
         paced, messages = [], []
         for transfer in transfers:
             if transfer >= PACED:
