@@ -1,8 +1,8 @@
 """All exceptions that raftudp raises on purpose.
 
 There are two families: errors of this side (a setting, an argument, a call that is not allowed),
-and errors of the other side (bytes that are not a valid message). Data from outside never causes
-any other exception than a `RemoteError`.
+and errors of the other side (bytes that are not a valid message). Decoding an invalid datagram or
+message raises only a `RemoteError`.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ class Diagnosis(Protocol):
 
     @property
     def command(self) -> str | None:
-        """The next command to run, if one helps."""
+        """The command that the user should run next; None if no command helps."""
 
 
 class RaftudpError(Exception):

@@ -1,7 +1,7 @@
 """Feature levels: what the entries of a log may contain.
 
-A level is an entry of the log. Behind it, commands may be used that the previous release does not
-know. See raftudp/core/consensus/README.md#feature-levels.
+A log entry raises the level. After that entry, commands may be used that the previous release does
+not know. See raftudp/core/consensus/README.md#feature-levels.
 
 To add a level, add its constant, raise `LEVEL_SUPPORTED`, and name the level in the `Declaration`
 of each new command. The log gets it when a client asks for it. `client.session.feature_gate` does

@@ -66,8 +66,8 @@ class _SharedCluster:
         self.has_variables = False
 
     def empty_cluster(self) -> LocalCluster:
-        """Return the shared cluster with all replicas running and no keys, or a new one if that
-        fails. Open mirrors are synchronised, so that they are empty too.
+        """Return the shared cluster with all replicas running and no keys, or a new cluster if the
+        reset fails. Open mirrors are synchronised, so that they are empty too.
         """
         with self._lock:
             if self._cluster is not None and not _reset(self._cluster):
@@ -90,7 +90,9 @@ _SHARED: Final = pytest.StashKey[_SharedCluster]()
 
 
 def expect_run() -> _SharedCluster:
-    """From now on, a `Client()` at the top of a module uses the shared cluster."""
+    """Register the shared cluster of the coming pytest run, and return it. From now on, a
+    `Client()` at the top of a module uses that cluster.
+    """
     shared = pytest_run.runs[-1] if pytest_run.runs else None
     if not isinstance(shared, _SharedCluster) or shared.is_configured:
         pytest_run.runs.append(shared := _SharedCluster())

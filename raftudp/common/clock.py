@@ -1,4 +1,4 @@
-"""The clocks of every process here, in integer microseconds.
+"""The clocks that raftudp's processes use, mostly in integer microseconds.
 
 They use `clock_gettime` and not `time.monotonic`, which libraries such as freezegun stop in users'
 tests. With a stopped clock, no call would reach its timeout.
@@ -34,5 +34,7 @@ def boot_us() -> int:
 
 
 def time_of_day_us() -> int:
-    """Microseconds since 1970. It may go back. So no timer uses it."""
+    """The wall-clock time in microseconds since 1970. No timer uses it, because it can go
+    backwards.
+    """
     return time.time_ns() // 1_000

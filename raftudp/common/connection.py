@@ -39,7 +39,9 @@ class ConnectionSettings(NamedTuple):
 
 
 class RunningUp(NamedTuple):
-    """The record of one `raftudp up`."""
+    """The connection settings and gateway that a running `raftudp up` has recorded for its
+    clients.
+    """
 
     connection: ConnectionSettings
     gateway_url: str = ""
@@ -62,13 +64,17 @@ def running_gateways() -> list[RunningUp]:
 
 
 def up_at(servers: str) -> ConnectionSettings | None:
-    """The `raftudp up` that runs at any of these addresses."""
+    """The settings of a running `raftudp up` that has any of the addresses in `servers`, or
+    None.
+    """
     running = (up.connection for up in _running_clusters())
     return next((up for up in running if _addresses(up.servers) & _addresses(servers)), None)
 
 
 def is_found_up(connection: ConnectionSettings) -> bool:
-    """Whether these are the settings of the only `raftudp up`, and no variable has chosen them."""
+    """Whether `connection` has the settings of the only running `raftudp up`, and no environment
+    variable names servers, a key file or a marker file.
+    """
     if any(_given_or(None, f"RAFTUDP_{name}") for name in ("SERVERS", "KEY_FILE", "MARKER")):
         return False
     return [up.connection for up in _running_clusters()] == [connection]
@@ -154,7 +160,9 @@ def recorded(servers: str, key_file: Path, marker: Path, *gateway: str) -> Itera
 
 @contextmanager
 def _records_directory(*, create: bool = False) -> Iterator[int]:
-    """Open the directory of the records. Raises OSError if another user could write to it."""
+    """Open the directory in which each `raftudp up` records its cluster, and yield its descriptor.
+    Raises OSError if another user could write to it.
+    """
     path = state_directory() / "up"
     if create:
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -179,7 +187,9 @@ def _running_clusters() -> list[RunningUp]:
 
 
 def _read_record(directory: int, name: str) -> RunningUp | None:
-    """Read a record, or delete it if its run has ended. Raises OSError or ValueError."""
+    """Read the record file of a `raftudp up`, or delete the file if that process has ended. Returns
+    None in that case, or if the key file belongs to another user. Raises OSError or ValueError.
+    """
     flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
     with os.fdopen(os.open(name, flags, dir_fd=directory), "rb") as record:
         try:

@@ -12,7 +12,8 @@ _PARTS = re.compile(rf"(?:{_NUMBER}(?:ms|[smhd]))+", re.ASCII)
 
 
 def parse_duration(text: str) -> float:
-    """The number of seconds: `30`, `0.5`, `500ms`, `30s`, `10m`, `1h30m`, `7d`. Raises ValueError.
+    """Parse a duration such as `30`, `0.5`, `500ms`, `30s`, `10m`, `1h30m` or `7d` into seconds.
+    Raises ValueError.
 
     Everything that `float` reads is a number of seconds too, also `inf`. Callers check the range.
     """
@@ -31,7 +32,7 @@ def parse_duration(text: str) -> float:
 
 
 def duration_text(seconds: int) -> str:
-    """Seconds in their two largest units, such as 3h12m."""
+    """Format a duration in its two largest units, such as `3h12m`."""
     minutes, hours, days = seconds // 60, seconds // 3600, seconds // 86_400
     if days:
         return f"{days}d{hours % 24}h"

@@ -1,4 +1,6 @@
-"""Says how to add an extra to this installation. raftudp is not on PyPI, so its name won't do."""
+"""Builds the command that installs an extra (a group of optional dependencies). raftudp is not on
+PyPI, so the command must name the installation's source.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +11,9 @@ from pathlib import Path
 
 
 def how_to_install(extra: str) -> str:
-    """A sentence about the extra's packages, and then the command on a line of its own."""
+    """Return the advice for installing the packages of `extra`: a sentence, and then the command on
+    a line of its own.
+    """
     from importlib.metadata import distributions  # noqa: PLC0415  # slow, and only errors need it
 
     installed = next(iter(distributions(name="raftudp")), None)
@@ -29,7 +33,7 @@ def how_to_install(extra: str) -> str:
 
 
 def _source(record: str | None) -> str:
-    """The URL that the installer has recorded (PEP 610), or nothing."""
+    """The source URL in the text of `direct_url.json` (PEP 610). Empty if there is none."""
     try:
         match json.loads(record or ""):
             case {"url": url, "vcs_info": {"vcs": system, "requested_revision": revision}}:

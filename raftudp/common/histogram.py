@@ -23,7 +23,9 @@ class Histogram(NamedTuple):
 
 
 class Durations:
-    """Counts durations. A call takes one binary search."""
+    """Collects durations in the buckets of a histogram. Recording a duration takes one binary
+    search.
+    """
 
     __slots__ = ("_counts", "_sum_us")
 

@@ -11,7 +11,9 @@ GROUPS_SHOWN: Final = 20
 
 
 def group_pattern(prefix: bytes, separators: bytes = SEPARATORS) -> re.Pattern[bytes]:
-    """Matches the prefix and the next part of a key, with the separator that ends this part."""
+    """Compile a pattern that matches `prefix` and the next part of a key, including the separator
+    that ends this part.
+    """
     ends = re.escape(separators)
     # Leading separators are skipped, because `/` would be the only prefix of most stores of etcd.
     return re.compile(b"%b[%b]*[^%b]+[%b]" % (re.escape(prefix), ends, ends, ends))

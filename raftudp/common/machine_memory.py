@@ -28,7 +28,7 @@ the memory.
 
 
 def default_data_bytes_maximum(memory_bytes: int) -> int:
-    """The limit for the data of a replica that may use this much memory."""
+    """The default data limit, in bytes, of a replica that may use `memory_bytes` of memory."""
     share = (memory_bytes - RESERVED_BYTES) * SHARE_PERCENT // 100
     return max(share, memory_bytes // SMALLEST_SHARE)
 

@@ -37,7 +37,9 @@ that is not a fingerprint or path.
 
 
 class PemError(ValueError):
-    """Says why a file is refused. The text has none of its contents, which may be secret."""
+    """A PEM file was refused. The message says why, without quoting the file's data, which may be
+    secret.
+    """
 
 
 class PemBlock(NamedTuple):

@@ -71,12 +71,14 @@ def option(name: str, *names: str, **attributes: Any) -> Callable[[FC], FC]:
 
 
 def together(*options: Callable[[Any], Any]) -> Callable[[FC], FC]:
-    """Several options as one decorator, in the order of the help."""
+    """Combine several click options into one decorator. The help lists them in the given order."""
     return lambda command: reduce(lambda made, add: add(made), reversed(options), command)
 
 
 def possible_path(_context: click.Context, _option: click.Parameter, path: PathT) -> PathT:
-    """A callback for an option or argument: refuse a path that can't be meant as it is written."""
+    """A click callback that refuses a path which does not exist and looks like a mistake, such as a
+    path with an unexpanded `~`.
+    """
     if path is not None and (why := why_not_new(str(path))):
         raise click.BadParameter(why)
     return path
@@ -100,7 +102,9 @@ def duration(minimum_s: float, maximum_s: float) -> Callable[[str | float], floa
 
 
 def _find_servers(context: click.Context, _option: click.Parameter, servers: str | None) -> str:
-    """Without servers, use a running `raftudp up`. Its files become the defaults of the options."""
+    """The callback of `--servers`. If no servers are given, it returns the servers of the running
+    `raftudp up`, and makes that cluster's key file and marker file the defaults.
+    """
     if servers is not None:
         return servers
     try:
@@ -145,5 +149,7 @@ def timeout_option(default: float, help_text: str) -> Callable[[FC], FC]:
 
 
 def run(command: click.Command, name: str) -> NoReturn:
-    """Run this program, with the streams of `run_guarded`."""
+    """Run a click command as the program `name`. `run_guarded` handles failures of its standard
+    streams.
+    """
     run_guarded(lambda: command.main(prog_name=name), name)

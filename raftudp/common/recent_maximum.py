@@ -8,7 +8,9 @@ WINDOW_US: Final = 10_000_000
 
 
 class RecentMaximum:
-    """The maximum of the last 10 to 20 seconds, so that a scrape every 10 seconds sees each one."""
+    """The highest value of a measurement in the last 10 to 20 seconds, so that a metrics scrape
+    every 10 seconds sees every peak.
+    """
 
     def __init__(self, now_us: int) -> None:
         self._window_us = now_us

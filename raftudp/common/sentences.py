@@ -1,4 +1,4 @@
-"""Names in the sentences of messages."""
+"""Formats lists of names for use in the sentences of messages."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ def listed(names: Iterable[str], conjunction: str = "and") -> str:
 
 
 class Names(tuple[str, ...]):
-    """Names for a message. In a format, `{names}` lists them, and `{names:is|are}` is the form for
-    one or several.
+    """A tuple of names for a message. In a format string, `{names}` lists the names, and
+    `{names:is|are}` chooses the singular or plural form.
     """
 
     __slots__ = ()

@@ -10,7 +10,7 @@ _SIZE = re.compile(r"([0-9]{1,18}(?:\.[0-9]{1,9})?)\s*([KMGTP]?)(I?)B?", re.IGNO
 
 
 def parse_size(text: str) -> int:
-    """The number of bytes: `400000000`, `400M`, `400 MB` (powers of 1000), `400Mi`, `400 MiB`
+    """Parse a size into bytes: `400000000`, `400M`, `400 MB` (powers of 1000), `400Mi`, `400 MiB`
     (powers of 1024). Raises ValueError.
     """
     match = _SIZE.fullmatch(text.strip())
@@ -21,7 +21,9 @@ def parse_size(text: str) -> int:
 
 
 def size_text(size_bytes: int) -> str:
-    """A size with three digits or more, in units of 1024: `812 bytes`, `3.25 MiB`, `391 MiB`."""
+    """Format a size in binary units, with about three significant digits: `812 bytes`, `3.25 MiB`,
+    `391 MiB`.
+    """
     if size_bytes < 1_024:
         return f"{size_bytes} byte{'' if size_bytes == 1 else 's'}"
     size, power = float(size_bytes), 0

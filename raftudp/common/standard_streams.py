@@ -19,7 +19,8 @@ _INPUT, _OUTPUT, _ERRORS = range(3)
 
 
 def run_guarded(main: Callable[[], object], name: str) -> NoReturn:
-    """Run this program. If the output can't be written, it prints one line and ends with status 1.
+    """Run `main` as the program `name`. If standard output can't be written, the program prints a
+    one-line error and exits with status 1.
 
     If the output is a closed pipe, it prints nothing, because its reader wants no more text.
     """
@@ -41,7 +42,9 @@ def run_guarded(main: Callable[[], object], name: str) -> NoReturn:
 
 @contextmanager
 def surviving_lost_output() -> Iterator[None]:
-    """Here a failed write to standard output raises OSError, and does not end the program."""
+    """Within this block, a failed write to standard output does not end the program. The `with`
+    statement raises OSError instead.
+    """
     try:
         yield
     except _OutputLost as lost:
@@ -55,7 +58,9 @@ def _discard_output() -> None:
 
 
 class _OutputLost(BaseException):
-    """Standard output can't be written. It is no `Exception`: only this module handles it."""
+    """Raised if standard output can't be written. It does not derive from `Exception`, so that only
+    this module catches it.
+    """
 
     def __init__(self, number: int) -> None:
         super().__init__(number)
@@ -64,11 +69,13 @@ class _OutputLost(BaseException):
 
 
 class _Output(io.BufferedWriter):
-    """Standard output, whose errors can't be taken for those of another file.
+    """Standard output. Its errors are raised as `_OutputLost`, so that they can't be mistaken for
+    errors of another file.
 
-    The file below this and `_Errors` must not be a class in Python. Otherwise an interrupt just
-    after its `write` looks like a failed write, and the text is written again. `flush` uses no
-    global name unless it fails, because the interpreter calls it after it has cleared this module.
+    The raw file under this class and `_Errors` must not be implemented in Python. Otherwise an
+    interrupt just after its `write` looks like a failed write, and the text is written again.
+    `flush` uses no global name unless it fails, because the interpreter calls it after clearing
+    this module.
     """
 
     def write(self, data: ReadableBuffer, /) -> int:
@@ -88,13 +95,13 @@ class _Errors(io.BufferedWriter):
     """Standard error. If it can't be written, that is ignored: there is no place to report it."""
 
     def write(self, data: ReadableBuffer, /) -> int:
-        """Write some bytes, or none."""
+        """Write `data`. If that fails, report the bytes as written anyway."""
         with suppress(OSError):
             return super().write(data)
         return memoryview(data).nbytes
 
     def flush(self) -> None:
-        """Pass everything to the system, if possible."""
+        """Flush the buffer, and ignore any OSError."""
         try:
             super().flush()
         except OSError:
@@ -139,7 +146,9 @@ def _text(binary: io.BufferedWriter, before: TextIO | None) -> TextIO:
 
 @contextmanager
 def without_waiting(file: IO[str]) -> Iterator[None]:
-    """In this block, an open pipe seems to end after the data that has arrived."""
+    """Make `file` non-blocking within this block, so that an open pipe seems to end after the data
+    that has arrived.
+    """
     with ExitStack() as until_end:
         with suppress(AttributeError, OSError, ValueError):  # it has no descriptor
             descriptor = file.fileno()

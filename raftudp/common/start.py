@@ -33,9 +33,9 @@ def start(module: str) -> NoReturn:
 
 
 def start_collecting() -> None:
-    """The program is loaded: turn the garbage collector on, for new objects only.
+    """Turn the garbage collector on, for new objects only. Call this when the program is loaded.
 
-    Modules are no garbage. Searching them would slow down the start and the exit.
+    Loaded modules never become garbage, and scanning them would slow down the start and the exit.
     """
     if not gc.isenabled():
         gc.freeze()

@@ -1,4 +1,6 @@
-"""Signals within a second are one stop: `timeout` and `uv run` can deliver one signal twice."""
+"""Treats stop signals within one second as a single request, because `timeout` and `uv run` can
+deliver a signal twice.
+"""
 
 import time
 from collections.abc import Callable
@@ -9,7 +11,7 @@ SAME_STOP_S: Final = 1.0
 
 
 class StopSignals:
-    """Tells a new request to stop from a copy of the latest one."""
+    """Distinguishes a new stop signal from a duplicate of the previous signal."""
 
     def __init__(self) -> None:
         self._until_s = -inf
@@ -22,12 +24,14 @@ class StopSignals:
         return time.monotonic() < self._until_s
 
     def accept(self) -> bool:
-        """Record a signal. Returns False for a copy."""
+        """Record a stop signal. Returns False for a duplicate: a signal within `SAME_STOP_S` of the
+        last accepted signal.
+        """
         if self.is_recent:
             return False
         self._until_s = time.monotonic() + SAME_STOP_S
         return True
 
     def handler(self, stop: Callable[[], object]) -> Callable[[int, object], object]:
-        """A signal handler that calls `stop`, except for copies."""
+        """Return a signal handler that calls `stop`, except for duplicate signals."""
         return lambda _number, _frame: self.accept() and stop()

@@ -1,4 +1,4 @@
-"""Files that a user names: whether a path can be meant as it is written, and reading up to a limit.
+"""Checks the paths that a user gives for likely mistakes, and reads files up to a size limit.
 
 A shell removes quotation marks and comments, and replaces `~` and `$NAME`. Files of settings for
 `docker run --env-file` and systemd keep some of them, and then the path leads to an odd place in
@@ -61,7 +61,7 @@ def _why_odd(path: str, part: str) -> str:
 
 
 def absolute_path(path: str | os.PathLike[str]) -> str:
-    """The path as it works in every directory. `..` stays, because it may follow a link."""
+    """Make a path absolute. `..` is kept, because it may follow a symbolic link."""
     whole = os.fspath(path) if os.path.isabs(path) else os.path.join(os.getcwd(), path)
     return whole if ".." in whole.split("/") else os.path.normpath(whole)
 
@@ -76,7 +76,9 @@ def read_limited(path: str | os.PathLike[str], bytes_maximum: int) -> bytes:
 
 
 def read_at_most(file: BinaryIO, size: int) -> bytes:
-    """Like `file.read(size)`, which reserves `size` bytes first and fails under `ulimit -v`."""
+    """Read up to `size` bytes, in chunks. `file.read(size)` would allocate `size` bytes first,
+    which can fail under `ulimit -v`.
+    """
     return b"".join(chunks_of(file, size))
 
 

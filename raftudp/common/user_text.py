@@ -42,7 +42,9 @@ class Chunks(Protocol):
     """Where bytes come from: a buffered binary stream."""
 
     def read1(self, size: int = -1, /) -> bytes:
-        """Return what is there, waiting for at least one byte; nothing at the end."""
+        """Return up to `size` available bytes, waiting for at least one. Returns no bytes at the
+        end of the stream.
+        """
 
 
 class Undecodable(NamedTuple):
@@ -91,8 +93,8 @@ def decode_chunks(chunks: Iterable[bytes], encoding: str | None = None) -> Itera
 def read_lines(stream: Chunks, encoding: str | None = None) -> Iterator[str | Undecodable]:
     """Yield each line as soon as it is complete, without its end.
 
-    `encoding` is what the user names; a byte-order mark counts more. Raises TextError if the start
-    shows that nothing can be read, or if a line is too long, and OSError.
+    `encoding` is the user's choice, which a byte-order mark overrides. Raises TextError if the
+    input looks like UTF-16 without a byte-order mark, or if a line is too long, and OSError.
     """
     data = stream.read1(CHUNK_BYTES)
     if len(data) == 1:  # the shortest command and its line end have two bytes
@@ -153,7 +155,9 @@ def split_list(text: str) -> list[str]:
 
 
 def unusual_characters(text: str) -> str:
-    """A remark for an error: which characters look like others or like nothing; '' without any."""
+    """Return a remark for an error message that names the invisible or look-alike characters in
+    `text`. Empty if there are none.
+    """
     if text.isascii() and text.isprintable():
         return ""
     found: dict[str, None] = {}
@@ -168,7 +172,9 @@ def unusual_characters(text: str) -> str:
 
 
 def _name_of(character: str) -> str | None:
-    """What to call a character in an error; None for one that anybody sees."""
+    """The name of an invisible or look-alike character for an error message; None for other
+    characters.
+    """
     if name := _NAMES.get(character):
         return f"{name} (U+{ord(character):04X})"
     if character.isprintable() or character in "\t\r\n" or re.match(_UNDECODABLE, character):
@@ -205,7 +211,9 @@ def _checked(line: str, encoding: str) -> str | Undecodable:
 
 
 def _cause(line: str, encoding: str, skipped: int = 0) -> str:
-    """Why a line can't be decoded; '' if it can. Its first `skipped` characters are not given."""
+    """Describe the first undecodable byte in `line`; '' if there is none. `skipped` is the number
+    of characters that precede `line` in the full line.
+    """
     match = re.search(_UNDECODABLE, line)
     if match is None:
         return ""

@@ -36,7 +36,9 @@ _OFF: Final = frozenset({"0", "f", "false", "n", "no", "off"})
 
 
 def _load() -> tuple[Any, str]:
-    """Return the module, or None and the reason."""
+    """Import the native module. Returns the module and '', or None and the reason why it is not
+    active.
+    """
     if os.environ.get(VARIABLE, "").strip(" \t\r\n\"'").lower() in _OFF:
         return None, _DISABLED
     if not IS_LINUX:

@@ -43,7 +43,7 @@ ADVICE = (
 
 
 class NativeModule(BuildHookInterface[Any]):
-    """The hook that `pyproject.toml` names."""
+    """The hatchling build hook that compiles the native module. `pyproject.toml` configures it."""
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         """Compile the module and add it to the wheel. If that fails, add the reason instead."""

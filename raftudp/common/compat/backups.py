@@ -15,7 +15,7 @@ can't.
 
 
 def format_at(level: int) -> int:
-    """The format of the backup of a cluster with this level."""
+    """The number of the backup format for a cluster at the feature level `level`."""
     return bisect_right(_FORMAT_LEVELS, level)
 
 

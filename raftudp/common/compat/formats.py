@@ -39,7 +39,7 @@ class StateFormat(NamedTuple):
 
 
 def format_at(level: int) -> StateFormat:
-    """The format at a feature level."""
+    """Return what the stored state contains at the feature level `level`."""
     if level >= ONE_REVISION:
         return StateFormat(has_restores=level >= RESTORES, has_clock=level >= LASTING_TIMES)
     limits = KEY_BYTES_OLD, VALUE_BYTES_OLD, COMMAND_BYTES_OLD

@@ -38,7 +38,9 @@ MOVED_CLASSES: Final = {
 
 
 class MovedModules:
-    """A finder and loader for `sys.meta_path`. An old path gives the module of the new one."""
+    """A finder and loader for `sys.meta_path`. Importing a module by its old name returns the
+    module from its new location.
+    """
 
     def __init__(self, moved: dict[str, str] = MOVED) -> None:
         self._moved = moved

@@ -22,17 +22,19 @@ from raftudp.formats.encoding.records import decode_command
 
 
 def for_keys_only(begin: BeginRestore) -> BeginRestore:
-    """A restore's command without its state machine."""
+    """Return a copy of `begin` without the name and version of the user's state machine."""
     return begin._replace(machine="", machine_version=0)
 
 
 class KeysDecoder:
-    """A decoder of commands that leaves out those of a user's own state machine, and that machine's
-    part in restores.
+    """A command decoder that rejects the commands of a user's own state machine, and removes that
+    state machine from restores.
     """
 
     def __init__(self, entries: Iterable[Entry]) -> None:
-        """Find the outcomes of the restores in `entries`, which are all that will be decoded."""
+        """Find the outcomes of the restores in `entries`, which must include every command that
+        will be decoded.
+        """
         self._begins: dict[int, BeginRestore] = {}
         """The latest `BeginRestore` of each restore in the log, by the restore's ID."""
         self._with_blocks: set[int] = set()
@@ -61,7 +63,9 @@ class KeysDecoder:
                 pass
 
     def decode(self, data: bytes) -> Command:
-        """Decode a command. Raises DecodeError for a command that has changed no key."""
+        """Decode a command. Raises DecodeError if the replay must skip the command: if it is
+        invalid, is for the user's state machine, or is the `SwitchRestore` of a cancelled restore.
+        """
         command = decode_command(data)
         operation = command.operation
         if isinstance(operation, MACHINE_OPERATIONS):

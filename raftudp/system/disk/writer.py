@@ -7,8 +7,9 @@ names, so that a large one does not delay votes and acknowledgements.
 
 On a fast disk, a sync takes less time than passing the write to a thread and back. So the event
 loop writes directly while the thread is idle, at the end of its iteration. If a write took long,
-the thread does all writes for a while; the longer the write took, the longer. Only the event loop
-measures this, because a thread of a busy process also waits for the interpreter.
+the thread does all writes for a time proportional to that write's duration. Only the event loop's
+own writes count for this decision, because a thread of a busy process also waits for the
+interpreter.
 
 After the first failure, nothing more is written.
 """
@@ -207,7 +208,9 @@ class LogWorker(Worker):
         self._done += len(batch)
 
     def _do(self, job: DiskJob | Writing) -> None:
-        """Run one job, and the jobs after it that fit into its batch."""
+        """Run a job. A log write is batched with the writes queued after it, and a job that cuts
+        the batch short is run too.
+        """
         following: DiskJob | Writing | None = job
         with self._log_in_use:
             while following is not None and self.failure is None:
@@ -223,8 +226,8 @@ class LogWorker(Worker):
                     following = None
 
     def _gather(self, first: Writing) -> tuple[list[Writing], DiskJob | Writing | None]:
-        """Collect a batch. Returns it, and a job that was taken from the queue and does not belong
-        to it.
+        """Collect `first` and the queued writes after it into a batch. Returns the batch, and the
+        job that was dequeued but does not belong to the batch, or None.
         """
         batch, size_bytes = [first], first.size_bytes
         while size_bytes < BATCH_BYTES_MAXIMUM:
@@ -265,16 +268,16 @@ class SnapshotFileStream:
         return self._given_bytes - (0 if writer is None else writer.size_bytes)
 
     def write(self, data: bytes) -> None:
-        """Add bytes of the stream."""
+        """Queue the next bytes of the snapshot for writing."""
         self._given_bytes += len(data)
         self._worker.put(lambda: self._open_writer().write(data))
 
     def finish(self) -> None:
-        """Called when all bytes were passed to `write`."""
+        """Queue the final sync of the file. Call this after all bytes were passed to `write`."""
         self._worker.put(self._finish)
 
     def abandon(self) -> None:
-        """Drop the snapshot."""
+        """Queue the deletion of the unfinished snapshot file."""
         self._worker.put(lambda: self._open_writer().abandon())
 
     def wait(self) -> None:
@@ -336,7 +339,7 @@ class DiskWriter:
         """
 
     def begin(self, identity: ServerId) -> None:
-        """Called when a new, empty instance starts."""
+        """Queue the reset of the log's state for a new, empty instance."""
         self._writer.put(lambda: self._log.begin(identity))
 
     def stream(self) -> SnapshotFileStream:
@@ -346,8 +349,8 @@ class DiskWriter:
         return SnapshotFileStream(self._snapshots, self._files, aside)
 
     def adopt(self, stream: SnapshotFileStream, index: Index) -> None:
-        """Use this snapshot, whose bytes were all passed on, as soon as all earlier writes are
-        durable.
+        """Queue a job that gives a snapshot file its final name, once the snapshot and all earlier
+        log writes are durable. All bytes must have been passed to `stream` already.
         """
 
         def job() -> None:
@@ -357,7 +360,9 @@ class DiskWriter:
         self._writer.put(job)
 
     def set_aside(self) -> None:
-        """The instance has ended: set its files aside."""
+        """Queue a job that moves the files of an instance that has ended into a set-aside
+        folder.
+        """
         self._writer.put(self._log.set_aside)
 
     def take_durable(self) -> int:
@@ -375,8 +380,8 @@ class DiskWriter:
 
     @property
     def latest_write_us(self) -> int:
-        """How long the latest write to the log took, or the one in progress if that is longer. 0 if
-        there was none lately.
+        """The duration of the latest log write, or of the write in progress if that is longer. 0 if
+        there was no write within `RECENT_WRITE_US`.
         """
         writer, now_us = self._writer, monotonic_us()
         if since_us := writer.writing_since_us:
@@ -394,7 +399,7 @@ class DiskWriter:
         return max(slow_us) if sum(slow_us) >= SLOW_WRITES_US_MINIMUM else 0
 
     def write_durations(self) -> Histogram:
-        """How long all writes to the log took."""
+        """A histogram of the durations of all writes to the log."""
         return self._writer.durations.histogram()
 
     def _error_of(self, failure: OSError) -> StorageError:

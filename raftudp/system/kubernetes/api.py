@@ -58,7 +58,9 @@ class ObjectEvent(NamedTuple):
 
 
 def object_path(group: str, namespace: str, plural: str, name: str = "") -> str:
-    """The path of an object, or of all objects of a kind. `group` is `api/v1` or `apis/apps/v1`."""
+    """The URL path of an object, or of all objects of a kind if `name` is empty. `group` is the API
+    prefix, such as `api/v1` or `apis/apps/v1`.
+    """
     path = f"/{group}/namespaces/{quote(namespace, safe='')}/{plural}"
     return f"{path}/{quote(name, safe='')}" if name else path
 
@@ -195,7 +197,8 @@ class KubernetesApi:
             ) from error
 
     def _trust(self) -> ssl.SSLContext:
-        """Trust only this cluster's API server: chain, host name and dates are checked.
+        """Build a TLS context that trusts only the cluster's certificate authority. It checks the
+        chain, host name and dates.
 
         Python 3.13 also asks for extensions that the certificates of many running clusters lack,
         such as the Authority Key Identifier. They prove nothing more about the server.
@@ -223,7 +226,7 @@ def _content(response: http.client.HTTPResponse) -> bytes:
 
 
 def _changes(path: str, response: http.client.HTTPResponse) -> Iterator[ObjectEvent]:
-    """Read one JSON object from each line."""
+    """Yield the events of a watch response, which has one JSON object per line."""
     while line := response.readline(KUBERNETES_ANSWER_BYTES_MAXIMUM + 1):
         told = _decoded(f"GET {path}", response.status, line)
         kind, content = told.get("type"), told.get("object")

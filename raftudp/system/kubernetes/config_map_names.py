@@ -10,7 +10,9 @@ METAVAR: Final = "FILE|configmap:NAMESPACE/NAME"
 
 
 def namespace_of(place: str | None) -> str | None:
-    """The namespace of a marker file that is a ConfigMap; else None."""
+    """The namespace in a marker location of the form `configmap:NAMESPACE/NAME`; None for any other
+    location.
+    """
     if place is None or not place.startswith(CONFIG_MAP):
         return None
     return place.removeprefix(CONFIG_MAP).partition("/")[0]

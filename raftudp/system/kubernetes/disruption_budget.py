@@ -46,7 +46,7 @@ def create_disruption_budget(place: str, api: KubernetesApi | None = None) -> bo
 
 
 def _budget(version: str, namespace: str, stateful_set: Object) -> Object:
-    """A budget for the pods that a StatefulSet selects."""
+    """Build a PodDisruptionBudget that allows one of the StatefulSet's pods to be unavailable."""
     owner = {
         "apiVersion": "apps/v1",
         "kind": "StatefulSet",

@@ -8,6 +8,8 @@ _POD_NAME = re.compile(r"(?P<set>[a-z0-9.-]+)-(?P<ordinal>0|[1-9][0-9]{0,8})")
 
 
 def set_and_ordinal(pod: str) -> tuple[str, int] | None:
-    """The StatefulSet and the ordinal in the name of a pod; None if it has none."""
+    """Split a pod's name into its StatefulSet's name and its ordinal. Returns None if the name does
+    not have that form.
+    """
     found = _POD_NAME.fullmatch(pod)
     return None if found is None else (found["set"], int(found["ordinal"]))

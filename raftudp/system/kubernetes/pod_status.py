@@ -1,4 +1,6 @@
-"""Quotes the status of a pod. No reason is interpreted, so unknown ones are passed on too."""
+"""Describes the status of a pod by quoting Kubernetes. Reasons are not interpreted, so unknown
+reasons are reported too.
+"""
 
 from __future__ import annotations
 
@@ -34,12 +36,14 @@ def is_running(pod: Object) -> bool:
 
 
 def has_failed(pod: Object) -> bool:
-    """Whether the latest process of the replica that has ended did so with an error."""
+    """Whether the replica's container had a non-zero exit status when it last terminated."""
     return any(_last_end(each).get("exitCode") for each in _replica(pod))
 
 
 def started_ago_s(pod: Object, now_s: float) -> float | None:
-    """The time since the replica's container started, or since it ended to be started again."""
+    """The seconds since the replica's container started or, if it is not running, since it last
+    terminated. None if neither time is known.
+    """
     for each in _replica(pod):
         running = each.get("state", {}).get("running", {})
         if time := running.get("startedAt") or _last_end(each).get("finishedAt"):
@@ -115,7 +119,9 @@ def _recent_end(container: Object, now_s: float) -> Object:
 
 
 def _last_error(end: Object) -> str:
-    """The reason in the last line of the replica's log, if that is an error."""
+    """The error message that ends the log of a terminated container. Empty if the log does not end
+    with an error, or the container was killed.
+    """
     log = "" if end.get("exitCode") == _KILLED else end.get("message", "").strip()
     said = in_text[1] if (in_text := _TEXT_ERROR.search(log)) else ""
     with suppress(ValueError):

@@ -1,9 +1,9 @@
 """The pods of a cluster on Kubernetes, as the API server reports them: whether they run, and why
 not.
 
-A StatefulSet replaces one pod at a time, and waits until it is Ready. A replica is Ready only with
-others. So if no pod can start, for example because of a wrong image, a corrected StatefulSet is
-never rolled out. `remove_stuck` deletes the pods that prevent it.
+A StatefulSet replaces one pod at a time, and waits until it is Ready. A replica is Ready only if
+other replicas run too. So if no pod can start, for example because of a wrong image, a corrected
+StatefulSet is never rolled out. `remove_stuck` deletes the pods that prevent it.
 """
 
 from __future__ import annotations
@@ -51,7 +51,9 @@ class StuckPod(NamedTuple):
 
 
 def stuck_pods(api: KubernetesApi, namespace: str, names: Iterable[str]) -> dict[str, StuckPod]:
-    """Those of the pods about which Kubernetes has something to report, by name."""
+    """Return the pods among `names` that are missing, not running, not Ready or recently restarted,
+    by name.
+    """
     stuck, now_s = {}, time.time()
     for name in names:
         place = set_and_ordinal(name)
@@ -86,7 +88,9 @@ def _ordinals(stateful_set: Object) -> range:
 
 
 def without_pods(api: KubernetesApi, namespace: str, names: Iterable[str]) -> list[str]:
-    """Those names for which Kubernetes creates no pod, because their StatefulSet is too small."""
+    """Return the names among `names` that have no pod and will get none, because their StatefulSet
+    has too few replicas.
+    """
     found = []
     for name in names:
         place = set_and_ordinal(name)

@@ -22,7 +22,9 @@ TOKEN_BYTES: Final = 32
 
 
 class SecretSync:
-    """Reads the Secret with the cluster key, and writes the others."""
+    """Keeps the Secrets with the application key in step with the cluster key's Secret, and creates
+    the administrator's token.
+    """
 
     def __init__(
         self,
@@ -49,7 +51,7 @@ class SecretSync:
         """The latest error of each Secret, so that it is logged once."""
 
     def update(self) -> None:
-        """Write what is missing or outdated. An error is logged, and changes nothing."""
+        """Write the Secrets that are missing or outdated. Errors are logged, not raised."""
         if self._token is not None:
             with self._logging_errors(self._token):
                 secret = Secret(self._api, self._token)

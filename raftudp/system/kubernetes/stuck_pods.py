@@ -12,7 +12,8 @@ from raftudp.system.kubernetes.replica_pods import remove_stuck
 
 def replace_stuck_pods(place: str | None) -> Callable[[Collection[str]], Sequence[str]]:
     """Return a function that deletes the pods that prevent a rollout (`replica_pods.remove_stuck`),
-    if the marker file is a ConfigMap. It is only a help: an error of the API server is ignored.
+    if the marker file is a ConfigMap. The deletion is best effort: errors of the API server are
+    ignored.
     """
     namespace, api = namespace_of(place), KubernetesApi.of_this_pod()
 

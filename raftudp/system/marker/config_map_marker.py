@@ -41,13 +41,15 @@ class ConfigMapMarker:
         return f"configmap:{self._namespace}/{self._name}"
 
     def read(self) -> MarkerContent | None:
-        """The content; None if there is none."""
+        """Read the marker's content. Returns None if the ConfigMap is missing or has no marker."""
         with self._explaining():
             found = self._api.read(self._path)
         return self._content(found)
 
     def create(self, content: MarkerContent) -> bool:
-        """Create the ConfigMap, or add the marker to one without it."""
+        """Write the marker, and create the ConfigMap if necessary. Returns False if a marker exists
+        already, or the ConfigMap was changed concurrently.
+        """
         with self._explaining():
             found = self._api.read(self._path)
             if found is None:
@@ -68,8 +70,9 @@ class ConfigMapMarker:
             return self._api.replace(self._path, _with(found, content))
 
     def keep_with_data(self) -> None:
-        """Let Kubernetes delete the ConfigMap with the data, as in `create`. Older versions did
-        not set that. If another command changes the ConfigMap at the same time, nothing is done.
+        """Set the ConfigMap's owner as `create` does, so that Kubernetes deletes the marker
+        together with in-memory data. Older versions set no owner. If another command changes the
+        ConfigMap at the same time, nothing is done.
         """
         with self._explaining():
             found = self._api.read(self._path)
@@ -80,8 +83,8 @@ class ConfigMapMarker:
                     self._api.replace(self._path, owned)
 
     def _owned(self, found: Object, content: MarkerContent) -> Object:
-        """A copy of the ConfigMap, owned by the StatefulSet of the members if that has no
-        volumes.
+        """A copy of the ConfigMap, owned by the StatefulSet of the members if that StatefulSet has
+        no volumes.
         """
         place = set_and_ordinal(content.servers[0][0])
         try:
@@ -125,7 +128,7 @@ class ConfigMapMarker:
 
 
 def _with(found: Object, content: MarkerContent) -> Object:
-    """A copy of the ConfigMap with another marker."""
+    """Return a copy of the ConfigMap `found` with `content` as its marker."""
     changed = {**found, "data": {**(found.get("data") or {}), DATA_KEY: content_to_json(content)}}
     if binary := found.get("binaryData"):  # a key can't be in both `data` and `binaryData`
         changed["binaryData"] = {key: value for key, value in binary.items() if key != DATA_KEY}

@@ -20,7 +20,7 @@ from raftudp.limits import IDENTIFIER_BYTES
 
 
 class MarkerState(Enum):
-    """How far the creation or the latest recovery is."""
+    """The progress of the cluster's creation, or of its latest recovery."""
 
     CREATING = "founding"
     CREATED = "founded"
@@ -72,7 +72,7 @@ class Marker(Protocol):
 
 
 def content_to_json(content: MarkerContent) -> str:
-    """The content as readable text."""
+    """Encode the content of a marker file as indented JSON."""
     cluster = content.cluster
     members = [
         {

@@ -42,7 +42,9 @@ class FileMarker:
         return content_read(data, self)
 
     def create(self, content: MarkerContent) -> bool:
-        """Write a temporary file and link it to the name, which fails if the name exists."""
+        """Create the marker file atomically, by hard-linking a temporary file to its name. Returns
+        False if the marker file exists already.
+        """
         with self._explaining():
             aside = _write_aside(content, self.path, NEW_MODE, self.path.parent.stat())
             try:
@@ -55,8 +57,9 @@ class FileMarker:
         return True
 
     def replace(self, expected: MarkerContent, content: MarkerContent) -> bool:
-        """Compare and change the file under a lock. A symbolic link, and the file's owner and
-        access rights are kept.
+        """Replace the marker file under a lock if its content is `expected`; otherwise return
+        False. A symbolic link and the file's permissions are kept. The owner is kept if this
+        process runs as root.
         """
         with self._explaining(), self._lock():
             if self.read() != expected:
@@ -103,7 +106,7 @@ def _write_aside(content: MarkerContent, place: Path, mode: int, owner: os.stat_
 
 
 def _give_to(descriptor: int, owner: os.stat_result) -> None:
-    """If root has made a file, give it to this owner."""
+    """If this process runs as root, give the open file the user and group of `owner`."""
     # Root runs `init`, and a replica of another user must be able to change the file later.
     if os.geteuid() == 0:
         with suppress(OSError):  # some file systems have no owners

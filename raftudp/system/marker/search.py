@@ -10,7 +10,9 @@ USUAL_NAME: Final = "marker"
 
 
 def markers_nearby(key_file: str | Path | None, *, also_here: bool = True) -> list[Path]:
-    """The files `marker` in the working directory and beside the key file."""
+    """Return the existing files named `marker` beside the key file and, if `also_here` is set, in
+    the working directory.
+    """
     folders = [Path()] if also_here else []
     folders += [] if key_file is None else [Path(key_file).parent]
     # Unlike `Path.is_file`, this raises no error if the folder can't be read.
@@ -19,7 +21,9 @@ def markers_nearby(key_file: str | Path | None, *, also_here: bool = True) -> li
 
 
 def unused_marker(named: str | None, key_file: str | Path | None, *, also_here: bool = True) -> str:
-    """The path of a marker file nearby, other than the one that the user named. Empty if none."""
+    """The path of the first file from `markers_nearby` that is not `named`. Empty if there is
+    none.
+    """
     used = None if named is None else Path(named).absolute()
     nearby = markers_nearby(key_file, also_here=also_here)
     return next((str(path) for path in nearby if path != used), "")

@@ -1,1 +1,1 @@
-"""Datagrams in and out of this machine, and the addresses that they go to."""
+"""UDP sockets, path MTU discovery, and the parsing and resolution of addresses."""

@@ -229,7 +229,7 @@ class AddressBook:
 
     A name is resolved on another thread: when it is first known, and again while its server is
     silent. The source address of authenticated messages has priority. It is used for the instance
-    that sent them, until that is silent and a later look-up has an answer.
+    that sent them, until that instance is silent and a later look-up has an answer.
 
     Addresses are kept by instance, so a new instance under a known name does not get the messages
     for the old one. A message for any instance of a name goes to where that name was last heard. A
@@ -238,7 +238,9 @@ class AddressBook:
     """
 
     def __init__(self, own_name: str, look_up: LookUp, start: Starter = start_thread) -> None:
-        """`own_name` is never resolved, because a server sends no messages to itself."""
+        """Start with no addresses. `own_name` is never resolved, because a server sends no messages
+        to itself.
+        """
         self._own_name = own_name
         self._look_up = look_up
         self._start = start
@@ -264,15 +266,15 @@ class AddressBook:
                 self._ask(name, now_us)
 
     def add_if_unknown(self, name: str, host_port: str, now_us: int) -> None:
-        """Called when an unknown server reports its name and address. This never changes a known
-        name.
+        """Add a server that has announced its name and address, unless the name is known already or
+        the address book has `NAMES_MET_MAXIMUM` names.
         """
         if name not in self._places and len(self._places) < NAMES_MET_MAXIMUM:
             self.learn([(name, host_port)], now_us)
 
     def heard(self, sender: ServerId, address: SocketAddress, now_us: int) -> None:
-        """Called when an authenticated message of `sender` came from `address`. Unknown names are
-        ignored.
+        """Record `address` as the source of an authenticated message from `sender`. Senders with
+        unknown names are ignored.
         """
         place = self._places.get(sender.name)
         if place is None:
@@ -311,7 +313,9 @@ class AddressBook:
         return ""
 
     def heard_us(self) -> list[tuple[str, int]]:
-        """The names that were heard, and when each was heard last."""
+        """The name of each server from which a message has arrived, with the time of its latest
+        message.
+        """
         return [
             (n, place.heard_us) for n, place in self._places.items() if place.heard_us is not None
         ]
@@ -327,8 +331,8 @@ class AddressBook:
         return ""
 
     def refresh(self, now_us: int) -> None:
-        """Use the answers of DNS, and regularly resolve the names of silent peers again. Call it
-        when there are `answers`, and several times a second.
+        """Apply the results of DNS look-ups, and periodically resolve the names of silent peers
+        again. Call this method when `answers` is not empty, and several times a second.
         """
         self._take_answers(now_us)
         if now_us - self._refreshed_us >= REFRESH_US:
@@ -364,15 +368,15 @@ class AddressBook:
             self._start(look_up)
 
     def _take_answers(self, now_us: int) -> None:
-        """Use the answers of DNS."""
+        """Apply the results of all finished DNS look-ups."""
         while self.answers:
             self._take_answer(*self.answers.popleft(), now_us)
 
     def _take_answer(
         self, name: str, host_port: str, found: list[SocketAddress], now_us: int
     ) -> None:
-        """Called when a name was resolved. The answer replaces the source addresses of silent
-        instances.
+        """Apply the result of one DNS look-up. A resolved address replaces the recorded source
+        addresses of the server's silent instances.
         """
         place = self._places.get(name)
         if place is None or place.host_port != host_port:

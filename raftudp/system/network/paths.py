@@ -121,7 +121,9 @@ class SizeSearch:
         return self._unanswered.copy()
 
     def acknowledge(self, number: int, size_bytes: int) -> None:
-        """Called when a probe of this round or an earlier one has arrived."""
+        """Record that the MTU probe of `size_bytes` from round `number` was acknowledged. That
+        round may be the current round or an earlier round.
+        """
         if number < self._first_valid_round or not (
             self._passed_bytes <= size_bytes <= self._route_bytes
         ):
@@ -199,8 +201,8 @@ class PathSize(NamedTuple):
 
 
 class Paths(Generic[ReceiverT]):
-    """The paths from one socket to its receivers. Those that carry no large datagrams get no
-    probes. Only for one thread.
+    """Path MTU discovery for all receivers of one socket. A path that carries no large datagrams is
+    not probed. Not thread-safe.
     """
 
     def __init__(
@@ -233,20 +235,23 @@ class Paths(Generic[ReceiverT]):
         """When `send_probes` must be called next; NEVER if no timer is pending."""
 
     def body_bytes(self, receiver: ReceiverT, envelope_bytes: int) -> int:
-        """The largest encoded message for this receiver. Some messages can't be cut below
-        `BODY_BYTES_MINIMUM`, so a path that carries even less gets IP fragments.
+        """The size of the largest encoded message that is sent to `receiver` in one datagram. Some
+        messages can't be cut below `BODY_BYTES_MINIMUM`, so a path that carries even less gets IP
+        fragments.
         """
         path = self._paths.get(receiver)
         datagram_bytes = DATAGRAM_BYTES_MINIMUM if path is None else path.search.datagram_bytes
         return max(datagram_bytes - envelope_bytes, BODY_BYTES_MINIMUM)
 
     def sizes(self) -> dict[ReceiverT, PathSize]:
-        """The sizes of all paths that are known."""
+        """The current datagram size of each known path, by receiver."""
         searches = ((receiver, path.search) for receiver, path in self._paths.items())
         return {name: PathSize(one.datagram_bytes, one.is_settled) for name, one in searches}
 
     def note_sent(self, receiver: ReceiverT, size_bytes: int) -> None:
-        """Called when a large datagram was sent, or a run of datagrams with this size in all."""
+        """Record that a large datagram, or a run of datagrams, of `size_bytes` in total was sent.
+        Schedules MTU probes once the path has carried `WORTHWHILE_BYTES`.
+        """
         path = self._paths.get(receiver)
         if path is None:
             if len(self._paths) >= PATHS_MAXIMUM:
@@ -261,7 +266,9 @@ class Paths(Generic[ReceiverT]):
                 self._wake(receiver, path, 0)
 
     def acknowledge(self, receiver: ReceiverT, message: PartsArrived, now_us: int) -> bool:
-        """Process an acknowledgement of parts. Returns whether it is only about probes."""
+        """Process the MTU probes that `message` acknowledges. Returns True if it acknowledges
+        nothing else.
+        """
         told = message.transfers
         probes = [one.transfer - PROBE for one in told if one.transfer >= PROBE]
         if probes and (path := self._paths.get(receiver)) is not None:
@@ -281,7 +288,9 @@ class Paths(Generic[ReceiverT]):
             self._wake(receiver, path, now_us + wait_us)
 
     def send_probes(self, now_us: int) -> None:
-        """End and begin the rounds that are due."""
+        """End the rounds of MTU probes whose timers have expired, and begin new rounds where
+        needed.
+        """
         timers, rounds = self._timers, 0
         while timers and timers[0][0] <= now_us and rounds < ROUNDS_PER_CALL_MAXIMUM:
             due_us, _, receiver = heapq.heappop(timers)

@@ -131,7 +131,9 @@ for IPv6.
 
 
 class GsoRefusal(NamedTuple):
-    """The kernel refused several datagrams for one peer in one call."""
+    """A record that the kernel refused to send several datagrams to a peer in one call (generic
+    segmentation offload).
+    """
 
     host: str
     datagram_bytes: int
@@ -268,7 +270,7 @@ class UdpSocket:
     @property
     def kernel_drops(self) -> int:
         """The number of datagrams that the kernel dropped because the receive buffer was full,
-        since the start. With GRO, those that it had joined count as one.
+        since the start. With GRO, datagrams that the kernel had joined count as one.
         """
         return self._kernel_drops if self._native is None else self._native.kernel_drops
 
@@ -355,8 +357,8 @@ class UdpSocket:
         return data, address
 
     def _pair(self, peer: PlainAddress, packet_info: bytes) -> SocketAddress:
-        """The peer's address, together with this machine's address if the kernel might choose
-        another one. The result is remembered.
+        """Return and cache the address for answers to `peer`. It is an `AddressPair` if the kernel
+        might otherwise answer from the wrong local address.
         """
         if len(self._pairs) >= PAIRS_MAXIMUM:
             self._pairs.clear()
@@ -418,7 +420,9 @@ class UdpSocket:
             position += length
 
     def _send_natively(self, batch: Sequence[Datagrams], position: int, use_gso: bool) -> int:
-        """Send from `position` on. Returns the first position that the Python code must send."""
+        """Send `batch` from `position` on with the native module, if it is active. Returns the
+        first position that the Python code must send.
+        """
         if self._native is None:
             return position
         return self._native.send(batch, position, use_gso)
@@ -427,8 +431,8 @@ class UdpSocket:
         """The largest datagram that this machine's route to the address carries. This sends
         nothing.
 
-        Other systems than Linux don't tell it, and probes can't forbid fragments there. So only
-        loopback gets more than the minimum.
+        Systems other than Linux don't report the route's MTU, and probes can't forbid fragments
+        there. On those systems, only loopback gets more than `DATAGRAM_BYTES_MINIMUM`.
         """
         peer = address.peer if type(address) is AddressPair else address
         host = ip_address(peer[0].partition("%")[0].removeprefix("::ffff:"))
