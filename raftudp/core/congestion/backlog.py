@@ -25,7 +25,7 @@ class Backlog:
         self._amount = 0
 
     def note_finished(self, amount: int, now_s: float) -> None:
-        """Record that a request has its answer."""
+        """Record that a request of size `amount` was answered."""
         self._finished.append((now_s, amount))
         self._amount += amount
 

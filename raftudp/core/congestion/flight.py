@@ -86,7 +86,7 @@ class Flight:
         return place > 0 and key < self._by_key[place - 1].end
 
     def __iter__(self) -> Iterator[range]:
-        """The keys, in the order of sending."""
+        """Iterate over the ranges of keys in flight, in the order of sending."""
         return (range(run.first, run.end) for run in self._in_order)
 
     def sent(self, keys: range, size_bytes: int, now_us: int, is_repeated: bool = False) -> None:

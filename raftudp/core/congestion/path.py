@@ -1,4 +1,4 @@
-"""How fast may we send? `Path` answers this for one receiver.
+"""Congestion control for one receiver: `Path` decides how fast a sender may send.
 
 It measures the *pipe*: the bytes that the path delivers in one round trip without a queue. The
 window is a little larger than the pipe. So the rate grows while the path has room, and a short
@@ -226,7 +226,9 @@ class Path:
         self._measures_base = False
 
     def resize(self, datagram_bytes: int) -> None:
-        """Set the size of a full datagram. What was measured in bytes stays true."""
+        """Set the size of a full datagram. Once the path has been measured, the window keeps its
+        size in bytes.
+        """
         self._datagram_bytes = datagram_bytes
         if not self._base_rtt_us:
             self.window_bytes = FIRST_WINDOW_DATAGRAMS * datagram_bytes
@@ -297,13 +299,15 @@ class Path:
 
     @property
     def is_lossy(self) -> bool:
-        """Whether so much is lost that it pays to send an urgent datagram twice."""
+        """Whether the loss rate is high enough to justify sending an urgent datagram twice."""
         return self.loss > LOSSY_FROM and self._counted >= LOSSY_DATAGRAMS_MINIMUM
 
     # ---- reports, usually from a `Flight`
 
     def note_round_trip(self, rtt_us: int) -> None:
-        """Record a round trip. Also for small messages that are in no `Flight`."""
+        """Add a sample to the smoothed round-trip time. Senders also call this directly, for small
+        messages that no `Flight` tracks.
+        """
         rtt_us = min(rtt_us, RTT_US_MAXIMUM) or 1
         smoothed_us = self.rtt_us
         if not smoothed_us:
@@ -313,7 +317,9 @@ class Path:
         self.rtt_us = smoothed_us + ((rtt_us - smoothed_us) >> 3)
 
     def note_outcome(self, arrived: int, lost: int) -> None:
-        """Count datagrams for `loss`. Also for small messages that are in no `Flight`."""
+        """Update the loss rate with counts of arrived and lost datagrams. Senders also call this
+        directly, for small messages that no `Flight` tracks.
+        """
         count = arrived + lost
         self.arrived_count += arrived
         self.lost_count += lost
@@ -348,8 +354,9 @@ class Path:
     def arrived(self, count: int, size_bytes: int, timed: Sent | None, now_us: int) -> None:
         """Record an acknowledgement of `count` datagrams with `size_bytes` in all.
 
-        `timed` is the one of them that was sent last. None if it was sent more than once, because
-        then it is unknown which copy arrived.
+        `timed` is the record of the acknowledged datagram that was sent last, and gives the
+        round-trip time. It is None if that datagram was sent more than once, because then it is
+        unknown which copy arrived.
         """
         silent_us, self._silent_since_us = now_us - self._silent_since_us, now_us
         was_silent = (
@@ -408,8 +415,8 @@ class Path:
         self.in_flight_bytes -= sent.size_bytes
 
     def timed_out(self) -> None:
-        """Called when nothing was acknowledged for `timeout_us`. One datagram may leave as a probe,
-        even if the window is full.
+        """Record that nothing was acknowledged for `timeout_us`. The timeout backs off, and one
+        datagram may be sent as a probe even if the window is full.
         """
         self._timeouts += 1
         self.may_probe = True
@@ -458,8 +465,8 @@ class Path:
             self._end_cycle(now_us)
 
     def _end_cycle(self, now_us: int) -> None:
-        """End a cycle, and adapt to its measurements. What a cycle measures was sent in the
-        previous one.
+        """End a measurement cycle and begin the next. The window is adapted only if it was full in
+        the previous cycle, in which the measured datagrams were sent.
         """
         cycle, previous = self._cycle, self._previous
         if self._is_draining:
@@ -583,5 +590,5 @@ class _Cycle:
 
     @property
     def overflows(self) -> bool:
-        """Whether more was lost than chance explains."""
+        """Whether this cycle lost enough datagrams to suggest an overflowing queue."""
         return self.lost > 2 + OVERFLOW_LOSS * self.arrived

@@ -27,7 +27,7 @@ class PieceProgress:
 
     @property
     def has_new(self) -> bool:
-        """Whether a piece was never sent."""
+        """Whether any piece has not been sent yet."""
         return self.sent_below < self.count
 
     @property
@@ -36,13 +36,15 @@ class PieceProgress:
         return self.arrived.count == self.count
 
     def take_new(self, count_maximum: int) -> range:
-        """The next run of pieces that were never sent. They count as sent now."""
+        """Mark up to `count_maximum` unsent pieces as sent, and return their numbers."""
         numbers = range(self.sent_below, min(self.sent_below + count_maximum, self.count))
         self.sent_below = numbers.stop
         return numbers
 
     def take_lost(self, count_maximum: int) -> range:
-        """The first run of lost pieces. They count as sent again now."""
+        """Remove up to `count_maximum` consecutive pieces from `lost`, and return their numbers for
+        retransmission.
+        """
         numbers = self.lost.first[:count_maximum]
         self.lost.remove(numbers)
         return numbers
@@ -77,7 +79,7 @@ class Joiner:
         """
 
     def fits(self, numbers: range, size_bytes: int) -> bool:
-        """Whether these pieces exist, and have this size together."""
+        """Whether `numbers` are valid piece numbers, and those pieces total `size_bytes`."""
         end = min(numbers.stop * self.piece_bytes, self.total_bytes)
         return (
             0 <= numbers.start < numbers.stop <= self.count
@@ -85,7 +87,9 @@ class Joiner:
         )
 
     def add(self, numbers: range, data: bytes) -> list[range]:
-        """Add pieces that fit. Returns those that are new."""
+        """Store the pieces `numbers`, which must pass `fits`. Returns the numbers of the pieces
+        that had not arrived before.
+        """
         assert self.fits(numbers, len(data))
         added, size = self.arrived.add(numbers), self.piece_bytes
         for new in added:

@@ -78,7 +78,9 @@ class RepetitionBudget:
         return wait_us
 
     def note_answer(self, kind: object, sent_us: int, now_us: int) -> None:
-        """Record a round trip, which counts from the first copy."""
+        """Record an answer: update the usual round-trip time of `kind`, and earn credit. `sent_us`
+        is the time of the message's first transmission.
+        """
         self._credits += CREDITS_PER_ANSWER
         self._answered_us, took_us = now_us, now_us - sent_us
         usual_us = self._usual_us.get(kind) or min(took_us, self._first_us)
@@ -98,7 +100,7 @@ class RepetitionBudget:
         self._credits += amount
 
     def take(self, now_us: int) -> bool:
-        """Take a credit, if there is one."""
+        """Take a credit for one retransmission. Returns False if no credit is left."""
         if has_credit := self._count(now_us) >= 1:
             self._credits, self._taken_us = self._credits - 1, now_us
         return has_credit

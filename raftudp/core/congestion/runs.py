@@ -1,4 +1,4 @@
-"""Consecutive pieces of something large, as one object.
+"""A *run* holds consecutive pieces of a large entry, snapshot or message as one object.
 
 On the network each piece is a datagram with a whole message, so a loss costs only that piece.
 The transport cuts a run into these messages, and joins those that arrive together. All other code

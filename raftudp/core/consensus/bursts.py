@@ -19,7 +19,9 @@ from raftudp.core.consensus.vocabulary import Entry, EntryKind
 
 
 def joined(state: State, inputs: Sequence[Input]) -> Iterator[Input]:
-    """The inputs with one message for each burst. Process each one before you take the next."""
+    """Yield the inputs, with each burst of consecutive entries from the leader merged into one
+    AppendEntries. Process each input before taking the next, because merging reads `state`.
+    """
     position = 0
     while position < len(inputs):
         event, count = _burst_at(state, inputs, position)
@@ -59,7 +61,9 @@ def _burst_at(state: State, inputs: Sequence[Input], start: int) -> tuple[Input,
 
 
 def _whole_entries(content: Any) -> tuple[Any, Sequence[Entry]]:
-    """A message, or the first piece of a run, with the entries that it has completely."""
+    """Return the message in `content`, and the complete log entries that it carries. A `Run` has an
+    entry only if it contains all pieces of that entry.
+    """
     if type(content) is AppendEntries:
         return content, content.entries
     if type(content) is Run and type(piece := content.message) is EntryPiece:

@@ -47,7 +47,7 @@ class ElectionState:
 
 @dataclass(slots=True)
 class TimeoutState:
-    """The measurements to which `timeouts` adapts."""
+    """The measurements from which the module `timeouts` computes adaptive timeouts."""
 
     first_term: Term = 0
     """The term at which this process resumed from disk or joined a new cluster; 0 if it joined as a
@@ -65,7 +65,7 @@ class TimeoutState:
 
 @dataclass(slots=True)
 class ReplicationState:
-    """What a sender and a receiver of entries keep from one leader to the next."""
+    """The state of log replication that a server has in every role."""
 
     round: int = 0
     """The number of the latest round. A round consists of the messages that this process sends as a
@@ -219,7 +219,9 @@ class LevelState:
 
 @dataclass(slots=True)
 class SkippingState:
-    """How far a user's state machine has applied the log, and may apply it. Unused without one."""
+    """How far a user's state machine has applied the log, and may apply it. Unused if the server
+    runs no such state machine.
+    """
 
     applied_index: Index = 0
     """The index of the last entry that the store has applied."""

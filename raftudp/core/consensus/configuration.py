@@ -55,7 +55,7 @@ class ServerConfiguration(NamedTuple):
 
     @property
     def membership_bytes_maximum(self) -> int:
-        """The largest `log.entry_bytes` of a membership."""
+        """The size limit of a membership entry in bytes, as measured by `log.entry_bytes`."""
         return max(self.body_bytes, self.membership_bytes) - APPEND_ENTRIES_OVERHEAD_BYTES
 
     @property

@@ -94,7 +94,9 @@ def handle_discovery_message(
     discovery_message: DiscoveryMessage,
     now_us: int,
 ) -> Removed | DiscoveryResponse | None:
-    """Process a discovery message. Members answer it."""
+    """Record what a discovery message says about its sender, and return the answer. Returns None if
+    this server belongs to no cluster.
+    """
     _record_sender_state(state, sender.name, cluster, now_us)
     if state.role is Role.EMPTY:
         return None
@@ -161,7 +163,7 @@ def _record_address(state: State, sender: ServerId, address: str) -> None:
 def removal_of(
     state: State, sender: ServerId, membership_position: MembershipPosition
 ) -> Removed | None:
-    """Return the message for a server that is no longer a member, or None.
+    """Return the `Removed` message for `sender` if it is no longer a member; otherwise None.
 
     It also goes to a server that may have been removed without ever knowing that it was a member.
     This is safe, because the committed log here reaches at least as far as the server's own latest
@@ -230,7 +232,8 @@ def is_everyone_empty(state: State, now_us: int) -> bool:
 
 
 def is_quorum_lost(state: State, now_us: int) -> bool:
-    """Whether no quorum is left without vacant members and members that lost their data.
+    """Whether too few members still have their data to form a quorum. Vacant members count as
+    having no data. Always False while a leader is known.
 
     A member has lost its data if an empty server recently sent a discovery message under its name.
     A member that is only unreachable has not. A server that is not a member also accepts the

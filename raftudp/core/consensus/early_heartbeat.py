@@ -36,7 +36,9 @@ class EarlyHeartbeat:
         self.due_us = now_us + self._budget.wait_us(has_entries, now_us)
 
     def take(self, answered_round: int, has_entries: bool, now_us: int) -> bool:
-        """Whether to send the heartbeat now. Call this in each step while `round` is set."""
+        """Whether to send the extra heartbeat now, which takes a retransmission credit. Call this
+        in each step while `round` is set.
+        """
         if answered_round >= self.round and not has_entries:
             self._budget.note_answer(self._has_entries, self._sent_us, now_us)
             self.round, self.due_us = 0, NEVER

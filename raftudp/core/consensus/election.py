@@ -60,7 +60,8 @@ def _hears_leader(state: State, now_us: int) -> bool:
 
 
 def is_handover(state: State, candidate: ServerId, message: RequestVote, now_us: int) -> bool:
-    """Whether the leader has asked for this election. Only the trace depends on it.
+    """Whether `candidate` seems to have started its election because of a leadership transfer. The
+    result is used only for trace events.
 
     The request does not say so. But no other election begins without pre-votes while the leader is
     heard. Call this before the term is adopted.
@@ -130,7 +131,9 @@ def count_pre_vote(state: State, voter: ServerId, message: RequestPreVoteRespons
 
 
 def is_late_vote(state: State, voter: ServerId, message: RequestVoteResponse) -> bool:
-    """Whether this is a new vote for a candidate that has timed out, and is still in its term."""
+    """Whether `message` grants a new vote in the current term, after this server's election in that
+    term has timed out.
+    """
     candidacy = state.candidacy
     return (
         candidacy is not None

@@ -1,4 +1,5 @@
-"""The AppendEntries that a leader has sent to one follower, and what of them it must send again.
+"""Tracks the AppendEntries that a leader has sent to one follower, and the datagrams that it must
+resend.
 
 A follower answers every AppendEntries. An acceptance acknowledges all entries up to its index. A
 rejection of a message that came after a gap says that this message has arrived, and waits in the
@@ -35,7 +36,9 @@ range of lost keys reaches into the next message.
 
 
 def key_of(previous: Index, number: int = 0) -> int:
-    """The key in a `Flight` for this datagram of the message after `previous`."""
+    """The `Flight` key of datagram `number` of the message whose entries follow the log index
+    `previous`.
+    """
     return previous * KEYS_PER_MESSAGE + number
 
 
@@ -125,8 +128,9 @@ class EntryTransfer:
     # ---- sending
 
     def unfinished(self, next_index: Index) -> SentMessage | None:
-        """The message to send before any new one: the first with a lost datagram, or else the one
-        for `next_index` if only some of its pieces have left.
+        """Return the message to send before any new message, or None. That is the first message
+        with a lost datagram, or else the message for `next_index` if only some of its pieces were
+        sent.
         """
         if self.lost.count:
             return self._messages[self.lost.first.start // KEYS_PER_MESSAGE]
@@ -134,7 +138,9 @@ class EntryTransfer:
 
     @property
     def first_index(self) -> Index | None:
-        """The first entry of the messages that are not acknowledged, if there are any."""
+        """The log index of the first entry in the unacknowledged messages. None if all are
+        acknowledged.
+        """
         first = self._lone or next(iter(self._messages.values()), None)
         return None if first is None else first.previous + 1
 
@@ -144,8 +150,8 @@ class EntryTransfer:
         return all(message.body_bytes <= body_bytes for message in messages)
 
     def send(self, message: SentMessage, round_: int, now_us: int) -> range:
-        """Record the next run of a new or `unfinished` message, and return the numbers of its
-        datagrams. It is as long as the path allows.
+        """Record the next datagrams of a new or `unfinished` message as sent, as many as congestion
+        control allows. Returns their numbers within the message.
         """
         if self._lone is not None:
             self._record_lone()
@@ -249,7 +255,10 @@ class EntryTransfer:
         return found is not None and found.missing > 0
 
     def buffered(self, previous: Index, round_: int, now_us: int) -> None:
-        """Record that a message of this round arrived after a gap."""
+        """Record that the follower has buffered the message whose entries follow the index
+        `previous`, because an earlier message is missing. `round_` is the round that the follower
+        answered.
+        """
         message = self._messages.get(previous)
         # An earlier round was a heartbeat with the same `previous_log_index`.
         if message is not None and round_ >= message.round:

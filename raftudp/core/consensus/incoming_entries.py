@@ -103,7 +103,9 @@ class IncomingEntries:
 
 
 def is_cut_alike(piece: EntryPiece, other: EntryPiece) -> bool:
-    """Whether two pieces of one leader for one index may be joined."""
+    """Whether two pieces have the same piece size and entry size, and so may be joined. Both must
+    be from the same leader and for the same log index.
+    """
     return piece.piece_bytes == other.piece_bytes and piece.entry_bytes == other.entry_bytes
 
 

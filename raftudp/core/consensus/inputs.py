@@ -64,7 +64,9 @@ class CreateRequested(NamedTuple):
 
 
 class TransferRequested(NamedTuple):
-    """Transfer leadership to `target`. None: to a follower that the leader chooses."""
+    """A request to transfer leadership to `target`. If `target` is None, the leader chooses a
+    follower.
+    """
 
     token: Hashable
     target: str | None
@@ -113,8 +115,8 @@ class LevelRequested(NamedTuple):
 
 class MachineRequested(NamedTuple):
     """A client wants to use the state machine that this server runs. Once all members run it, the
-    leader appends `command`, which names it. The answer is always a refusal: the state machine can
-    be used only after that command was applied.
+    leader appends `command`, which records the state machine in the log. The answer is always a
+    refusal: the state machine can be used only after that command was applied.
     """
 
     token: Hashable
@@ -139,8 +141,8 @@ class EntriesApplied(NamedTuple):
 
 
 class LeaveRequested(NamedTuple):
-    """This server is removed by scaling down: ask the leader to remove it, until it
-    is done.
+    """Tells a server that it is being scaled down. The server then asks the leader repeatedly to
+    remove it from the membership.
     """
 
 
@@ -189,7 +191,8 @@ class LogCompacted(NamedTuple):
 
 @dataclass(slots=True)
 class EntriesPersisted:
-    """The log is durable up to `index`. Only then does a leader count itself.
+    """Reports that the log is durable up to `index`. A leader counts its own copy of an entry
+    toward a quorum only after this report.
 
     `term` is the term of the written entry. If the log was truncated and extended since, the term
     of a late notice does not match, and the notice is ignored.
@@ -200,8 +203,8 @@ class EntriesPersisted:
 
 
 class VoteSaving(NamedTuple):
-    """The write of term and vote has begun and is not durable yet, or has become durable. A write
-    that is durable at once is not reported.
+    """Reports that a disk write of the term and vote has begun, or has become durable. A write that
+    is durable at once is not reported.
     """
 
     is_in_progress: bool
@@ -222,8 +225,8 @@ class PathMeasured(NamedTuple):
 
 
 class TooOldPeersChanged(NamedTuple):
-    """These servers are running, and this version can't run beside theirs. The runtime drops their
-    messages.
+    """Reports the names of the running servers whose version is too old to work with this server's.
+    The runtime drops their messages.
     """
 
     names: frozenset[str]

@@ -16,7 +16,9 @@ from raftudp.limits import LEARNERS_MAXIMUM, REORDER_BYTES_MAXIMUM
 
 @dataclass(slots=True)
 class BeforeStep:
-    """Values that a step may only change in certain ways."""
+    """A copy of parts of a server's state before a step, which `check_step` compares with the state
+    after the step.
+    """
 
     cluster: Cluster | None
     current_term: Term

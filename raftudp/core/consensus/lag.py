@@ -31,7 +31,9 @@ class Lag:
         """When the oldest missing entry was first seen committed. NEVER if none is missing."""
 
     def update(self, present_index: Index, commit_index: Index, now_us: int) -> None:
-        """Record that the copy has the entries up to `present_index`."""
+        """Update `since_us`, given that the measured disk or log has the entries up to
+        `present_index`.
+        """
         samples = self._samples
         while samples and not present_index < samples[0][0] <= commit_index:
             samples.popleft()  # a recovery can also lower the commit index

@@ -21,7 +21,8 @@ DISK_LAG_US_MAXIMUM: Final = 10_000_000
 
 
 def begin(state: State, target: str | None, now_us: int, detail: str = "") -> Refusal | None:
-    """Start a transfer to the named server. None: `_most_complete_follower` chooses.
+    """Start a leadership transfer to `target`, or to the follower with the most complete log if
+    `target` is None. Returns the reason if the transfer is refused.
 
     The target must have been heard from recently. A repeated request changes nothing. In particular
     it does not extend the time in which the leader accepts no commands. `detail` is for the trace.
@@ -63,7 +64,9 @@ def begin_if_disk_is_behind(state: State, now_us: int) -> None:
 
 
 def message(state: State) -> tuple[ServerId, TimeoutNow] | None:
-    """TimeoutNow for the target, once it has the whole log. Repeated at each heartbeat."""
+    """Return the target of the leadership transfer and its TimeoutNow, which is resent at each
+    heartbeat. None if no transfer is in progress, or the target still lacks entries.
+    """
     leadership = state.leadership
     if leadership is None or leadership.transfer is None:
         return None

@@ -1,4 +1,4 @@
-"""Raises the feature level of the log above the floor, if the members support it.
+"""Decides whether the members' versions allow a leader to raise the feature level of the log.
 
 See raftudp/core/consensus/README.md#feature-levels.
 """
@@ -50,8 +50,9 @@ def too_old_members(state: State) -> tuple[str, ...]:
 
 
 def first_level(state: State, wanted: int, now_us: int) -> int | None:
-    """The level of a new cluster: as much of the wanted one as all members support, and at least
-    the floor. None while this leader waits for a member to say its level.
+    """Return the feature level for a new cluster: the highest up to `wanted` that all members are
+    known to support, and at least `state.floor`. None while this leader waits for a member to
+    report its level.
     """
     leadership = state.as_leader
     told = [leadership.progress[other].level for other in state.others()]
@@ -133,7 +134,9 @@ def forget_levels_of_too_old(state: State, now_us: int) -> None:
 
 
 def note_outdated(state: State) -> None:
-    """Report each follower once that does not support the log's level. It gets no data."""
+    """Add one `OUTDATED` trace event for each server whose version is too old or does not support
+    the log's feature level. Such a server gets no data.
+    """
     for name in sorted(state.levels.too_old_peers - state.levels.too_old_reported):
         state.note(Action.OUTDATED, ServerId(name, ANY_INSTANCE))
     state.levels.too_old_reported = state.levels.too_old_peers

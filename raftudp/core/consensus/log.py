@@ -49,7 +49,9 @@ def entry_sizes(entries: Sequence[Entry]) -> list[int]:
 
 
 class Log:
-    """The entries after a base. Everything up to the base is committed and applied."""
+    """The log entries in memory. They follow `base`, the last position that a snapshot covers.
+    Everything up to `base` is committed and applied.
+    """
 
     __slots__ = (
         "_cut",
@@ -107,8 +109,8 @@ class Log:
         self._cut: Index | None = None
 
     def restore(self, base: SnapshotHead, entries: Sequence[Entry]) -> None:
-        """Load what the runtime had stored. Only for an empty log, and nothing must be written
-        again.
+        """Fill an empty log with the base and entries that were read from disk. The entries count
+        as already written.
         """
         assert self.last_index == 0
         self.base, self.last_index = base, base.index
@@ -148,7 +150,9 @@ class Log:
         return place <= len(self._entries) and self._entries[place - 1].term == term
 
     def is_up_to_date(self, last_index: Index, last_term: Term) -> bool:
-        """Whether a log with this end is at least as up-to-date as this one (section 5.4.1)."""
+        """Whether a log that ends at `last_index` and `last_term` is at least as up-to-date as this
+        one (section 5.4.1).
+        """
         return (last_term, last_index) >= (self.last_term, self.last_index)
 
     def greatest_index_not_above(self, index: Index, term: Term) -> Index:
@@ -176,7 +180,8 @@ class Log:
     def batch_end(
         self, first: Index, bytes_maximum: int, entries_maximum: int
     ) -> tuple[Index, int]:
-        """The last index of as many entries from `first` on as fit, and their size in bytes.
+        """Return the last index and the size in bytes of the longest batch of entries that begins
+        at `first` and stays within both limits.
 
         The log must have `first`. That entry counts even if it does not fit.
         """

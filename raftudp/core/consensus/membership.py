@@ -15,7 +15,9 @@ from raftudp.limits import DISMISSED_MAXIMUM, MEMBERS_MAXIMUM
 
 
 def vacated(membership: Membership, identity: ServerId) -> Membership:
-    """VACATE: remove the instance `identity` from its member, which records it."""
+    """VACATE: return the membership without the instance `identity`. Its member stays, as a vacant
+    member, and records the instance ID in `vacated`.
+    """
     assert membership.is_filled_by(identity)
     return _with(
         membership,
@@ -25,7 +27,9 @@ def vacated(membership: Membership, identity: ServerId) -> Membership:
 
 
 def filled(membership: Membership, identity: ServerId, address: str) -> Membership:
-    """FILL: put an instance into a vacant member. It must not be the one that was vacated last."""
+    """FILL: put an instance into a vacant member. The instance must differ from the member's most
+    recently vacated instance.
+    """
     member = membership.member(identity.name)
     assert member is not None and member.instance_id is None, (
         "only a vacant member gets an instance"

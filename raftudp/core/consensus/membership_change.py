@@ -135,7 +135,8 @@ def request_addition(
 def _answer_by_membership(
     state: State, token: Hashable, refusal: Refusal | None
 ) -> ChangeDecision | None:
-    """The answer if the latest membership needs no change.
+    """Queue the answer to a request that needs no change of the latest membership, and return None.
+    If that membership is not committed, return a NOT_READY refusal instead.
 
     That membership could still be rolled back, or another leader may have changed it. So it must be
     committed, and the answer waits until a quorum confirms that this server still leads, like a
@@ -150,14 +151,18 @@ def _answer_by_membership(
 
 
 def needs_round(state: State) -> bool:
-    """Whether an answer waits for a round that was not sent yet."""
+    """Whether the leader must send a new round of messages to confirm its leadership for a queued
+    answer to a membership request.
+    """
     return any(
         answer.round > state.replication.round for answer in state.as_leader.unconfirmed_answers
     )
 
 
 def take_confirmed(state: State, answered_round: int) -> list[ChangeDecision]:
-    """Return the answers that a quorum has confirmed."""
+    """Remove and return the queued answers to membership requests that are confirmed, now that a
+    quorum has answered `answered_round`.
+    """
     answers = state.as_leader.unconfirmed_answers
     confirmed = [ChangeDecision(a.token, a.refusal) for a in answers if a.round <= answered_round]
     del answers[: len(confirmed)]
@@ -165,7 +170,9 @@ def take_confirmed(state: State, answered_round: int) -> list[ChangeDecision]:
 
 
 def answers_due(state: State, now_us: int) -> list[ChangeDecision]:
-    """Return the answers to requests that timed out, or whose member was removed in another way."""
+    """Drop the pending removals that have timed out, and return their refusals. A request whose
+    member is already removed is answered later, when the membership is committed.
+    """
     answers = []
     leadership = state.as_leader
     for name, removal in list(leadership.removals.items()):
@@ -183,7 +190,9 @@ def answers_due(state: State, now_us: int) -> list[ChangeDecision]:
 
 
 def may_change(state: State) -> bool:
-    """Whether the latest membership is committed, and so is an entry of the leader's own term."""
+    """Whether this server may change the membership now. It must lead with no leadership transfer
+    in progress, and must have committed the latest membership and an entry of its own term.
+    """
     leadership = state.leadership
     return (
         leadership is not None

@@ -94,8 +94,8 @@ class DiscoveryMessage(NamedTuple):
 
 
 class DiscoveryResponse(NamedTuple):
-    """A member's answer to a DiscoveryMessage: the cluster exists, and this is what it knows about
-    the sender.
+    """A member's answer to a DiscoveryMessage. It shows that the cluster exists, and reports what
+    the member knows about the asking server.
     """
 
     leader: ServerId | None
@@ -177,8 +177,8 @@ class Evicted(NamedTuple):
 
 
 class LeftBehind(NamedTuple):
-    """The heartbeat for a member that has said that it does not support the committed level. It
-    answers with a sign of life, from which the leader learns of an upgrade.
+    """The heartbeat for a member that does not support the committed feature level. The member's
+    answer (`sign_of_life`) has its supported level, so the leader notices an upgrade.
     """
 
     term: Term
@@ -187,7 +187,9 @@ class LeftBehind(NamedTuple):
 
 
 class EpochNotice(NamedTuple):
-    """The envelope's recovery epoch is open. A server in an older epoch must restart empty."""
+    """Announces that the sender's recovery epoch is open for clients. A server in an older epoch
+    must restart empty.
+    """
 
 
 ElectionMessage: TypeAlias = (

@@ -21,7 +21,9 @@ SILENCE_ELECTION_TIMEOUTS = 10
 def handle_discovery_message(
     state: State, sender: ServerId, discovery_message: DiscoveryMessage, now_us: int
 ) -> None:
-    """Process a discovery message, if this server leads. The sender may want to join."""
+    """Record the sender of a discovery message as a newcomer, if this server leads and the sender
+    may join.
+    """
     if state.role is not Role.LEADER or state.membership.is_filled_by(sender):
         return
     name = sender.name
@@ -124,7 +126,9 @@ def drop_leaving(state: State, sender: ServerId) -> None:
 
 
 def _admit(state: State, newcomer: Newcomer, now_us: int) -> None:
-    """Start to send the log to a newcomer that is running and whose name has no running member."""
+    """Start to send the log to a newcomer that is running and whose name is new or belongs to a
+    vacant member.
+    """
     member = state.membership.member(newcomer.identity.name)
     horizon_us = now_us - state.configuration.election_timeout_us_maximum
     leadership = state.as_leader
@@ -180,7 +184,7 @@ def _is_silent(state: State, newcomer: Newcomer, now_us: int) -> bool:
 
 
 def _has_answered_recently(state: State, newcomer: Newcomer, now_us: int) -> bool:
-    """Whether the newcomer has answered a challenge recently."""
+    """Whether the newcomer has recently answered a challenge or a replication message."""
     progress = state.as_leader.progress.get(newcomer.identity)
     if progress is not None and state.is_answering(progress, now_us):
         return True
@@ -190,8 +194,8 @@ def _has_answered_recently(state: State, newcomer: Newcomer, now_us: int) -> boo
 
 
 def is_abandoned(state: State, now_us: int) -> bool:
-    """Whether this newcomer waits in vain: the leader that added it fell silent before it sent
-    anything.
+    """Whether this server is a learner with an empty log whose leader has been silent for
+    `SILENCE_ELECTION_TIMEOUTS` election timeouts.
 
     The newcomer has no data that others could need. As an empty server it can join a new cluster,
     if the others lost their data. By now, the leader has dropped it too.

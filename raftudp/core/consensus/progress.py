@@ -146,8 +146,8 @@ class Progress:
         return self.mode is Mode.REPLICATE and self.match_index + 1 < self.next_index
 
     def is_buffer_full(self, size_bytes: int) -> bool:
-        """Whether the follower would drop one more message with entries of this size, if the oldest
-        one were lost.
+        """Whether another `size_bytes` of entries could overflow the follower's `ReorderBuffer`, if
+        the oldest unacknowledged message were lost.
         """
         room_bytes = self.entries.unacknowledged_bytes + size_bytes + DATAGRAM_BYTES_MAXIMUM
         return room_bytes > REORDER_BYTES_MAXIMUM
@@ -174,15 +174,16 @@ class Progress:
         """How much of the log the follower seems to have. Only for reports, never for a commit.
 
         `match_index` is 0 until the follower accepts a message of this leader, whatever it has.
-        Until then, it is taken to have all before the probe.
+        Until then, the follower is assumed to have all entries before `next_index`.
         """
         if self.mode is Mode.PROBE and not self.match_index:
             return self.next_index - 1
         return self.match_index
 
     def resize(self, body_bytes: int, next_round: int) -> None:
-        """Use datagrams of another size. A message that is too large for them may never arrive.
-        Then all that is not acknowledged is cut and sent again.
+        """Set the size limit of messages to this follower. If an unacknowledged message exceeds a
+        reduced limit, it may never arrive, so all unacknowledged entries are resent in smaller
+        messages.
         """
         first_index = self.entries.first_index
         has_shrunk = body_bytes < self.body_bytes
@@ -226,7 +227,9 @@ class Progress:
         return True
 
     def _continue_at(self, mode: Mode, next_index: Index) -> None:
-        """Change the mode. What is in flight no longer matters."""
+        """Switch to `mode`, continue sending at `next_index`, and forget the entries and snapshot
+        in flight.
+        """
         self.mode, self.next_index, self.probe_sent = mode, next_index, False
         self.entries.clear()
         self.end_snapshot()
@@ -245,8 +248,8 @@ class Progress:
             self.rtt_us = now_us - sent_us
 
     def answered_after(self, took_us: int) -> None:
-        """Record how long an answer took. The delay only doubles, so that a few answers that were
-        held somewhere do not make a dead server seem slow.
+        """Set `delay_us` from the time that an answer took. Each answer can at most about double
+        the value, so that a few delayed answers do not make a dead server seem merely slow.
         """
         if took_us > DELAY_STEP_US:
             took_us = min(took_us, 2 * self.delay_us + DELAY_STEP_US, DELAY_US_MAXIMUM)
@@ -254,7 +257,9 @@ class Progress:
 
     @property
     def network_rtt_us(self) -> int:
-        """The round trip without queues and without the follower's disk; or 0."""
+        """The round-trip time without queueing and without the follower's disk; 0 until
+        measured.
+        """
         return min(self.path.idle_rtt_us, self.rtt_us or 0)
 
     def holds_committed(self, sent_us: int, commit_index: Index) -> None:

@@ -28,7 +28,9 @@ def accept(leadership: Leadership, token: Hashable) -> None:
 
 
 def index(state: State, leadership: Leadership) -> bool:
-    """Assign index and round to new reads. Returns whether that round must be sent."""
+    """Assign a read index to each new read, and the round of messages that must confirm it. Returns
+    whether that round must be sent.
+    """
     # A new leader has all committed entries, but does not know yet how far they reach. If A commits
     # x=1 and dies, the commit index of its successor can still be before x=1.
     if state.commit_index < leadership.first_index_of_term:

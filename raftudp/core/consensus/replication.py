@@ -107,8 +107,8 @@ def handle_append_entries(state: State, message: AppendEntries) -> AppendEntries
 def join_pieces(
     state: State, piece: EntryPiece, numbers: range
 ) -> AppendEntries | EntryPiecesReceived:
-    """Take a piece of the current term's leader, with the data of the pieces `numbers`. Returns a
-    message that this leader could have sent in its place, or the answer if the entry is still
+    """Process the pieces `numbers` of an entry from the current leader; `piece` holds their data.
+    Returns an equivalent AppendEntries to process, or a report for the leader if the entry is still
     incomplete.
     """
     log, previous = state.log, piece.previous_log_index
@@ -127,8 +127,9 @@ def _heartbeat_for(piece: EntryPiece, index: Index, term: int) -> AppendEntries:
 
 
 def replaces(answer: AppendEntriesResponse | EntryPiecesReceived, earlier: Message) -> bool:
-    """Whether `answer` says all that an earlier message of this step says. So a burst of messages
-    gets one answer. Each round still gets its own, from which the leader measures the loss.
+    """Whether `answer` makes `earlier`, an outgoing message of the same step, redundant. So a burst
+    of messages gets one answer. Each round still gets its own answer, from which the leader
+    measures loss.
     """
     if type(earlier) is AppendEntriesResponse:
         says_more = earlier.success and _accepts_beyond(answer, earlier.match_index)
@@ -245,7 +246,9 @@ def handle_response(
 
 
 def handle_persisted(state: State, index: Index, term: Term) -> None:
-    """Count the leader's own log up to this entry, which has become durable."""
+    """Record that the leader's own log is durable up to `index`, so that it counts toward a commit.
+    Ignored if the entry at `index` no longer has `term`.
+    """
     leadership = state.leadership
     # The report comes late. Another leader may have replaced that entry meanwhile, and then the
     # entry that is now at this index may not be durable.
@@ -447,7 +450,8 @@ def _commit_index_to_send(state: State) -> Index:
 
 
 def _wants_copy(state: State, progress: Progress, messages: list[ToFollower]) -> bool:
-    """Whether these messages of a round are one datagram, which should be sent twice.
+    """Whether to send a follower's `messages` twice. Only a single datagram on a lossy path is
+    duplicated.
 
     A lost message delays all later entries by a round trip. A copy prevents that, and costs little
     while nothing else waits and the window is mostly unused.
@@ -501,7 +505,9 @@ def _probe_for(state: State, progress: Progress) -> list[ToFollower]:
 
 
 def _next_new(state: State, progress: Progress) -> SentMessage | None:
-    """The message that begins at `next_index`. None if the log or the follower's buffer ends."""
+    """Plan the message whose entries begin at the follower's `next_index`. None if the log has no
+    such entry, or the follower's reorder buffer could overflow.
+    """
     log, first = state.log, progress.next_index
     if first > log.last_index:
         return None

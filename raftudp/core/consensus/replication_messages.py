@@ -10,8 +10,8 @@ from raftudp.core.consensus.vocabulary import Entry, Index, Term
 
 
 class AppendEntries(NamedTuple):
-    """Figure 2, "AppendEntries RPC". Without entries it is a heartbeat, which still checks that the
-    logs agree.
+    """The leader's message that replicates entries (Raft paper, figure 2, "AppendEntries RPC").
+    Without entries it is a heartbeat, which still checks that the logs agree.
     """
 
     term: Term
@@ -70,8 +70,9 @@ def rejection(
 
 
 def sign_of_life(answer: AppendEntriesResponse) -> AppendEntriesResponse:
-    """What a follower can say at once, while `answer` waits for its disk: that it got this round in
-    this term. It is a rejection of index 0, which says nothing about the log.
+    """Build the response that a follower sends at once while `answer` waits for its disk. It
+    confirms only the term and the round: it is a rejection of index 0, which says nothing about the
+    log.
     """
     return rejection(answer.term, answer.round, 0, (0, 0), answer.level)
 
@@ -131,7 +132,9 @@ class InstallSnapshot(NamedTuple):
 
 
 class PiecesReceived(NamedTuple):
-    """Tells which pieces have arrived. The last piece is answered by an AppendEntriesResponse."""
+    """Tells which pieces of a snapshot have arrived. The last piece is answered by an
+    AppendEntriesResponse.
+    """
 
     term: Term
     round: int

@@ -202,7 +202,7 @@ class Removal:
 
 
 class OwnSnapshot(NamedTuple):
-    """The progress of the runtime's own snapshot."""
+    """How much of the snapshot that this leader produces for its followers is ready to send."""
 
     snapshot: int
     index: Index  # type: ignore[assignment]  # hides tuple.index

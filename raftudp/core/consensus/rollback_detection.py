@@ -42,8 +42,8 @@ def observe(
 
 
 def record(state: State, member: ServerId, news: ObservedState) -> None:
-    """Record an observation, if it is of the highest term so far. Only for members, which
-    are few.
+    """Record the observed state of `member`, unless a higher term was observed before. Servers
+    outside the membership are ignored, which keeps the table small.
     """
     if not state.membership.is_filled_by(member):
         return
@@ -81,7 +81,8 @@ def observed_state(state: State, member: ServerId) -> ObservedState:
 
 
 def has_rolled_back(state: State, seen: ObservedState) -> bool:
-    """Whether another server observed more of this server than its own state shows.
+    """Whether another server has observed a term, vote or acknowledged entry of this server
+    (`seen`) that this server no longer has.
 
     This can't be true for a server that lost nothing, however late the answer arrives, because its
     state only grows. It is checked only after a restart from disk.
@@ -97,7 +98,9 @@ def has_rolled_back(state: State, seen: ObservedState) -> bool:
 
 
 def handle_answer(state: State, name: str, nonce: int) -> None:
-    """Record that a member has answered."""
+    """Record that the member `name` has answered this server's rollback check, if `nonce`
+    matches.
+    """
     check = state.rollback.check
     # An answer to an earlier process of this server says nothing about the present disk.
     if check is not None and nonce == check.nonce:

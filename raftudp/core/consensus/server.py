@@ -144,7 +144,9 @@ ACCEPTED_WHILE_EMPTY = (
 
 
 class Server:
-    """One instance. It is empty until it joins a cluster, unless it was restored from disk."""
+    """The Raft server of one instance of a replica. It is empty until it joins a cluster, unless it
+    was restored from disk.
+    """
 
     def __init__(
         self,
@@ -299,8 +301,8 @@ class Server:
 
     @property
     def awaits_own_write(self) -> bool:
-        """Whether `EntriesPersisted` may commit something now. Otherwise it can wait for the step
-        with the followers' answers.
+        """Whether an `EntriesPersisted` input could advance the commit index now. If not, the
+        runtime may delay that input until the step with the followers' answers.
         """
         state = self._state
         if (leadership := state.leadership) is not None:
@@ -364,8 +366,9 @@ class Server:
         return first, log.between(first, last)
 
     def applicable(self, applied: Index) -> skipping.Applicable:
-        """What a store with a user's state machine may apply next, in place of
-        `Outputs.committed`. It reports the result with `EntriesApplied`.
+        """Return the entries after `applied` that a store with a user's state machine may apply
+        now. Such a store uses them in place of `Outputs.committed`, and reports its progress with
+        `EntriesApplied`.
         """
         return skipping.applicable(self._state, applied)
 
@@ -416,8 +419,9 @@ class Server:
             self._on_rare_message(addressed, message, now_us)
 
     def _accepts(self, addressed: AddressedMessage) -> bool:
-        """Whether cluster, epoch and instance match. An empty server accepts only some kinds of
-        messages (raftudp/core/consensus/README.md#an-instance-is-the-raft-server).
+        """Whether a message is addressed to this server's cluster, recovery epoch and instance. An
+        empty server accepts only some kinds of messages
+        (raftudp/core/consensus/README.md#an-instance-is-the-raft-server).
         """
         state = self._state
         message = addressed.message
@@ -755,7 +759,9 @@ class Server:
             transitions.become_leader(state, now_us)
 
     def _on_timeout_now(self, leader: ServerId, message: TimeoutNow, now_us: int) -> None:
-        """Begin at step 4, because the leader hands over (dissertation, section 3.10)."""
+        """Start an election without a pre-vote, because the leader is transferring its leadership
+        to this follower (dissertation, section 3.10).
+        """
         # No pre-vote comes first: the others still hear the leader, and would refuse it.
         if (
             self._check_term(leader, message.term, now_us)
@@ -782,8 +788,8 @@ class Server:
         """Whether this server must withhold its vote, because it has not yet learned whether its
         disk is an old copy.
 
-        It also asks the candidate, which it may not know. The candidate will request the vote
-        again.
+        If so, this method also sends the rollback check to the candidate, which may be missing from
+        this server's membership. The candidate will request the vote again.
         """
         state = self._state
         if rollback_detection.may_take_part(state, now_us):
@@ -963,8 +969,9 @@ class Server:
         self._outputs.proposals.append(Proposal(token, None, index, term))
 
     def _raise_level(self, token: Hashable, level: int, now_us: int, *, is_forced: bool) -> None:
-        """Accept the request if the log has the level. Otherwise raise it, if that is possible. The
-        previous release asks before it opens a recovered cluster.
+        """Answer a request for a feature level. The request is accepted if `level` is committed.
+        Otherwise it is refused, and a LEVEL entry is appended if needed and possible. This also
+        works before a recovered cluster is open, because the previous release asks at that time.
         """
         state = self._state
         refusal, member = self._commands_refusal([b""]), ""
@@ -1012,8 +1019,8 @@ class Server:
         self._answer(token, refusal)
 
     def _recover(self, cluster: Cluster, first_command: bytes, now_us: int) -> Refusal | None:
-        """Continue alone in a higher epoch. A repeated request for the same epoch changes
-        nothing.
+        """Recover the cluster in a higher epoch, with this server as the only member. Returns the
+        reason if the recovery is refused. A repeated request for the same epoch changes nothing.
         """
         state = self._state
         mine = state.cluster
@@ -1240,7 +1247,9 @@ class Server:
         leadership.may_commit = True
 
     def _end_if_replaced(self, committed: Membership, index: Index) -> None:
-        """End this instance if the committed membership at `index` no longer has it."""
+        """End this instance if the committed membership at `index` records it as vacated, and no
+        later membership contains it.
+        """
         state = self._state
         # A recovery from this server has made it a member again. It may have the only copy.
         if state.log.names_after(state.identity, index):

@@ -66,8 +66,8 @@ def is_undecided(state: State) -> bool:
 
 
 def may_decide(state: State) -> bool:
-    """Whether this leader knows that no server has applied the command at which it failed. That is
-    so if it appended the command itself, in this term.
+    """Whether this leader may append a SKIP entry for its failed command without an administrator.
+    It may if it appended the command in this term, because then no server has applied the command.
     """
     return (
         is_undecided(state) and state.skipping.failed_index >= state.as_leader.first_index_of_term

@@ -88,7 +88,9 @@ class SnapshotTransfer:
         """Whether anything was acknowledged since the last heartbeat."""
 
     def is_early(self, count: int) -> bool:
-        """Whether it would cost little to begin again, if `count` pieces exist."""
+        """Whether so few of the snapshot's `count` pieces were sent that restarting the transfer is
+        cheap.
+        """
         return self._pieces.sent_below * EARLY_DIVISOR <= count
 
     def has_more(self, count: int, ahead: int) -> bool:
@@ -173,8 +175,8 @@ class IncomingSnapshot:
         """
 
     def receive(self, numbers: range, round_: int, ahead: int) -> list[range]:
-        """Record a run of pieces. Returns those that are new, and among the `ahead` pieces from the
-        first missing one on.
+        """Record the arrival of the pieces `numbers`, and return those that are new. Only a window
+        of `ahead` pieces is accepted, starting at the first missing piece.
         """
         self.round = max(self.round, round_)
         below = self.received_below

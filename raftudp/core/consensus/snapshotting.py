@@ -37,7 +37,9 @@ from raftudp.limits import (
 
 
 def handle_produced(state: State, message: SnapshotProduced) -> None:
-    """Record the progress of the runtime's own snapshot."""
+    """Record how much of the snapshot for followers the runtime has produced, if this server
+    leads.
+    """
     if state.role is Role.LEADER:
         state.as_leader.own_snapshot = OwnSnapshot(*message)
 
@@ -51,7 +53,9 @@ def is_served(state: State, leadership: Leadership) -> bool:
 
 
 def is_wanted(state: State) -> bool:
-    """Whether a follower needs a newer snapshot than the existing one."""
+    """Whether the runtime must produce a snapshot before a follower can be served: there is none,
+    or the log was compacted beyond its end.
+    """
     return not _is_useful(state)
 
 
@@ -131,7 +135,9 @@ def _runs_for(
 
 
 def _is_quorum_waiting(state: State) -> bool:
-    """Whether entries that are not committed yet wait for room on a path."""
+    """Whether a follower in `Mode.REPLICATE` has been sent all committed entries, but still waits
+    for later ones.
+    """
     return any(
         progress.mode is Mode.REPLICATE
         and state.commit_index < progress.next_index <= state.log.last_index

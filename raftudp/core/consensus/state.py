@@ -229,7 +229,7 @@ class State:
         return progress.last_heard_us is not None and progress.last_heard_us >= now_us - timeout_us
 
     def is_released(self, identity: ServerId) -> bool:
-        """Whether this member has permission to stop and seems to have stopped.
+        """Whether this member has permission to stop, and so counts as stopped.
 
         If it still answers long after it got permission, it is still running.
         """

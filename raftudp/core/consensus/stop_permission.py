@@ -35,7 +35,9 @@ def ask(state: State, now_us: int) -> tuple[ServerId, Stopping] | None:
 
 
 def handle_request(state: State, sender: ServerId, now_us: int) -> MayStop | None:
-    """Process a member's request. Returns the permission if the member may stop now."""
+    """Process a member's request for permission to stop. Returns the permission if the member may
+    stop now.
+    """
     if state.role is not Role.LEADER or not state.membership.is_filled_by(sender):
         return None
     # The first answer may be lost. The permission was counted already, so it is only repeated.

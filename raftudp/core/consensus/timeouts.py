@@ -36,15 +36,15 @@ def note_ballot(state: State, now_us: int) -> None:
 
 
 def note_answer(state: State, ballot: int, now_us: int) -> None:
-    """Record how long the first answer to a pre-vote took, also if the next one has begun."""
+    """Record how long the first answer to a pre-vote took, even if a later pre-vote has begun."""
     began_us, rtt_us = state.timeouts.pre_votes.get(ballot, (0, 1))
     if not rtt_us:
         state.timeouts.pre_votes[ballot] = (began_us, now_us - began_us or 1)
 
 
 def draw_extra_wait_us(state: State) -> int:
-    """How much longer than its election timeout a server without a leader waits. It is 0 on a fast
-    network, until two elections in a row have failed.
+    """Draw the random time that a server without a leader waits in addition to its election
+    timeout. The result is 0 on a fast network, until two elections in a row have failed.
     """
     configuration = state.configuration
     rtt_us = _pre_vote_rtt_us(state)
@@ -128,9 +128,9 @@ def discount_pause(state: State, duration_us: int, now_us: int) -> None:
 
 
 def long_round_trip(state: State) -> tuple[int, int] | None:
-    """The round trip and the shortest election timeout, if the first is more than two thirds of the
-    second. Elections then take several attempts. For a leader it is the round trip to the nearest
-    quorum.
+    """Return the round-trip time and the shortest election timeout in microseconds, if the round
+    trip exceeds two thirds of that timeout; otherwise None. Elections then take several attempts. A
+    leader uses the round trip to its nearest quorum.
     """
     rtt_us = 0
     if state.role is Role.LEADER:

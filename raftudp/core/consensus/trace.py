@@ -20,7 +20,9 @@ DISK_BEHIND: Final = "its disk is behind"
 
 
 class Action(StrEnum):
-    """What happened. The values are the names of log events, so they must not change."""
+    """The kind of a trace event. The values are the names of log events, so they must not
+    change.
+    """
 
     BIND = "Bind"
     """An empty server joined a cluster: with the first membership, or as a learner."""

@@ -199,7 +199,9 @@ def give_up_leader(state: State, now_us: int) -> None:
 
 
 def become_pre_candidate(state: State, now_us: int) -> None:
-    """Ask whether an election could be won. This changes no persistent state."""
+    """Become a pre-candidate and begin a pre-vote, which tests whether an election could be won.
+    This changes no persistent state.
+    """
     assert state.role in (Role.FOLLOWER, Role.PRE_CANDIDATE, Role.CANDIDATE)
     assert state.membership.is_filled_by(state.identity), "only a member may campaign"
     if state.role is Role.FOLLOWER:
@@ -236,7 +238,9 @@ def become_candidate(state: State, now_us: int, asked_by: ServerId | None = None
 
 
 def resume_election(state: State, now_us: int) -> None:
-    """Be a candidate of the current term again. The pre-votes since then have changed nothing."""
+    """Return from pre-candidate to candidate, with the votes already received in the current term.
+    This is safe because pre-votes change neither term nor vote.
+    """
     assert state.role is Role.PRE_CANDIDATE and state.voted_for == state.identity
     state.role = Role.CANDIDATE
     candidacy = state.as_candidate
@@ -304,7 +308,9 @@ def _renew_stop_request(state: State, now_us: int) -> None:
 
 
 def _begin_ballot(state: State, now_us: int) -> None:
-    """Start a new count with this server's own vote. The requests are due at once."""
+    """Begin a new attempt to collect pre-votes or votes, counting only this server's own so far.
+    The requests to the other members are due at once.
+    """
     state.election.ballot += 1
     candidacy = state.as_candidate
     candidacy.votes_granted = {state.identity}

@@ -123,7 +123,7 @@ class Membership:
     A quorum is a majority of *all* members, including vacant ones. A vacant member has no
     instance, so it never counts towards a quorum: with 1 of 3 vacant, both others are needed.
 
-    It never changes.
+    A `Membership` is immutable.
     """
 
     __slots__ = ("_identities", "_others", "dismissed", "members")

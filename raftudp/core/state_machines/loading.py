@@ -55,7 +55,9 @@ def _import(name: str) -> object:
 
 
 def _check(name: str, found: type[Any]) -> None:
-    """Create an object, and let another one load what it saves."""
+    """Check that the class `found` has the attributes of `StateMachine`, and that a new object can
+    load the state saved by another. Raises ConfigurationError.
+    """
     missing = [method for method in METHODS if not callable(getattr(found, method, None))]
     if not hasattr(found, "version"):
         missing.insert(0, "version")

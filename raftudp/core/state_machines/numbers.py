@@ -1,4 +1,6 @@
-"""A number for a state machine and its version, which members tell the leader."""
+"""Encodes the class name and version of a user's state machine as one number, which members report
+to the leader.
+"""
 
 from __future__ import annotations
 
@@ -13,10 +15,14 @@ assert (
 
 
 def machine_number(name: str, version: int) -> int:
-    """The number of a class with this latest version. It is never 0."""
+    """Return the number that identifies a state machine's class `name` and its latest `version`.
+    The number is never 0.
+    """
     return crc32(name.encode()) << _VERSION_BITS | version
 
 
 def can_replace(number: int, other: int) -> bool:
-    """Whether `number` is the same class as `other`, in the same version or a later one."""
+    """Whether the `machine_number` `number` identifies the same class as `other`, in the same or a
+    later version.
+    """
     return number >> _VERSION_BITS == other >> _VERSION_BITS and number >= other

@@ -40,4 +40,6 @@ class StateMachine(Protocol):
         """Return the whole state. Equal states must give equal bytes."""
 
     def load(self, data: bytes) -> None:
-        """Replace the state by a saved one. The pieces of `save` are joined."""
+        """Replace the state with `data`, a result of `save`. If `save` returned several pieces,
+        `data` is their concatenation.
+        """

@@ -78,7 +78,7 @@ class PutWithTtl(NamedTuple):
 
 
 class RenewTtl(NamedTuple):
-    """Start the time to live of `key` again, if the key was not written since."""
+    """Restart the time to live of `key`, if the key still has the `expected` value or revision."""
 
     key: bytes
     expected: bytes | int
@@ -108,7 +108,9 @@ class Call(NamedTuple):
 
 
 class UseMachine(NamedTuple):
-    """From here on, calls are for this state machine. A leader appends it, in no session."""
+    """The command that selects the user's state machine and its version for all later calls. A
+    leader appends it, outside any client session.
+    """
 
     name: str
     """The name of the class."""
@@ -116,7 +118,9 @@ class UseMachine(NamedTuple):
 
 
 class CompareMachines(NamedTuple):
-    """Compare the user's own state machines of all replicas. A leader appends it, in no session."""
+    """Compare the user's own state machines of all replicas. A leader appends this command, outside
+    any client session.
+    """
 
     compared_at: int
     """The log index of the previous `CompareMachines` command; 0 if there is none."""
@@ -131,7 +135,9 @@ class CompareMachines(NamedTuple):
 
 
 class RestoreMachine(NamedTuple):
-    """Take a piece of a saved state of the user's own state machine. The last one loads it."""
+    """The command that carries one piece of a saved state of the user's state machine. The state is
+    loaded with the last piece.
+    """
 
     name: str
     number: int
@@ -195,7 +201,7 @@ def level_of(operation: Operation) -> int:
 def changed_keys(operation: Operation) -> list[tuple[bytes, bool]]:
     """The single keys that an operation may change, and for each whether it is deleted.
 
-    A Txn has none here, because it can't reach the keys that raftudp reserves.
+    The result is empty for a Txn, because a Txn can't reach the keys that raftudp reserves.
     """
     match operation:
         case Put(key) | PlainPut(key) | CompareAndSet(key) | PutWithTtl(key):
@@ -282,7 +288,7 @@ class Outcome(IntEnum):
 
 
 class CallStatus(IntEnum):
-    """How a user's state machine took a command or a query."""
+    """The outcome of a command or query in a user's state machine."""
 
     DONE = 0
     REJECTED = 1

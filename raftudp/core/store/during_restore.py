@@ -1,4 +1,6 @@
-"""Which commands go on while a restore is pending. A change here changes what a log means."""
+"""Decides which commands are executed while a restore is pending. Changing these rules changes the
+result of replaying existing logs.
+"""
 
 from __future__ import annotations
 

@@ -49,7 +49,7 @@ class LoginRecord:
 
 
 def encode_logins(record: LoginRecord) -> bytes:
-    """The value of the record's key."""
+    """Encode a `LoginRecord` as the JSON value that is stored under its key."""
     counters = [(*key, count) for key, count in sorted(record.counters.items())]
     return json.dumps({"counters": counters, "signed_out": record.signed_out}).encode()
 

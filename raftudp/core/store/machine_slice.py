@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 
 class MachineSlice(NamedTuple):
-    """The next piece of a user's own state machine."""
+    """One piece of the saved state of a user's state machine, in a snapshot or backup."""
 
     name: str
     version: int

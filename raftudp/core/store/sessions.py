@@ -160,7 +160,7 @@ class Sessions:
         self._call_results_bytes += len(result) + CALL_RESULT_OVERHEAD_BYTES
 
     def load_call_results(self, loaded: CallResultsSlice) -> None:
-        """Add loaded results."""
+        """Add the results of `Call` commands from a slice of a snapshot."""
         for revision, result in zip(loaded.revisions, loaded.results, strict=True):
             self.keep_call_result(revision, result)
 

@@ -1,4 +1,5 @@
-"""The short commands for keys, translated into changes for the executor.
+"""Translates the *short commands*, such as `Put`, `Delete` and `CompareAndSet`, into changes for
+the executor.
 
 They differ from a `Txn` in three ways, which logs and clients depend on:
 

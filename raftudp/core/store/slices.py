@@ -46,7 +46,7 @@ class FrozenSession(NamedTuple):
 
 
 class SessionsSlice(NamedTuple):
-    """The next sessions in order of last use."""
+    """A snapshot's batch of client sessions, in order of last use."""
 
     sessions: tuple[FrozenSession, ...]
 

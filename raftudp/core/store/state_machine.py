@@ -152,8 +152,9 @@ class ReplicatedState:
 
     @contextmanager
     def skipping_next(self) -> Iterator[None]:
-        """Skip the next entry, which is answered as failed. Later commands for the user's state
-        machine in this block are left out: they count as a use of their session, but get no result.
+        """A context manager in which the next entry to be applied is skipped, and answered as
+        failed. Later commands for the user's state machine inside the `with` block are not
+        executed: they count as a use of their session, but get no result.
         """
         self._skipped = self.last_applied + 1
         yield
@@ -283,7 +284,9 @@ class ReplicatedState:
 
     @property
     def revision(self) -> int:
-        """The revision that the answer to a read names."""
+        """The revision that is reported in answers to reads. Below `SERVING_LEVEL` it is the last
+        applied log index.
+        """
         return self.store.revision if self.level >= SERVING_LEVEL else self.last_applied
 
     def revision_at(self, index: int) -> int:
@@ -405,7 +408,7 @@ class ReplicatedState:
         return self._sessions.result_of(client_id, opened_at, sequence)
 
     def copy_sessions(self, *, is_shallow: bool = False) -> Sessions:
-        """Sessions that the caller may change. See `Sessions.copy`."""
+        """Return a copy of the sessions. `Sessions.copy` explains `is_shallow`."""
         return self._sessions.copy(is_shallow=is_shallow)
 
     def digest(self) -> bytes:
@@ -582,7 +585,7 @@ class ReplicatedState:
         return None
 
     def _apply_for_machine(self, operation: UseMachine | CompareMachines, index: int) -> None:
-        """Apply a command that the leader itself appended."""
+        """Apply a `UseMachine` or `CompareMachines` command to the user's state machine."""
         if isinstance(operation, UseMachine):
             self.own_machine.use(operation)
         elif self.own_machine.in_use is not None:

@@ -1,4 +1,4 @@
-"""How work is counted, and how long work is done in steps.
+"""Defines the units of work, and the generators that divide a long task into steps.
 
 The unit is one key: about what it takes to read one and put it into an answer. Work is never
 measured with a clock, so the simulator runs the same steps as a real process.
@@ -38,7 +38,9 @@ def work_of(keys: int, size_bytes: int = 0) -> int:
 
 
 def finish(steps: Stepwise[T]) -> T:
-    """Do all steps at once. Not for the event loop of a replica."""
+    """Run all steps of a `Stepwise` task, and return its result. Don't call this in a replica's
+    event loop, which it would block.
+    """
     try:
         while True:
             next(steps)

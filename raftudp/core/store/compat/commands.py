@@ -59,8 +59,8 @@ def is_valid_at(level: int, operation: Operation, size_bytes: int) -> bool:
 
 
 def exceeds_old_limits(operation: Operation, size_bytes: int) -> bool:
-    """Whether a command of this size is too large for version 0.5.0, or has a key or value that is.
-    It needs the feature level `ONE_REVISION`.
+    """Whether the command's size, or one of its keys or values, exceeds the limits of version
+    0.5.0. Such a command needs the feature level `ONE_REVISION`.
     """
     if size_bytes <= KEY_BYTES_OLD:
         return False

@@ -61,7 +61,9 @@ class CommandParts:
 
 
 def raise_level(store: KeyValueStore, index: int, before: int, level: int) -> None:
-    """The entry at this index raises the level. No key is converted."""
+    """Update the store's revision and version counting for the LEVEL entry at `index`, which raises
+    the feature level from `before` to `level`. No key is converted.
+    """
     if before < KEYSPACE <= level:
         # Earlier snapshots don't say when the latest change was.
         store.counts_versions, store.changed_at = True, index

@@ -33,7 +33,9 @@ _LAST_REVISION: Final = attrgetter("last_revision")
 
 
 class ChangesMissing(Exception):  # an answer, not a fault
-    """The history does not have all that is needed of the changes at a log index."""
+    """Raised when a read needs changes at the log index `index` that the history lacks, wholly or
+    in part.
+    """
 
     def __init__(self, index: int) -> None:
         super().__init__(index)
@@ -170,7 +172,7 @@ class ChangeLog:
             self.complete_block()
 
     def add_range(self, key: bytes, record: bytes) -> None:
-        """Record an entry that concerns many keys."""
+        """Record the deletion of a whole range of keys as a single entry."""
         self._open.ranges += (len(self.keys),)
         self.add(key, record, b"")
 
@@ -230,7 +232,9 @@ class ChangeLog:
         return work
 
     def share_end_of(self, other: ChangeLog, bytes_maximum: int) -> None:
-        """Make the latest blocks of another log readable here. Neither log may grow afterwards."""
+        """Share the latest changes of `other` without copying them: its incomplete block, and up to
+        `bytes_maximum` of complete blocks. Neither log may grow afterwards.
+        """
         self._open, self.keys, self.begins_after = other._open, other.keys, other.begins_after
         for block in reversed(other.blocks):
             bytes_maximum -= block.size_bytes + block.previous_bytes
@@ -267,8 +271,9 @@ class ChangeLog:
         return block.first + bisect_right(block.records, revision, key=index_of)
 
     def find(self, position: int, start: bytes, end: bytes) -> FoundChanges:
-        """One step of the search for changes in an interval. It ends with the first block that has
-        any. Raises ChangesMissing if the change at `position` was dropped.
+        """Search from `position` for changes of keys in [start, end). The search stops after the
+        first block with a match, or after `STEP_WORK` units of work. Raises ChangesMissing if the
+        change at `position` was dropped.
         """
         work = 0
         for number in range(self._block_number(position), len(self.blocks) + 1):

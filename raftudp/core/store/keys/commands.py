@@ -67,8 +67,8 @@ class Relation(IntEnum):
 
 
 class Compare(NamedTuple):
-    """A condition of a transaction, which must hold for all keys of a range. Without keys, the
-    numbers are 0, and a comparison of values is false.
+    """A condition of a transaction, which must hold for all keys of a range. If the range is empty,
+    the numeric fields count as 0, and a comparison of values is false.
     """
 
     key: bytes
@@ -80,7 +80,9 @@ class Compare(NamedTuple):
 
 
 class GetRange(NamedTuple):
-    """Read a range. It sees the changes of earlier steps."""
+    """A step of a transaction that reads a range of keys. The read sees the changes of earlier
+    steps.
+    """
 
     key: bytes
     end: bytes = b""
@@ -167,7 +169,9 @@ class Txn(NamedTuple):
                 yield step
 
     def steps(self, succeeds: Callable[["Txn"], bool]) -> Iterator[Step]:
-        """The steps that are executed. `succeeds` is called for each transaction on the way."""
+        """Yield the steps that are executed. `succeeds` chooses the branch of this transaction, and
+        of each nested transaction that is reached.
+        """
         for step in self.success if succeeds(self) else self.failure:
             if isinstance(step, Txn):
                 yield from step.steps(succeeds)
@@ -176,7 +180,9 @@ class Txn(NamedTuple):
 
 
 class PlainPut(NamedTuple):
-    """Like a Put, but its result has a revision in place of a log index."""
+    """Set the value of `key`. Unlike with `Put`, the result has a revision in place of a log
+    index.
+    """
 
     key: bytes
     value: bytes
@@ -238,8 +244,8 @@ class RevokeLease(NamedTuple):
 
 
 class ExpireLease(NamedTuple):
-    """Like `RevokeLease`, unless the lease was renewed since. Only a leader proposes this, in no
-    session.
+    """End a lease and delete its keys, unless the lease was renewed after the log index
+    `renewed_at`. Only a leader proposes this command, outside any client session.
     """
 
     lease: int
@@ -247,13 +253,17 @@ class ExpireLease(NamedTuple):
 
 
 class LogRenewal(NamedTuple):
-    """Like `KeepLease`. A leader proposes this for a long lease, in no session."""
+    """Restart the time to live of a long lease, as `KeepLease` does. A leader proposes this
+    command, outside any client session.
+    """
 
     lease: int
 
 
 class Tick(NamedTuple):
-    """Advance the log's clock to this reading. Only a leader proposes this, in no session."""
+    """Advance the replicated clock (`log_clock`) to `reading_us`. Only a leader proposes this
+    command, outside any client session.
+    """
 
     reading_us: int
 
@@ -438,7 +448,8 @@ class Receipt(NamedTuple):
     def ranges_of(self, txn: Txn) -> list[tuple[GetRange, int]]:
         """Each read that was executed, with the number of the transaction's changes before it.
 
-        A faulty client can repeat a number with another command. That must not stop the leader.
+        A faulty client can reuse a sequence number for another command, so `txn` may not match this
+        receipt. That must not stop the leader.
         """
         branch = txn.success if any(self.succeeded) else txn.failure
         if len(self.succeeded) == 1 and GetRange not in map(type, branch):

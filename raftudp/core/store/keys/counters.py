@@ -1,4 +1,4 @@
-"""What an `Increment` makes of a stored value, and how its receipt holds the result.
+"""The arithmetic of the `Increment` command, and the encoding of its result in a `Receipt`.
 
 The command handles only plain decimal numbers of up to 18 digits. So its work is limited, its
 result fits into a receipt, and no setting of Python changes it. For any other value it fails, and

@@ -39,8 +39,10 @@ def read_events(
     with_previous: bool,
     bytes_maximum: int,
 ) -> Stepwise[tuple[list[StoredEvent], Place]]:
-    """The next changes in sorted intervals, and the place from which to read on. That is within a
-    revision only if all events are of this one. The revisions of events are log indexes.
+    """Return the changes after `place` to keys in the sorted `intervals`, up to about
+    `bytes_maximum`, and the position from which to continue. That position is inside a revision
+    only if all returned events belong to that revision. The revisions of the events are log
+    indexes.
 
     Raises ChangesMissing, if there are no changes before the missing ones.
     """
@@ -102,7 +104,7 @@ def read_revisions(
 
 
 class _Events:
-    """The events of one answer."""
+    """Collects the events for one answer to a watch, up to a size limit."""
 
     def __init__(
         self,
@@ -122,8 +124,8 @@ class _Events:
         """The position in the `ChangeLog` of the last of `events`; -1 if there is none."""
 
     def read(self, place: Place, end: int) -> Stepwise[Place | None]:
-        """Collect events up to a position. If the answer is full before, returns the place after
-        its last event.
+        """Collect the events from `place` up to the `ChangeLog` position `end`. If the answer fills
+        up first, returns the place after its last event; otherwise None.
         """
         log, events, with_previous = self._history.changes, self.events, self._with_previous
         first = position = self._history.position_of(place)
@@ -196,8 +198,9 @@ def _is_one_old_key(store: KeyValueStore, interval: Interval, after: int) -> boo
 def _skip_forgotten(
     store: KeyValueStore, intervals: Sequence[Interval], place: Place
 ) -> Stepwise[Place]:
-    """A place in the history up to which the intervals have not changed since `place`, which is
-    before the history. Raises ChangesMissing if they have changed, or if that is not known.
+    """Advance a watch whose position `place` is older than the history. Returns a position in the
+    history up to which `intervals` have not changed since `place`. Raises ChangesMissing if they
+    have changed before the history begins, or if that can't be ruled out.
     """
     history, until = store.history, store.changed_at
     for interval in intervals:

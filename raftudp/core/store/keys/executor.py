@@ -125,8 +125,8 @@ class _Comparisons:
         """Whether the comparisons held, for each transaction evaluated so far, nested ones too."""
 
     def steps_of(self, txn: Txn) -> Stepwise[list[Step]]:
-        """The steps to execute. The only one is a refusal if the comparisons must look at too many
-        keys.
+        """Evaluate the comparisons of `txn`, and return the steps to execute. Returns a single
+        `Refuse` step if the comparisons visit too many keys.
         """
         succeeds = True
         for compare in txn.compares:
@@ -244,7 +244,9 @@ class KeyspaceExecutor:
         return True
 
     def receipt_at(self, index: int) -> Receipt:
-        """What the command at this log index did."""
+        """The receipt of the command at this log index. Its failure is `FORGOTTEN` if this replica
+        does not have the receipt.
+        """
         receipt = self._receipts.get(index) or self._older_receipts.get(index)
         return receipt or Receipt(Failure.FORGOTTEN, 0, 0)
 
@@ -350,7 +352,9 @@ class KeyspaceExecutor:
     # ---- changes of single keys
 
     def change(self, changes: KeyWrites, index: int) -> None:
-        """Make a few changes at this log index."""
+        """Apply the puts, deletes and times to live in `changes` at the log index `index`, in one
+        step. Use `change_in_steps` for many keys.
+        """
         store = self.store
         puts, deletes, times_to_live = changes
         for key, value in puts:
@@ -379,8 +383,8 @@ class KeyspaceExecutor:
     # ---- transactions
 
     def read_only(self, txn: Txn) -> Stepwise[Receipt]:
-        """The receipt of a transaction that only reads, at the revision of its first step. Raises
-        ChangesMissing.
+        """Evaluate a read-only transaction, and return its receipt. The comparisons see the
+        revision at which the evaluation began. Raises ChangesMissing.
         """
         revision = self.store.revision
         comparisons = _Comparisons(self.store)

@@ -63,7 +63,8 @@ class FrozenKeys:
     def save_range(self, interval: Interval, deleted: OrderedRecords) -> None:
         """Save records that were cut out. They must not change until the freeze ends.
 
-        Where an earlier range was, they are not needed: such keys were written since, and so saved.
+        Parts of `interval` that overlap an earlier deleted range are ignored. Any key there was
+        written after that deletion, so its old record is already saved.
         """
         if self._is_read:
             return
@@ -91,7 +92,9 @@ class FrozenKeys:
         return self._slices.popleft() if self._slices else None
 
     def _read_page(self) -> RecordsSlice:
-        """The next keys, of any size. From now on they may change without being saved."""
+        """Return the next page of frozen keys and records, without a limit in bytes. Later changes
+        to these keys need no saved copy.
+        """
         keys, records, has_more = self._live.page(self._read_up_to)
         if len(self._saved) or self._deleted:
             keys, records, has_more = self._with_saved(keys, records, has_more)
@@ -141,7 +144,9 @@ class FrozenKeys:
 def _slices_of(
     keys: Sequence[bytes], records: Sequence[bytes], bytes_maximum: int
 ) -> list[RecordsSlice]:
-    """Cut a page into slices of `bytes_maximum`, or of a single larger key. At least one."""
+    """Split keys and records into slices of at most `bytes_maximum`. A larger key and record get a
+    slice of their own. Always returns at least one slice.
+    """
     if sum(map(len, keys)) + sum(map(len, records)) <= bytes_maximum:
         return [RecordsSlice(keys, records)]
     ends = [0, *accumulate(map(add, map(len, keys), map(len, records)))]

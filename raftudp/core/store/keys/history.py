@@ -47,13 +47,13 @@ def is_deletion(record: bytes) -> bool:
 
 
 def range_overlaps(record: bytes, start: bytes, end: bytes) -> bool:
-    """Whether the deleted range with this record has a part of an interval."""
+    """Whether the deleted range that the history's `record` describes overlaps [start, end)."""
     end_at = _RANGE_HEAD.size + _RANGE_HEAD.unpack_from(record)[2]
     return max(start, record[_RANGE_HEAD.size : end_at]) < min(end, record[end_at:])
 
 
 def default_history_bytes(data_bytes_maximum: int) -> int:
-    """The memory of the history of a replica with this data limit."""
+    """The default memory limit of the history in bytes, for a replica with this data limit."""
     return max(HISTORY_BYTES_DEFAULT_MINIMUM, data_bytes_maximum // 4)
 
 
@@ -84,7 +84,9 @@ class HistoryReach(NamedTuple):
 
 
 class ChangeHistory:
-    """The changes with their values, and for a longer time the names of deleted keys."""
+    """The recent changes of keys with their values, and a separate log of deleted keys that usually
+    reaches further back.
+    """
 
     def __init__(self, limits: HistoryLimits, begins_after: int = 0) -> None:
         self._limits = limits
@@ -211,7 +213,9 @@ class ChangeHistory:
         return min(self.changes.position_after(place.after) + place.entries, self.changes.end)
 
     def count_at(self, revision: int) -> int:
-        """How many entries the latest revision has so far; 0 if `revision` has none."""
+        """The number of history entries at `revision` or later. Callers pass the revision that is
+        being applied.
+        """
         return self.changes.end - self.changes.position_after(revision - 1)
 
     def keys_after(self, revision: int, count_maximum: int) -> list[bytes] | None:
@@ -227,8 +231,9 @@ class ChangeHistory:
     def deleted_between(
         self, record: bytes, start: bytes, end: bytes, needs_values: bool = True
     ) -> OrderedRecords | None:
-        """The records of a deleted range. None if it has no key of this interval. Raises
-        ChangesMissing if they are not kept.
+        """Return all records of the deleted range that the history's `record` describes, or None if
+        that range does not overlap [start, end). Raises ChangesMissing if the keys were dropped, or
+        if the values were dropped and `needs_values` is true.
         """
         if not range_overlaps(record, start, end):
             return None

@@ -7,7 +7,8 @@ from raftudp.limits import REVISION_BYTES
 
 
 class KeyNumbers:
-    """Attributes beside the fields of a released named tuple, which can't get more fields.
+    """A mixin that adds `create_revision`, `version` and `lease` to a named tuple. They can't be
+    fields, because existing programs unpack the tuple.
 
     They are not compared, and not unpacked.
     """
@@ -57,7 +58,7 @@ class Item(KeyNumbers, _ItemFields):
 
 
 def item_of(key: bytes, record: bytes, revision: int) -> Item:
-    """The item of a record."""
+    """Decode a key's stored record into an `Item` with the given revision."""
     if not record[0] & LONG_FLAG:
         return Item(key, record[REVISION_BYTES:], revision)
     item = Item(key, record[LONG_HEAD_BYTES:], revision)

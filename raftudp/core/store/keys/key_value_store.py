@@ -138,8 +138,9 @@ class KeyValueStore:
         *,
         keeps_ttl: bool = False,
     ) -> None:
-        """Set the value of `key`. `index` is the log index of the change. A `record` is stored in
-        place of the one with the next version. The key's own time to live ends, unless `keeps_ttl`.
+        """Set the value of `key`. `index` is the log index of the change. If `record` is given and
+        the store counts versions, that record is stored instead of a newly built one. The key's own
+        time to live ends, unless `keeps_ttl`.
 
         Like the native module, this looks for the key's block only once, and makes few calls.
         """
@@ -170,7 +171,9 @@ class KeyValueStore:
             self._count(key, lease)
 
     def write(self, item: KeyValue, index: int) -> None:
-        """Set the value of a key and all its numbers."""
+        """Write a key with the value, revisions, version and lease of `item`, at the log index
+        `index`.
+        """
         self.put(item.key, item.value, index, item.lease, record_of(index, item))
 
     def _count(self, key: bytes, lease: int) -> None:
@@ -301,7 +304,9 @@ class KeyValueStore:
                 self.leases.attach(lease, key)
 
     def adopt(self, key: bytes, record: bytes) -> None:
-        """Load one key in any place. It replaces a loaded one."""
+        """Store a key's record unchanged while the store is being loaded, replacing any existing
+        record. Unlike `load`, this accepts keys in any order.
+        """
         previous = self.records.put(key, record)
         if previous is not None and previous[0] & LONG_FLAG:
             self._uncount(key, previous)

@@ -98,7 +98,9 @@ class Leases:
                 yield FIND_WORK + 2 * _STALE_PER_STEP
 
     def count_keys(self, lease: int) -> int:
-        """At most how many keys a lease has. They are not visited."""
+        """An upper limit of the number of keys with this lease, counted in the index without
+        reading their records.
+        """
         name = lease_name(lease)
         return self.index.count(name, name + ABOVE_ALL_KEYS)
 

@@ -34,5 +34,7 @@ class LogClock:
     """
 
     def passed_us(self, began_us: int) -> int:
-        """The time that has surely passed since an entry was applied at this reading."""
+        """A lower limit of the microseconds that have passed since an entry was applied at the
+        clock reading `began_us`.
+        """
         return max(self.reading_us - max(began_us, self.recovered_us) - UNCERTAIN_US, 0)

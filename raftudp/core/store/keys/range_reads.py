@@ -106,7 +106,9 @@ def _fitting(keys: list[bytes], records: list[bytes], room: int) -> tuple[int, i
 def estimate_page(
     store: KeyValueStore, fetch: GetRange, place: Place, view: View = USER_KEYS
 ) -> int:
-    """About how much work `read_page` is. Up to two blocks of keys are counted for it."""
+    """Estimate the units of work that `read_page` needs for this range. The estimate visits up to
+    two blocks of keys for each interval.
+    """
     if not fetch.end:
         return work_of(1, len(store.records.get(fetch.key) or b""))
     limit = LIST_ITEMS_MAXIMUM if fetch.limit is None else min(fetch.limit, LIST_ITEMS_MAXIMUM)

@@ -90,7 +90,7 @@ def checksum_with(checksum: int, item: KeyValue) -> int:
 
 
 def head_bytes(record: bytes) -> int:
-    """The size of what comes before the value."""
+    """The size in bytes of a record's header, which precedes the value."""
     return LONG_HEAD_BYTES if record[0] & LONG_FLAG else REVISION_BYTES
 
 
@@ -107,12 +107,12 @@ def long_start(index: int) -> bytes:
 
 
 def index_of(record: bytes) -> int:
-    """The log index of the change."""
+    """The log index at which `record` was written."""
     return int.from_bytes(record[:REVISION_BYTES]) & _INDEX_MASK
 
 
 def revision_of(record: bytes) -> int:
-    """The revision of the change."""
+    """The revision at which the key with this record was last modified."""
     revision: int = _NUMBER.unpack_from(record, REVISION_BYTES if record[0] & LONG_FLAG else 0)[0]
     return revision
 
@@ -139,7 +139,7 @@ def lease_of(record: bytes) -> int:
 
 
 def leased_keys(keys: Sequence[bytes], records: Sequence[bytes]) -> list[tuple[bytes, int]]:
-    """The keys that have a lease, each with its ID."""
+    """Return (key, lease ID) for each of the keys that has a lease."""
     return [
         (key, lease_of(record))
         for key, record in zip(keys, records, strict=True)
@@ -154,17 +154,19 @@ def long_heads(
     versions: Iterable[int],
     leases: Iterable[int],
 ) -> Iterator[bytes]:
-    """What comes before the values in long records with this log index."""
+    """Encode the header of a long record for each key's revisions, version and lease. All headers
+    get the log index `index`.
+    """
     return map(_LONG_HEAD.pack, repeat(index | _LONG_BIT), modified, created, versions, leases)
 
 
 def count_long(records: Sequence[bytes]) -> int:
-    """How many of the records are long."""
+    """Count the records in the long format, whose header has revisions, version and lease."""
     return sum([record[0] & LONG_FLAG for record in records]) // LONG_FLAG
 
 
 def highest_revision(records: Sequence[bytes]) -> int:
-    """The latest revision of a change; 0 without records."""
+    """The highest modification revision among `records`; 0 if there are no records."""
     revisions = [
         record[REVISION_BYTES:NUMBERS_AT] if record[0] & LONG_FLAG else record[:REVISION_BYTES]
         for record in records
@@ -173,8 +175,9 @@ def highest_revision(records: Sequence[bytes]) -> int:
 
 
 def are_valid(records: Sequence[bytes]) -> bool:
-    """Whether these strings, none of them empty, are records. The first byte of each number must
-    be 0, so that counting on from it can't overflow.
+    """Whether all of `records` are well-formed. The caller must pass no empty string. The highest
+    byte of each log index, revision and version must be 0 (apart from `LONG_FLAG`), so that later
+    increments can't overflow.
     """
     return all(
         (

@@ -60,7 +60,9 @@ class Revisions(NamedTuple):
     """
 
     def advanced(self, index: int, minimum: int, epoch: int) -> Revisions:
-        """The revisions after an advance at `index`, whose own revision is at least `minimum`."""
+        """Return a copy in which revisions jump ahead at the log index `index`. That index gets a
+        revision of at least `minimum`, and earlier revisions count as compacted.
+        """
         stepped = index + self.offset + STEP * max(1, epoch - self.epoch)
         revision = max(stepped, minimum)
         offset = revision - index
@@ -157,8 +159,8 @@ class Revisions(NamedTuple):
 
 
 def revision_by_clock(time_of_day_us: int, *, steps: int = 0) -> int:
-    """A revision that no cluster has reached at this time, because logs grow more slowly. It is
-    raised by `steps` times `STEP`.
+    """Derive a revision from the time of day, plus `steps` times `STEP`. The result grows by
+    100,000 per second, which is assumed to be faster than any log grows.
     """
     of_clock = max(0, time_of_day_us - _CLOCK_START_US) // _US_PER_REVISION
     return min(of_clock + steps * STEP, REVISION_MINIMUM_MAXIMUM)

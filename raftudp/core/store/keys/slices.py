@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 
 class RecordsSlice(NamedTuple):
-    """The next keys in order, with one record for each.
+    """A batch of consecutive keys in order, with one record for each.
 
     The store uses the same form (`records`), so a million of them need no conversion.
     """
@@ -15,7 +15,9 @@ class RecordsSlice(NamedTuple):
 
 
 class TtlsSlice(NamedTuple):
-    """The next keys that have a time to live, in order. Only from feature level 2 on."""
+    """A snapshot's batch of keys with their times to live, in key order. Only from feature level 2
+    on.
+    """
 
     latest_token: int
     """The latest fencing token. The same in each slice."""
@@ -28,7 +30,7 @@ class TtlsSlice(NamedTuple):
 
 
 class LeasesSlice(NamedTuple):
-    """The next leases, in order."""
+    """A snapshot's batch of leases with their times to live, ordered by encoded lease ID."""
 
     names: Sequence[bytes]
     records: Sequence[bytes]

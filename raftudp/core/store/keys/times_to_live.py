@@ -140,7 +140,7 @@ class TimesToLive:
         return keys, more
 
     def all_records(self) -> TtlsSlice:
-        """The whole present state."""
+        """Return all times to live and the latest fencing token as one slice."""
         keys, records = zip(*self.records.items(), strict=True) if len(self) else ((), ())
         return TtlsSlice(self.latest_token, keys, records)
 

@@ -1,7 +1,7 @@
 """Who may see and change which keys.
 
 raftudp keeps its own keys below `raftudp/`: locks, and the keys of the system. A view hides some of
-them. Commands use the views too, so a change here can change what a log means.
+them. Commands use the views too, so a change here can change the result of replaying existing logs.
 """
 
 from __future__ import annotations

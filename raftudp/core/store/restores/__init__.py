@@ -1,1 +1,3 @@
-"""A restore: its commands, the data that waits beside the keys, and the switch to it."""
+"""Restoring a backup: the commands, the staged data, and the replacement of the store with that
+data.
+"""

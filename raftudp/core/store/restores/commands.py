@@ -57,7 +57,8 @@ NOTHING_KEPT: Final = Keeping()
 
 
 class BeginRestore(NamedTuple):
-    """Refuse writes of data from here on, and take blocks. It replaces a pending restore.
+    """The command that begins a restore, replacing any pending restore. The store then refuses
+    writes of data, and accepts `RestoreBlock` commands.
 
     Outcomes: DONE, DIFFERENT (see `expects_empty`) and WRONG_MACHINE.
     """
@@ -106,7 +107,8 @@ and writes of data are refused. The client's own `BeginRestore` replaces it.
 class RestoreBlock(NamedTuple):
     """Add slices of the backup, as the file has them. Blocks may arrive in any order.
 
-    Outcomes: DONE, ABSENT if this restore is not pending, and DIFFERENT if it has this number.
+    Outcomes: DONE, ABSENT if this restore is not pending, and DIFFERENT if a block with this number
+    has already arrived.
     """
 
     restore_id: int
@@ -128,10 +130,11 @@ class RestoreBlock(NamedTuple):
 
 
 class SwitchRestore(NamedTuple):
-    """Replace the data by that of the blocks.
+    """The command that replaces the store's data with the backup that the `RestoreBlock` commands
+    have delivered.
 
-    Outcomes: DONE, and ABSENT if this restore is not pending. It stays pending after WRONG_MACHINE,
-    and after DIFFERENT: a block is missing, or the keys are not in order.
+    Outcomes: DONE, and ABSENT if this restore is not pending. The restore stays pending after
+    WRONG_MACHINE, and after DIFFERENT: a block is missing, or the keys are not in order.
     """
 
     restore_id: int

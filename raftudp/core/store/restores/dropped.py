@@ -22,7 +22,9 @@ class DroppedData:
         return self._next() is not None
 
     def free_some(self) -> int:
-        """Do one step. Returns the units of work used, or 0 if there is nothing to do now."""
+        """Free a part of the dropped data. Returns the units of work used, or 0 if there is nothing
+        to do now.
+        """
         part = self._next()
         if part is None:
             return 0

@@ -39,7 +39,7 @@ class KeptChanges:
                 self._intervals.append((start, end))
 
     def covers(self, intervals: Sequence[Interval]) -> bool:
-        """Whether the switch has left all keys of these intervals alone."""
+        """Whether each of the intervals lies within a prefix that the restore has kept."""
         for start, end in intervals:
             at = bisect_right(self._intervals, start, key=itemgetter(0))
             if not at or end > self._intervals[at - 1][1]:

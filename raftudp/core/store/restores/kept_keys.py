@@ -1,6 +1,6 @@
 """Which keys a restore leaves alone.
 
-Commands depend on these rules, so a change here changes what a log means.
+Commands depend on these rules, so a change here changes the result of replaying existing logs.
 """
 
 from __future__ import annotations
@@ -35,13 +35,16 @@ def is_kept(key: bytes, source: Source, *, has_ttl: bool) -> bool:
 
 
 def has_kept_prefix(key: bytes, keeping: Keeping) -> bool:
-    """Whether a key stays as it is, present or absent. The prefix `r` does not cover `raftudp/`."""
+    """Whether `key` has a prefix that the restore keeps, and so stays as it is, present or absent.
+    Keys below `raftudp/` never match, even for a prefix such as `r`.
+    """
     return key.startswith(keeping.prefixes) and USER_KEYS.shows(key)
 
 
 def returns_with_lease(key: bytes, lease: int, keeping: Keeping, *, is_alive: bool) -> bool:
-    """Whether a key of the backup comes back with its lease. `is_alive`: the cluster has that lease
-    now. A present key that stays has priority in any case.
+    """Whether a leased key of the backup is restored under the rule in `keeping`. `is_alive` says
+    whether the cluster has that lease now. A present key that the restore keeps still overrides the
+    backup's key.
     """
     if keeping.leases is LeaseRule.LIVE:
         return not is_alive and not _is_queue_place(key, lease)

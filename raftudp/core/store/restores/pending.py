@@ -1,4 +1,6 @@
-"""A restore between its beginning and the switch: the blocks that wait beside the live keys."""
+"""A restore that has begun but has not replaced the data yet, with the blocks of the backup
+received so far.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,9 @@ _SliceT = TypeVar("_SliceT", bound=DataSlice)
 
 
 def memory_of(block: RestoreBlock) -> int:
-    """What the keys and leases of a block count for the data limit."""
+    """The number of bytes that the keys, values and leases of a block count toward the data
+    limit.
+    """
     size_bytes = 0
     for one in block.slices:
         if isinstance(one, RecordsSlice):
@@ -64,7 +68,9 @@ class PendingRestore:
         """
 
     def add(self, block: RestoreBlock) -> None:
-        """Keep a block with a new number."""
+        """Store a block of the backup and update the totals. No block with its number may be stored
+        yet.
+        """
         self.blocks[block.number] = block
         self.memory_bytes += memory_of(block)
         for one in block.slices:

@@ -54,7 +54,9 @@ _MERGED_BYTES_PER_KEY: Final = 128
 def revisions_after(
     present: Revisions, restore: PendingRestore, clock_revision: int, index: int
 ) -> Revisions:
-    """The revisions from the switch on. All earlier ones are compacted."""
+    """Return the `Revisions` in force after the `SwitchRestore` at the log index `index`. All
+    earlier revisions count as compacted.
+    """
     begin = restore.begin
     source, saved = begin.source, max(begin.revision, restore.highest_revision)
     # The same cluster is behind its backup if it was started from older copies of its disks.
@@ -92,7 +94,9 @@ def work_of_switch(present: KeyValueStore, restore: PendingRestore) -> int:
 
 
 class Switch:
-    """One switch of a complete restore, at the log index `index`. It can't fail."""
+    """Builds the store that replaces the present store when the `SwitchRestore` at the log index
+    `index` is applied. All blocks must have arrived, so building can't fail.
+    """
 
     def __init__(
         self, present: KeyValueStore, restore: PendingRestore, command: SwitchRestore, index: int
@@ -143,8 +147,8 @@ class Switch:
         return work_of(SEEK_WORK + len(saved.keys) + 2 * len(leased), sum(map(len, records)))
 
     def _without_ended(self, saved: RecordsSlice, leased: list[tuple[bytes, int]]) -> RecordsSlice:
-        """Leave out locks, records of processes, revoked tokens, the kept prefixes, and keys whose
-        lease does not bring them back.
+        """Return the backup's slice without the keys that are not restored: locks, process records,
+        revoked tokens, keys with a kept prefix, and leased keys that `_returns` rejects.
         """
         new, keys, keeping = self._new, saved.keys, self._keeping
         ended = {key for key, lease in leased if not self._returns(key, lease)}

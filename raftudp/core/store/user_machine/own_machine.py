@@ -31,7 +31,9 @@ COMMANDS_UNTIL_RETRY: Final = 1_000
 
 
 class OwnMachine:
-    """The machine of one replica, if it has one."""
+    """Manages the user's state machine on one replica: its active version, saved states, and
+    comparisons with the leader. `runner` is None if the replica runs no such machine.
+    """
 
     def __init__(self, runner: MachineRunner | None) -> None:
         self._runner = runner
@@ -71,11 +73,16 @@ class OwnMachine:
 
     @property
     def latest(self) -> UseMachine | None:
-        """The machine that this replica has, with its latest version."""
+        """The class name and latest version of this replica's state machine; None if it has
+        none.
+        """
         return None if self._runner is None else self._runner.latest
 
     def use(self, wanted: UseMachine) -> None:
-        """Use this machine from here on. An earlier version never comes back."""
+        """Put the class and version `wanted` in force. Once a machine is in use, only a higher
+        version of the same class has an effect. Raises MachineError if this replica can't run
+        `wanted`.
+        """
         used = self.in_use
         if used is not None and (wanted.name != used.name or wanted.version <= used.version):
             return
@@ -104,7 +111,7 @@ class OwnMachine:
         return CallAnswer(CallStatus.FAILED, b"MemoryError")
 
     def report_out_of_memory(self, error: MachineOutOfMemory, index: int) -> None:
-        """Report that the command at this index has failed."""
+        """Report that the command at this index has run out of memory."""
         self._running().report_out_of_memory(error, index)
 
     def restore(self, piece: RestoreMachine) -> CallAnswer:
@@ -142,7 +149,9 @@ class OwnMachine:
         return self._running().replace(self.in_use, data, piece.expected)
 
     def is_new(self) -> bool:
-        """Whether no command has changed the state. Raises MachineOutOfMemory."""
+        """Whether no state machine is in use, or its saved state equals that of a new object.
+        Raises MachineOutOfMemory.
+        """
         return self.in_use is None or self._running().is_new(self.in_use)
 
     def loaded(self, saved_by: UseMachine, pieces: list[bytes]) -> MachineRunner | None:
@@ -152,7 +161,9 @@ class OwnMachine:
         return self._running().loaded(saved_by, pieces) if saved_by == self.in_use else None
 
     def continue_with(self, loaded: MachineRunner) -> None:
-        """Replace the state."""
+        """Replace the machine's state with that of a runner that the method `loaded` has
+        returned.
+        """
         self._saved, self._restored, self._savable_after = None, [], 0
         self._running().continue_with(loaded)
 
@@ -161,7 +172,8 @@ class OwnMachine:
         return None if self._runner is None else self._runner.read(query)
 
     def compare(self, leader: CompareMachines, index: int, *, is_skipping: bool) -> None:
-        """Compare the digest of the comparison before with the leader's, and compute the next.
+        """Apply a `CompareMachines` command. Report a difference if this replica and the leader had
+        different digests at the previous such command, and then compute the digest for `index`.
 
         `is_skipping`: calls before this index were left out. A leader may have executed them, so
         there is no digest to compare with its own.
@@ -184,8 +196,9 @@ class OwnMachine:
         self.has_new_results = False
 
     def is_savable(self) -> bool:
-        """Whether the state can be saved now. If the class fails, it is tried again only after more
-        commands, and no replica stops.
+        """Try to save the state, cache the result, and return whether saving succeeded. A failure
+        of the user's `save` does not stop the replica; this method tries again after
+        `COMMANDS_UNTIL_RETRY` commands.
         """
         if self.in_use is None:
             return True
@@ -199,14 +212,18 @@ class OwnMachine:
         return True
 
     def _save(self) -> Sequence[bytes]:
-        """The state in pieces."""
+        """Return the saved state in pieces, using the copy that `is_savable` has cached if there is
+        one.
+        """
         pieces = self._running().save() if self._saved is None else self._saved
         self._saved = None
         self.size_bytes = sum(map(len, pieces))
         return pieces
 
     def slices(self) -> Sequence[MachineSlice]:
-        """The state, if the log uses the machine."""
+        """Return the machine's saved state, and the pieces of an unfinished `RestoreMachine`
+        sequence, as snapshot slices. Empty if no machine is in use.
+        """
         if self.in_use is None:
             return ()
         pieces = self._save()
@@ -214,7 +231,7 @@ class OwnMachine:
         return [*(MachineSlice(*self.in_use, piece) for piece in pieces), *restored]
 
     def load(self, loaded: MachineSlice) -> None:
-        """Take the next slice."""
+        """Collect one slice of the machine's state from a snapshot, for `finish_loading`."""
         if loaded.version == 0:
             self._restored.append(loaded.data)
             return

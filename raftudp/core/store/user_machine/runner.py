@@ -1,4 +1,4 @@
-"""Runs a user's own state machine, whatever it does.
+"""Runs a user's state machine, and handles its exceptions and invalid results.
 
 An exception must have the same result on all replicas. So the result contains only the type of the
 exception: its text may have the address of an object.
@@ -39,7 +39,9 @@ something other than bytes, or too many bytes.
 
 
 class MachineOutOfMemory(MachineError):
-    """A command raised MemoryError, which is the cause. The command has changed nothing."""
+    """Raised when a command for a user's state machine runs out of memory. The MemoryError is the
+    `__cause__`. The command has changed nothing.
+    """
 
     def __init__(self, name: str) -> None:
         super().__init__(f"{name} raised MemoryError. Raise Rejected if a command needs too much")
@@ -49,7 +51,9 @@ class MachineOutOfMemory(MachineError):
 
 
 class MachineRunner:
-    """One object of the user's class."""
+    """Calls the methods of one object of the user's state machine class, and keeps a journal from
+    which the object can be rebuilt.
+    """
 
     def __init__(
         self, machine: StateMachine, report: Callable[[str, Exception], None] = lambda *_: None
@@ -73,7 +77,7 @@ class MachineRunner:
         self._report("", MachineError(text))
 
     def report_out_of_memory(self, error: MachineOutOfMemory, index: int) -> None:
-        """Report that the command at this index has failed."""
+        """Report that the command at this index has run out of memory."""
         error.index = index
         self._report("apply", error)
 
@@ -178,7 +182,9 @@ class MachineRunner:
         return False
 
     def loaded(self, version: UseMachine, pieces: list[bytes]) -> MachineRunner | None:
-        """A new object with this state; None if the class fails. Raises MachineOutOfMemory."""
+        """Return a new runner that has loaded the saved state `pieces`, or None if the user's class
+        fails. Raises MachineOutOfMemory.
+        """
         with self._attempt():
             new = self._new()
             new.use(version)
@@ -192,7 +198,9 @@ class MachineRunner:
 
     @contextmanager
     def _attempt(self) -> Iterator[None]:
-        """Report a failure of the class, and go on after the block."""
+        """A context manager that reports and suppresses a MachineError. If a MemoryError caused the
+        error, MachineOutOfMemory is raised instead.
+        """
         try:
             yield
         except MachineError as error:
@@ -209,7 +217,9 @@ class MachineRunner:
         return MachineRunner(machine, self._report)
 
     def use(self, wanted: UseMachine) -> None:
-        """Continue as this version of this machine. Raises MachineError if that is not possible."""
+        """Switch the state machine to the version `wanted`. Raises MachineError if this replica's
+        class has another name, or can't run that version.
+        """
         latest = self.latest
         if wanted.name != latest.name or wanted.version > latest.version:
             raise MachineError(
