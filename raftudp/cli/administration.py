@@ -113,7 +113,7 @@ def explaining(
 def tell(
     output: Output, done: CreatedCluster | Recovered, fields: dict[str, object], *, as_json: bool
 ) -> None:
-    """Print the result."""
+    """Print the notices and the result of `init` or `recover`. JSON output includes `fields`."""
     for notice in done.notices:
         output.note(notice)
     cluster_id, epoch, _ = done.cluster

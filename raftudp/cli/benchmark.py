@@ -178,7 +178,7 @@ def _levels(outstanding: tuple[int, ...], clients: int, *, is_chosen: bool) -> l
 
 
 class _Run:
-    """Measures all levels, one after the other, and prints the results."""
+    """One run of the benchmark. It measures each load level in turn, and prints the results."""
 
     def __init__(
         self,

@@ -1,8 +1,8 @@
-"""The processes of the command that `raftudp lock` or `raftudp lease run` runs.
+"""Tracks the processes of the command that `raftudp lock` or `raftudp lease run` runs.
 
-Those are the command, all that it started, and what these started. If a process ends, the kernel
-gives its children to this one (PR_SET_CHILD_SUBREAPER). Such an orphan still belongs to the
-command, unless it has a session of its own: then it is a daemon, which shall go on.
+They are the command and all its descendants. When a descendant ends, the kernel makes the tracking
+process the parent of its children (PR_SET_CHILD_SUBREAPER). Such an orphan still belongs to the
+command, unless it has its own session: then it is a daemon, and is left running.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _PR_SET_CHILD_SUBREAPER: Final = 36
 
 
 def adopt_orphans() -> None:
-    """From now on, this process gets the children of its descendants that end."""
+    """Make this process the new parent of any descendant whose own parent ends."""
     prctl(_PR_SET_CHILD_SUBREAPER, 1)
 
 
@@ -63,7 +63,9 @@ class CommandProcesses:
         )
 
     def kill(self) -> list[int]:
-        """Send SIGKILL to all processes of the command. Returns the same as `send`."""
+        """Send SIGKILL to all processes of the command. Returns the IDs of the processes that this
+        user may not signal.
+        """
         # The search takes long on a busy machine, so the command stops working before it. It is not
         # killed yet: its children would become orphans, and might count as daemons.
         if self._command is not None and self.status is None:

@@ -1,4 +1,4 @@
-"""What the last word of an unfinished line of `raftudp` or `raftudp-shell` can become."""
+"""Finds tab completions for the last word of a `raftudp` or `raftudp-shell` command line."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""Decides whether the arguments of `raftudp` are for the shell or for a subcommand, and loads only
-that one.
+"""Decides whether the arguments of `raftudp` are for the shell or for a subcommand, and imports
+only the code that is needed.
 """
 
 from __future__ import annotations
@@ -18,7 +18,9 @@ _LEASE_RUN: Final = ["lease", "run"]
 
 
 def is_for_shell(word: str) -> bool:
-    """Whether this is the whole name of a shell command. `init` and `recover` are subcommands."""
+    """Whether `word` is the full name of a shell command. `init` and `recover` don't count, because
+    `raftudp` has subcommands with those names.
+    """
     root = command_tree(with_start=True)
     return word in (*root.children, *root.synonyms) and word not in ("init", "recover")
 

@@ -24,7 +24,9 @@ HASH_SEEDS: Final = ("1", "2")
 
 
 def hash_order_problem(name: str) -> str | None:
-    """What differs between two processes that run this class; None if nothing does."""
+    """Run the state machine `name` (MODULE:CLASS) in two processes with different hash seeds.
+    Returns a message about the first difference, or None if they agree.
+    """
     first, second = (_lines(name, hash_seed) for hash_seed in HASH_SEEDS)
     for one, other in zip(first, second, strict=False):
         if one != other:
@@ -51,7 +53,9 @@ def _lines(name: str, hash_seed: str) -> list[str]:
 
 
 def main(name: str) -> None:
-    """Print each command with its answer and the state after it."""
+    """Run random commands on the state machine `name`, and print each command with its answer and
+    the resulting state.
+    """
     machine = find_tested_machine(name)
     random = Random(0)  # noqa: S311 (the same commands in both processes)
     runner = machine.in_use()

@@ -17,7 +17,7 @@ from raftudp_shell.printing.reserved_keys import is_hidden
 
 
 def show_keys(read: Callable[[], Iterable[Item]], *, as_json: bool) -> None:
-    """Print the keys that are not hidden."""
+    """Print the keys and values that `read` returns, except raftudp's hidden keys."""
     from raftudp_shell.printing.command_results import LongResult  # noqa: PLC0415  # it loads the client
     from raftudp_shell.printing.long_results import item_texts, json_lines  # noqa: PLC0415  # the same
     from raftudp_shell.printing.output import Output  # noqa: PLC0415  # the same

@@ -1,4 +1,4 @@
-"""`raftudp lease run`: run a command with a lease that ends with it."""
+"""`raftudp lease run`: run a command with a lease, and revoke the lease when the command ends."""
 
 from __future__ import annotations
 
@@ -141,8 +141,10 @@ def _typed(**options: object) -> dict[str, str]:
 
 
 def _end_of(lease: Lease) -> Callable[[], int]:
-    """Return a function that gives the command's deadline, in microseconds of the boot clock. After
-    a revocation the command gets time to handle SIGTERM, because a lease has no next holder.
+    """Return a function that gives the command's deadline, in microseconds of the boot clock.
+
+    After a revocation the command still gets time to handle SIGTERM, because no other process waits
+    for a lease as it would for a lock.
     """
 
     @cache
@@ -153,6 +155,8 @@ def _end_of(lease: Lease) -> Callable[[], int]:
 
 
 def program() -> NoReturn:
-    """Run the command, with the arguments after its name."""
+    """Run `raftudp lease run`. `sys.argv` must have its arguments, without the words `lease
+    run`.
+    """
     start_collecting()
     run(lease_run, _NAME)

@@ -58,7 +58,9 @@ def _is_up_running() -> bool:
 
 
 def directory_of_up() -> str | None:
-    """Find the running `raftudp up`, and tell the user. Raises UsageError if several run."""
+    """Return the directory of the running `raftudp up`, and name it on standard error. Returns None
+    if none is found, and raises UsageError if several are running.
+    """
     try:
         up = up_at(find_connection().servers)
     except ConfigurationError as error:

@@ -58,7 +58,9 @@ in `COMMANDS` are commands of the shell.
 
 
 class Commands(click.Group):
-    """Imports only the subcommand that runs, so that a replica does not load the simulator."""
+    """A click group that imports subcommands on demand, so that a replica does not load the
+    simulator.
+    """
 
     def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002  # click's signature
         """The names of the subcommands."""
@@ -82,7 +84,9 @@ class Commands(click.Group):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        """The subcommand and its arguments. For a misspelt one, the error names a similar one."""
+        """Return the subcommand and its arguments. For a misspelt name, the error suggests a
+        similar command.
+        """
         if args[0] not in COMMANDS and not args[0].startswith("-") and not ctx.resilient_parsing:
             root = command_tree(with_start=False)
             near = get_close_matches(args[0], [*COMMANDS, *root.children], n=1)

@@ -42,7 +42,9 @@ _SIMILARITY_MINIMUM: Final = 0.75
 
 
 def misspelt_settings(environment: Iterable[str]) -> list[str]:
-    """A warning for each variable that is no setting and resembles one that is not set."""
+    """Return a warning for each unknown `RAFTUDP_` variable whose name resembles an unset variable
+    of `raftudp serve`.
+    """
     names = {name.removeprefix(_PREFIX) for name in environment if name.startswith(_PREFIX)}
     known = SETTINGS | OTHER_OPTIONS | _NO_OPTIONS
     unknown = {name for name in names - known if not re.fullmatch(_OF_KUBERNETES, name)}
@@ -55,7 +57,7 @@ def misspelt_settings(environment: Iterable[str]) -> list[str]:
 
 
 def _resembled(name: str, settings: Iterable[str]) -> str:
-    """The setting that is most similar; '' if none is similar."""
+    """Return the setting that most resembles `name`, or '' if none is similar enough."""
     return max(
         (setting for setting in settings if _similarity(name, setting) >= _SIMILARITY_MINIMUM),
         key=lambda setting: _similarity(name, setting),

@@ -279,7 +279,7 @@ def _check_combination(
 
 
 def _kept_prefixes(texts: Sequence[str]) -> tuple[bytes, ...]:
-    """The values of --keep. Raises WrongSettings."""
+    """Check the values of --keep, and return them as sorted prefixes. Raises WrongSettings."""
     prefixes = sorted({*map(os.fsencode, texts)})
     sizes = [*map(len, prefixes)]
     if b"" in prefixes:

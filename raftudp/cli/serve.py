@@ -35,7 +35,9 @@ names. Other options get no completion.
 
 
 def _option(name: str, metavar: str, text: str) -> Callable[[FC], FC]:
-    """A text option that can also come from the environment. All are checked together later."""
+    """Define a string option that can also come from the environment. Its value is validated later,
+    by `configuration_from`.
+    """
     default = DEFAULTS.get(name.strip("-").replace("-", "_"))
     told = f"{text}  [default: {default}]" if default else text
     kind = _COMPLETED_AS.get(metavar)

@@ -77,7 +77,9 @@ class _ServersOption(Option):
     """Ignores RAFTUDP_SERVERS if it is a list of addresses for the other commands."""
 
     def resolve_envvar_value(self, ctx: click.Context) -> str | None:
-        """The variable's value, if it is for this command."""
+        """The value of RAFTUDP_SERVERS, or None if it is unset or has addresses instead of a
+        count.
+        """
         value = super().resolve_envvar_value(ctx)
         return None if value is not None and ":" in value else value
 
@@ -223,7 +225,11 @@ def simulate(
 
 
 def _check_machine(name: str, others: Mapping[str, object]) -> None:
-    """Report once, and not for each run, what is wrong without any fault."""
+    """Check the user's state machine before the simulation, and exit if it fails. A mistake that
+    needs no fault to appear is thus reported once, and not for each run.
+
+    `others` has the values of the options that can't be combined with --machine.
+    """
     for option_name, value in others.items():
         if value is not None:
             raise click.UsageError(f"--machine and {option_name} can't be used together")
@@ -252,7 +258,9 @@ def _require_one(options: Mapping[str, object]) -> None:
 
 
 def _play(scene: Scene, timeline: Path | None) -> None:
-    """Run a scene, and write its page, or print its events."""
+    """Run a scripted scene. Write its HTML page to `timeline`, or print its events if that is
+    None.
+    """
     shown = scene.play().timeline(scene.title)
     if timeline is None:
         lines = scene_lines(shown)
@@ -439,7 +447,9 @@ def _plant(name: str, first_seed: int, jobs: int, timeline: Path | None, as_json
 
 
 def _show_bug(plant: PlantedBug, first_seed: int, timeline: Path, as_json: bool) -> int:
-    """Write the page of a run in which the bug does harm."""
+    """Search for a run that detects the planted bug, and write the bug's HTML page to `timeline`.
+    Returns the exit status: 1 if the bug was not detected, otherwise 0.
+    """
     if not has_timeline(plant):
         raise click.UsageError(
             f"{plant.name} has no timeline, because a test of one part finds it. Leave out"

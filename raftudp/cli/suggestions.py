@@ -1,4 +1,4 @@
-"""Makes the command that a subcommand suggests reach the same cluster."""
+"""Adds the user's connection options to the commands that messages suggest."""
 
 from __future__ import annotations
 

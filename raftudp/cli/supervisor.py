@@ -1,12 +1,13 @@
-"""Runs the command of `raftudp lock` or `raftudp lease run` in the care of another process, the
-supervisor. The first process is the holder: it renews the lock or lease.
+"""Runs the command of `raftudp lock` or `raftudp lease run` under a second process, the supervisor.
+The original process is the holder: it renews the lock or lease.
 
-The supervisor starts the command and stops it before the lock or lease ends, also if the holder is
-killed or paused. It is the parent, so it finds all processes of the command, whatever their user,
-group or session. If the supervisor is killed, the holder becomes the parent and ends them.
+The supervisor starts the command and stops it before the lock or lease ends, even if the holder is
+killed or paused. As the command's parent, the supervisor finds all of the command's processes,
+whatever their user, group or session. If the supervisor is killed, the holder becomes the parent
+and ends those processes.
 
-It is a fork from a time at which the holder has no open client. So nothing is imported while a lock
-is held, and the command gets the environment and the files of the holder.
+The supervisor is forked while the holder has no open client. So nothing is imported while a lock is
+held, and the command inherits the holder's environment and open files.
 """
 
 from __future__ import annotations
@@ -132,7 +133,9 @@ _MESSAGE: Final = Struct("!Bq")
 
 
 class Supervisor:
-    """The process that runs the command, as the holder sees it."""
+    """Starts and controls the supervisor process, which runs the user's command. This object is
+    used in the process that holds the lock or lease.
+    """
 
     def __init__(self, job: SupervisedCommand) -> None:
         """Fork the supervisor and install the holder's signal handlers. `run` starts the
@@ -217,8 +220,8 @@ class Supervisor:
             self._until_us = until_us
 
     def _tell(self, kind: _Kind, number: int) -> bool:
-        """Send a message to the supervisor. Returns False if the supervisor has ended, or is
-        paused.
+        """Send a message to the supervisor without blocking. Returns False if the supervisor has
+        ended, or if the socket's buffer is full because the supervisor is paused.
         """
         try:
             self._channel.send(_MESSAGE.pack(kind, number), socket.MSG_DONTWAIT)
@@ -281,7 +284,9 @@ class _Supervision:
         return status if status >= 0 else SIGNALLED - status
 
     def _wait(self, timeout_s: float) -> None:
-        """Wait until a process ends, or the holder says something."""
+        """Wait up to `timeout_s` for a child process to end or a message from the parent process to
+        arrive. A message is handled at once.
+        """
         channel = self._channel
         sources = [self._ended, *([] if channel is None else [channel.fileno()])]
         readable = select.select(sources, [], [], timeout_s)[0]
@@ -394,7 +399,7 @@ def _start(job: SupervisedCommand, held: int, mask: Iterable[int]) -> int:
 
 
 def _execute(command: tuple[str, ...]) -> NoReturn:
-    """Become the command. As other programs do, let a shell run a script without `#!`."""
+    """Replace this process with the command. A script without a `#!` line is run with /bin/sh."""
     try:
         os.execvp(command[0], command)  # noqa: S606  # the user's own command, without a shell
     except OSError as error:

@@ -305,7 +305,7 @@ def _content_before(
 
 
 def _create(cluster: LocalCluster, client: Client, output: Output) -> None:
-    """Create the cluster, and print where everything is."""
+    """Create the cluster, and print its addresses and directory."""
     settings = CommandSettings(CREATION_TIMEOUT_S, prompt=Prompt.SHELL_OF_UP)
     try:
         created = cluster.create(client, settings)
@@ -329,8 +329,11 @@ def _create(cluster: LocalCluster, client: Client, output: Output) -> None:
 def _bring_back(
     cluster: LocalCluster, client: Client, before: MarkerContent, output: Output
 ) -> None:
-    """Wait until the cluster of an earlier run serves clients, and print where everything is. If it
-    can't, continue: the shell has the commands that help.
+    """Wait until the cluster of an earlier run serves clients, and print its addresses and
+    directory.
+
+    If the cluster can't serve clients, print the reason and return, so that the user can repair it
+    in the shell.
     """
     cluster_id = before.cluster.cluster_id.hex()
     try:
@@ -377,8 +380,9 @@ def _tell_set_aside(cluster: LocalCluster, output: Output) -> None:
 def _start_gateway(
     cluster: LocalCluster, controls: Controls, port: int, until_end: ExitStack
 ) -> tuple[LocalGateway | None, str]:
-    """Start the HTTP gateway in the background, and return it with a note for the user. The cluster
-    is useful without it too.
+    """Start the HTTP gateway in the background, and return it with a note for the user. If the
+    start fails, the gateway is None and the note says why, because the cluster is useful without
+    it.
     """
     try:
         gateway = until_end.enter_context(
@@ -412,7 +416,9 @@ def _start_etcd(cluster: LocalCluster, port: int, until_end: ExitStack, output: 
 def _record(
     cluster: LocalCluster, gateway: LocalGateway | None, until_end: ExitStack, output: Output
 ) -> bool:
-    """Let this user's commands and clients find the cluster without options; False if it fails."""
+    """Record the cluster's connection settings, so that this user's commands and clients find it
+    without options. Returns False if the record can't be written.
+    """
     servers = ",".join(f"{name}={address}" for name, address in cluster.addresses.items())
     more = () if gateway is None else (gateway.url, str(gateway.token_file.absolute()))
     try:
@@ -436,8 +442,8 @@ def _second_terminal(cluster: LocalCluster, *, is_recorded: bool) -> str:
 
 
 def _is_found(cluster: LocalCluster) -> bool:
-    """Whether a command without options uses this cluster. Variables may name another one, or a
-    second `raftudp up` may run.
+    """Whether a command without options would connect to `cluster`. It may not, if environment
+    variables name another cluster or a second `raftudp up` is running.
     """
     try:
         found = find_connection()

@@ -1,4 +1,6 @@
-"""Shows long work on standard error: a progress bar at a terminal, and else a few lines."""
+"""Shows the progress of a long task on standard error: as a bar at a terminal, and otherwise as
+occasional lines.
+"""
 
 from __future__ import annotations
 

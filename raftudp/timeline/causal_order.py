@@ -1,4 +1,4 @@
-"""Puts the events of an election in their true order, where the times of servers are not exact."""
+"""Orders the events of an election by cause and effect, despite inexact timestamps."""
 
 from __future__ import annotations
 

@@ -12,7 +12,8 @@ from raftudp.timeline.story import story
 def chart_data(
     events: Sequence[Event], servers: Sequence[str], zero_us: int, end_us: int, margin_us: int = 0
 ) -> dict[str, object]:
-    """Lanes, marks and sentences, with times in microseconds after `zero_us`.
+    """Build the chart's JSON data: each server's roles, events and outages, and the summary's
+    sentences. Times are in microseconds after `zero_us`.
 
     `servers` has the order of the lanes, and the servers of all events. Lanes continue for
     `margin_us` after `end_us`, so that the last roles can be seen.

@@ -1,4 +1,4 @@
-"""Finds out when servers crashed, which no log line tells."""
+"""Estimates from the logs when servers crashed, because a crash itself is not logged."""
 
 from __future__ import annotations
 
@@ -26,10 +26,11 @@ _NEVER: Final = 1 << 62
 
 
 def with_crashes(events: Sequence[Event]) -> list[Event]:
-    """Add a `crashed` event where a server has no more log lines, although it did not stop.
+    """Return the events with a `crashed` event added for each process that appears to have ended
+    without logging a stop.
 
     A killed process logs nothing. So its end lies between its last line and its next start, and the
-    other servers tell more exactly when. `events` are in order of time.
+    other servers' logs narrow that period down. `events` must be in order of time.
     """
     found = list(events)
     leaders = _Leaders(events)
@@ -92,7 +93,9 @@ def _ends(own: Sequence[Event]) -> Iterator[_End]:
 
 
 def _latest_terms(terms: Iterable[int]) -> list[int]:
-    """The latest term up to each event. Events without one have `NOTHING`."""
+    """Return `terms` with each `NOTHING` replaced by the nearest preceding term, if there is
+    one.
+    """
     found, latest = [], NOTHING
     for term in terms:
         latest = latest if term == NOTHING else term
@@ -101,7 +104,7 @@ def _latest_terms(terms: Iterable[int]) -> list[int]:
 
 
 class _Leaders:
-    """When there was a leader, by its term."""
+    """The times at which each term's leader was elected and was last seen."""
 
     def __init__(self, events: Sequence[Event]) -> None:
         self.elected_us: dict[int, int] = {}

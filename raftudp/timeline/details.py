@@ -1,4 +1,4 @@
-"""What only a simulation knows: each message, the election timers, and the logs over time."""
+"""The timeline data that only a simulation has: messages, election timers and Raft logs."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Ramp(NamedTuple):
 
 
 class LogEnd(NamedTuple):
-    """The last entries of a server's log, from this time on."""
+    """The last entries of a server's Raft log at the time `at_us`."""
 
     at_us: int
     server: str

@@ -67,5 +67,5 @@ the category `warning` or `other`.
 
 
 def kind_of(event: Event) -> str:
-    """How the page shows this event."""
+    """The category of an event, which selects its symbol in the chart."""
     return KINDS.get(event.name) or ("warning" if event.is_warning else "other")

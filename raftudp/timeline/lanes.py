@@ -56,7 +56,9 @@ class Span(NamedTuple):
 
 
 def spans(events: Iterable[Event], end_us: int) -> list[Span]:
-    """The roles of all servers, in order. `events` are in order too."""
+    """Return the periods in which each server had one role and term, sorted by server and time.
+    `events` must be in order of time.
+    """
     found: list[Span] = []
     current: dict[str, Span] = {}
     for event in events:

@@ -64,7 +64,9 @@ class _Limited:
         self._bytes = 0
 
     def read1(self, size: int = -1, /) -> bytes:
-        """Return what is there; nothing at the end. Raises TextError."""
+        """Read up to `size` bytes; empty at the end of the stream. Raises TextError once more than
+        `LOG_BYTES_MAXIMUM` bytes were read in total.
+        """
         data = self._stream.read1(size)
         self._bytes += len(data)
         if self._bytes > LOG_BYTES_MAXIMUM:
@@ -127,7 +129,9 @@ def read_log(file: BinaryIO) -> LogEvents:
 
 
 def fields_of(text: str, depth: int = 0, *, needs_server: bool = True) -> Mapping[str, Any] | None:
-    """The fields of a log line in a text; None if there is none. Only replicas name a server."""
+    """Extract the fields of the JSON log line in `text`; None if it has none. With `needs_server`,
+    the line must have the field `server`, which only replicas write.
+    """
     start = text.find("{")
     # In a line of the formats `text` and `console`, an object is part of a user's key or error.
     if start > 0 and (TEXT_LINE.search(text, 0, start) or _CONSOLE_LEVEL.search(text, 0, start)):
@@ -204,6 +208,8 @@ def _text(facts: Mapping[str, Any], name: str) -> str:
 
 
 def _number(facts: Mapping[str, Any], name: str) -> int:
-    """A term or an index, if it is one that a page can show exactly."""
+    """Read the term or log index in the field `name`. Returns `NOTHING` unless it is a non-negative
+    integer that JavaScript can represent exactly.
+    """
     value = facts.get(name)
     return value if type(value) is int and 0 <= value < 1 << 53 else NOTHING

@@ -1,4 +1,4 @@
-"""Writes the HTML page. It has everything in it, and loads nothing."""
+"""Renders a timeline as a self-contained HTML page, which loads no other files."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Note(NamedTuple):
 
 
 class Timeline(NamedTuple):
-    """What the page shows."""
+    """The content of a timeline page: its title, events, explanations and details."""
 
     title: str
     events: Sequence[Event]
@@ -60,7 +60,7 @@ class Timeline(NamedTuple):
 
 
 def page(timeline: Timeline) -> str:
-    """The page as text."""
+    """Render the timeline as an HTML document."""
     events, left_out = _most_important(timeline.events)
     details, left_out_too = _latest(timeline.details)
     remark = f"{timeline.remark} {left_out} {left_out_too}"
@@ -107,7 +107,9 @@ def _latest(details: Details) -> tuple[Details, str]:
 
 
 def _script_data(data: object) -> str:
-    """JSON that can't end the script element or start a comment in it, whatever text it has."""
+    """Encode `data` as JSON for an HTML script element. `<`, `>` and `&` are escaped, so that no
+    text can end the element or start a comment.
+    """
     text = json.dumps(data, separators=(",", ":"))
     for character in "<>&":
         text = text.replace(character, f"\\u{ord(character):04x}")

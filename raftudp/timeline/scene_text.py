@@ -1,4 +1,4 @@
-"""A scene as text, for a terminal."""
+"""Formats a scripted scene of the simulator as text for a terminal."""
 
 from __future__ import annotations
 
@@ -11,7 +11,9 @@ from raftudp.timeline.page import Timeline
 
 
 def scene_lines(scene: Timeline) -> Iterator[str]:
-    """Each explanation, what happened after it, and the logs if they have changed."""
+    """Yield a scene as lines of text: for each step its explanation, its events and messages, and
+    the servers' Raft logs if they have changed.
+    """
     happened = [(arrow.ended_us, _arrow_line(arrow)) for arrow in scene.details.arrows]
     for event in scene.events:
         term = "" if event.term == NOTHING else f"term {event.term}"

@@ -118,7 +118,9 @@ def duration_text(duration_us: int) -> str:
 
 
 def _failures_text(failures: Iterable[tuple[str, str]]) -> str:
-    """`ss-0 and ss-1 were stopped, ss-2 failed`, from servers and the names of their events."""
+    """Describe failures as in `ss-0 and ss-1 were stopped, ss-2 failed`. Each failure is a pair of
+    a server's name and an event's name.
+    """
     servers: dict[str, list[str]] = defaultdict(list)
     for server, failure in sorted(failures):
         servers[failure].append(server)
@@ -171,7 +173,7 @@ class _Servers:
         self._found.sentences.append(Sentence(event.at_us, event.at_us, severity, text))
 
     def finish(self, end_us: int) -> None:
-        """Add the outages that continue."""
+        """Add the outages that have not ended to the summary, with `end_us` as their end."""
         for (server, _), from_us in self.failed.items():
             self._found.outages.append(Outage(server, from_us, end_us))
 
@@ -192,7 +194,7 @@ class _Gap:
 
 
 class _Leadership:
-    """Tracks who leads, and why nobody does."""
+    """Tracks the leader, and adds elections and periods without a leader to the summary."""
 
     def __init__(self, found: Story, servers: _Servers, events: Sequence[Event]) -> None:
         self._found = found
@@ -296,7 +298,9 @@ class _Leadership:
         self._found.outages.append(Outage(None, gap.from_us, to_us))
 
     def finish(self, end_us: int) -> None:
-        """Add a time without a leader that continues, unless the whole cluster was shut down."""
+        """Add the period without a leader that lasts until `end_us`, if any, to the summary. It is
+        omitted if it is uncertain, or if it is short and all servers were stopped.
+        """
         if self._gap is None or not self._gap.is_certain:
             return
         is_shut_down = all((name, "stopped") in self._servers.failed for name in self._names)

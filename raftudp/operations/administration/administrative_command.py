@@ -125,8 +125,8 @@ class AdministrativeCommand:
     ) -> None:
         """Prepare the command, and start its timeout.
 
-        `expected` has the name and `host:port` of each server. `gone` has the servers that the
-        administrator declared lost with `--gone`.
+        `expected` has the name and `host:port` of each server. `gone` has the names of the servers
+        that the administrator declared lost with `--gone`.
         """
         self._expected = tuple(expected)
         self._marker = marker
@@ -155,7 +155,7 @@ class AdministrativeCommand:
         return self._error(str(case.found(file=self._marker, **facts)))
 
     def _say(self, line: str) -> None:
-        """Report progress, without repeating a line."""
+        """Report a line of progress, unless it equals the previous line."""
         if line != self._last_line:
             self._last_line = line
             self._settings.progress(line)
@@ -216,7 +216,9 @@ class AdministrativeCommand:
             raise self._error(str(objection))
 
     def _note_unresolved(self, outcomes: Iterable[Reported | ClientError]) -> None:
-        """Report which names can't be resolved: these servers can't be asked until they can."""
+        """Record the host names that could not be resolved, and report them if the list has
+        changed.
+        """
         names = ", ".join(each.name for each in outcomes if isinstance(each, NameNotResolved))
         if names and names != self._unresolved:
             self._settings.progress(f"can't resolve {names}")

@@ -84,12 +84,12 @@ def back_up(
     is_kept: bool = True,
     show: Callable[[float | None], None] | None = None,
 ) -> BackupFacts:
-    """Write a backup to a file or another destination, completely or not at all. An existing file
-    is replaced.
+    """Write a backup to a file or another destination. A file is created or replaced only when the
+    backup is complete.
 
     The timeout is the longest time without progress. `advice` replaces the usual advice if the
-    destination can't be written. Only a backup that `is_kept` counts for the replica's metrics.
-    `show` gets the share that is done, in place of lines of progress.
+    destination can't be written. The replica's metrics count the backup only if `is_kept` is true.
+    `show` gets the completed fraction, in place of lines of progress.
 
     Raises BackupError, whose text says what to do.
     """
@@ -105,7 +105,9 @@ def back_up(
 
 @contextmanager
 def writing(place: Path | Destination, advice: str | None = None) -> Iterator[Destination]:
-    """Open a destination, and remove what is not finished at the end. Raises BackupError."""
+    """Open a backup's destination, and discard the backup on exit unless it was finished. Raises
+    BackupError if the destination can't be written.
+    """
     try:
         destination = NewFile(place) if isinstance(place, Path) else place
         try:
@@ -207,7 +209,11 @@ class Download:
             self._source.report_backup(self._token, self._server, timeout=REPORT_TIMEOUT_S)
 
     def fetch(self, writer: BlockWriter, destination: Destination) -> None:
-        """Fetch all blocks. Start again if that fails."""
+        """Fetch all blocks into `writer`, and start again after a temporary failure.
+
+        Raises BackupError after the timeout, after a permanent failure, or if the destination has
+        already passed on a part of a failed download.
+        """
         told = ""
         while True:
             try:

@@ -254,7 +254,7 @@ class OwnBackup:
 
 
 def shown_key(key: bytes) -> str:
-    """A key in a message: short, and without characters that a terminal would obey."""
+    """Format a key for a message: shorten it, and escape unprintable characters."""
     text = key[: 4 * _SHOWN_CHARACTERS + 1].decode("utf-8", "backslashreplace")
     text = "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)
     return text if len(text) <= _SHOWN_CHARACTERS else f"{text[:_SHOWN_CHARACTERS]}..."
@@ -272,7 +272,7 @@ class BackupWriter:
         self._begin()
 
     def restart(self) -> None:
-        """Discard what was written, because the next blocks are from another moment."""
+        """Discard what was written, in order to start again with a new snapshot."""
         self._destination.restart()
         self._begin()
 
@@ -317,7 +317,9 @@ class BackupWriter:
         return self._contents.decoder.is_complete
 
     def finish(self) -> BackupFacts:
-        """Finish the complete backup."""
+        """Finish writing to the destination, and return the backup's facts. Requires
+        `is_complete`.
+        """
         facts = self._contents.facts(
             self._destination, self._made_at, __version__, self._size_bytes
         )
@@ -416,7 +418,7 @@ def items(path: BackupSource) -> Iterator[Item]:
 
 
 def items_of(backup: CheckedBackup, prefix: bytes = b"") -> Iterator[Item]:
-    """The keys with this prefix, in order, as clients get them."""
+    """Yield the backup's keys that start with `prefix`, in order, each as an `Item`."""
     for taken in backup.slices():  # to the end, where the digest shows whether the file has changed
         if isinstance(taken, RecordsSlice):
             for key, record in zip(*taken, strict=True):

@@ -1,4 +1,4 @@
-"""Opens a backup, which is one of raftudp or a snapshot of etcd."""
+"""Opens a backup in either format: raftudp's own, or a snapshot of etcd."""
 
 from __future__ import annotations
 

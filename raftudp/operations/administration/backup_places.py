@@ -65,7 +65,7 @@ class Destination(Protocol):
 
     @property
     def is_partly_out(self) -> bool:
-        """Whether a part was already passed on and can't be taken back."""
+        """Whether a part of the backup has already been output and can't be taken back."""
 
     def restart(self) -> None:
         """Discard what was written; not called if `is_partly_out`."""
@@ -81,8 +81,10 @@ class Destination(Protocol):
 
 
 class NewFile:
-    """A file that gets its name when it is complete. Until then it has none, so a killed process
-    leaves nothing. Where that is not possible, as on macOS and NFS, it has a temporary name.
+    """A backup file that appears at its path only when it is complete.
+
+    Until then the file is unnamed, so a killed process leaves nothing behind. On systems without
+    unnamed files, such as macOS and NFS, it has a temporary name.
     """
 
     is_partly_out = False
@@ -144,7 +146,9 @@ def _private_file(path: Path, flags: int) -> BinaryIO:
 
 
 def _unnamed_file(directory: Path) -> BinaryIO | None:
-    """A file that `_link` can name. None if the system or the file system has no such files."""
+    """Create an unnamed file in `directory`, which `_link` can name later. Returns None if that
+    fails or is not supported.
+    """
     if (flag := getattr(os, "O_TMPFILE", 0)) and _OPEN_FILES.is_dir():
         with suppress(OSError):
             return _private_file(directory, flag)
@@ -181,19 +185,23 @@ class StandardOutput:
         self._held_bytes = 0
 
     def write(self, data: bytes) -> None:
-        """Buffer the data, or write all of the buffer if it is full."""
+        """Buffer the data. Once the buffer has exceeded its limit, write everything to the
+        stream.
+        """
         self._held.append(data)
         self._held_bytes += len(data)
         if self.is_partly_out or self._held_bytes > self._held_bytes_maximum:
             self._write_held()
 
     def write_now(self, data: bytes) -> None:
-        """Write a part of a backup that is complete already."""
+        """Write `data` to the stream at once. Used for a backup that is already fully
+        downloaded.
+        """
         self._held.append(data)
         self._write_held()
 
     def finish(self) -> None:
-        """Write the rest."""
+        """Write the buffered data to the stream, and flush the stream."""
         self._write_held()
         self._stream.flush()
         with suppress(OSError):  # only a file can be made durable
@@ -238,8 +246,8 @@ class InMemory:
 
 
 def temporary_directory(preferred: Path | None = None) -> str | None:
-    """A writable directory for large files, if there is one. In a replica's pod, that is only its
-    data directory.
+    """Return a writable directory for large temporary files, or None if there is none. In a
+    replica's pod, only the data directory is writable.
     """
     given, data = os.environ.get("TMPDIR"), os.environ.get(_DATA_VARIABLE)
     for name in (given, preferred, *_SYSTEM_DIRECTORIES, data):
@@ -249,10 +257,10 @@ def temporary_directory(preferred: Path | None = None) -> str | None:
 
 
 class TemporaryCopy:
-    """A backup in a file without a name, of which even a killed process leaves nothing.
+    """A temporary copy of a backup. Its file is unnamed, so a killed process leaves nothing behind.
 
-    It stays in memory while it is small, or if there is no `directory`. That is so in the pod of a
-    replica without a volume, which has room for one more copy of a full store.
+    The copy stays in memory while it is small, or if `directory` is None. The pod of a replica
+    without a volume has no writable directory, but has memory for one more copy of a full store.
     """
 
     is_partly_out = False
@@ -322,8 +330,8 @@ class ReadOnce:
     """
 
     def __init__(self, name: str, stream: BinaryIO, timeout_s: float = inf) -> None:
-        """Wrap `stream`. After a pipe's first byte, a read waits at most `timeout_s` for more
-        data.
+        """Wrap `stream`. After a pipe's first byte, a read that took longer than `timeout_s` raises
+        BackupError when it returns.
         """
         self._timeout_s = timeout_s
         self._name = name
@@ -356,7 +364,7 @@ class ReadOnce:
         return copy.read_at(offset, size_bytes)
 
     def _copy_more(self, copy: TemporaryCopy) -> bool:
-        """Copy the next piece. Returns False at the end of the stream."""
+        """Append the next block of the stream to `copy`. Returns False at the end of the stream."""
         try:
             copy.write(data := self._read_in_time(self._timeout_s if copy.size_bytes else inf))
         except OSError as error:
@@ -370,7 +378,9 @@ class ReadOnce:
         return bool(data)
 
     def _read_in_time(self, timeout_s: float) -> bytes:
-        """Read from the stream, with the timeout."""
+        """Read up to one block from the stream. Raises BackupError afterwards if the read took
+        longer than `timeout_s`; the read itself is not interrupted.
+        """
         # A restore that its administrator has given up must not begin when its input continues.
         stream = self._stream
         # A buffered `read` would wait for a whole block.

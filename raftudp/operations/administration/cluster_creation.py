@@ -204,8 +204,8 @@ class _Creation(AdministrativeCommand):
         return content
 
     def _agreed_by_members(self, answers: dict[str, StatusAnswer]) -> MarkerContent | None:
-        """What the marker file must say. None if not all members answer and agree, or if the
-        cluster is not open to clients yet.
+        """Build the marker file's content from the members' answers. Returns None unless all
+        members answer and agree, and the cluster is open to clients.
         """
         best = self._evidence(answers, None).newest
         if not best or best[0].cluster is None:
@@ -267,7 +267,9 @@ class _Creation(AdministrativeCommand):
     def replace_lost(
         self, lost: bytes, confirm: Confirm, before_creation: Callable[[], object]
     ) -> MarkerContent:
-        """Replace the marker file's cluster, whose data no server has any more."""
+        """Record a new cluster in the marker file in place of the cluster with the ID `lost`, and
+        return the file's content. All servers must be empty, and the administrator must confirm.
+        """
         content = self._marker.read()
         if content is None:
             raise self._refusal(advice.NOTHING_TO_REPLACE)
@@ -399,7 +401,9 @@ class _Creation(AdministrativeCommand):
         return f"The cluster exists, but does not work now. {why}"
 
     def _risks(self) -> tuple[str, ...]:
-        """What a failure would do to this cluster, if it is small and in memory."""
+        """Return a warning if the cluster keeps its data in memory and has too few servers to
+        tolerate a restart; otherwise an empty tuple.
+        """
         count = len(self._expected)
         if count >= SAFE_MEMBERS or self._is_durable:
             return ()

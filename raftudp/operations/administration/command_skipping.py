@@ -1,5 +1,5 @@
-"""Makes all replicas skip a command of the user's state machine for which none has enough memory.
-An administrator does this in the cases where the leader may not skip the command by itself.
+"""Makes all replicas skip a command of the user's state machine that no replica has enough memory
+to execute.
 """
 
 from __future__ import annotations

@@ -179,7 +179,7 @@ class BackupComparison:
 
     @property
     def left_out(self) -> list[omissions.Omission]:
-        """What the backup has, and the cluster will not have."""
+        """The data of the backup that the restore leaves out, with one `Omission` per reason."""
         return self._omissions.found()
 
     @property
@@ -218,7 +218,9 @@ class BackupComparison:
 
     @property
     def loses_data(self) -> bool:
-        """Whether the cluster has data that is not in the backup."""
+        """Whether the restore would overwrite or delete keys, access tokens, or the state of the
+        user's state machine.
+        """
         loses_machine = self.replaces_machine and self._present.facts.machine
         loses_tokens = self.tokens.changed or self.tokens.deleted
         return bool(self.changed.keys or self.deleted.keys or loses_tokens or loses_machine)
@@ -230,7 +232,7 @@ class BackupComparison:
         return bool(self.lines) if self._source is Source.SAME_CLUSTER else self.loses_data
 
     def is_restored(self) -> bool:
-        """Whether the cluster already has all that a restore would give it."""
+        """Whether the cluster is already in the state that the restore would produce."""
         return not (self.lines or self._is_outdated)
 
     def _compare(self, old: _Section, new: _Section) -> None:

@@ -1,4 +1,4 @@
-"""`restore --dry-run`: the checks and steps of a restore, up to its first change."""
+"""Implements `restore --dry-run`, which runs a restore but stops before the first change."""
 
 from __future__ import annotations
 

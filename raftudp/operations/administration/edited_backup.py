@@ -20,7 +20,7 @@ key is left out.
 
 
 class EditedBackup:
-    """A `CheckedBackup` with some edits."""
+    """A view of a `CheckedBackup` in which the keys in `edits` are added, replaced or left out."""
 
     def __init__(self, backup: CheckedBackup, edits: Edits) -> None:
         self._backup: Final = backup
@@ -41,7 +41,9 @@ class EditedBackup:
         )
 
     def slices(self) -> Iterator[Slice]:
-        """The slices of the file. A new record is a slice by itself, so that none grows."""
+        """Yield the backup's slices with the edits applied. Each new record gets its own slice, so
+        that no existing slice grows.
+        """
         waiting = sorted(self._edits)
         for taken in self._backup.slices():
             if isinstance(taken, RecordsSlice) and taken.keys:

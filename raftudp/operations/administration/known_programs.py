@@ -1,4 +1,6 @@
-"""Recognises the keys in which known programs record their leaders. A restore keeps them."""
+"""Recognises the keys in which programs such as Patroni record their leaders. By default, a restore
+leaves these keys unchanged.
+"""
 
 from __future__ import annotations
 
@@ -157,12 +159,14 @@ class FolderSearch:
         self._seen: dict[tuple[bytes, KnownProgram], set[bytes]] = {}
 
     def see(self, key: bytes, value: bytes) -> None:
-        """Look at a key that `possible_signs` has chosen."""
+        """Record which `KnownProgram.signs` match a key from `possible_signs` and its value."""
         for program, of_key, of_value in _SIGNS:
             if (match := of_key.search(key)) and of_value.search(value):
                 self._seen.setdefault((key[: match.start(1)], program), set()).add(of_key.pattern)
 
     def folders(self) -> Folders:
-        """The folders that have shown enough signs, each with its program."""
+        """The programs that were found, by the key prefix of each installation. A prefix counts if
+        at least `signs_needed` of the program's patterns have matched below it.
+        """
         seen = self._seen.items()
         return {folder: one for (folder, one), signs in seen if len(signs) >= one.signs_needed}

@@ -1,4 +1,4 @@
-"""Decides which leases of a backup come back, and says why the others don't."""
+"""Decides which leases of a backup are restored, and explains why the others are not."""
 
 from __future__ import annotations
 
@@ -42,8 +42,8 @@ class LeaseDecision(NamedTuple):
 def decide_leases(
     mode: LeaseMode, facts: BackupFacts, source: Source, age_ms: int | None, *, is_empty: bool
 ) -> LeaseDecision:
-    """Decide which leases of the backup come back. `age_ms` is None if the age of the backup is not
-    known. `is_empty` says whether the cluster is empty.
+    """Decide which leases of the backup are restored. `age_ms` is None if the age of the backup is
+    not known. `is_empty` says whether the cluster is empty.
     """
     if mode is LeaseMode.NONE:
         return LeaseDecision(LeaseRule.NONE, 0, "--leases none restores no lease.")

@@ -107,7 +107,9 @@ def back_up_member(
 
 
 def _find(client: Client, member: str, timeout_s: float) -> tuple[str, StatusAnswer]:
-    """The address and status of a member that has data."""
+    """Return the address and status of `member`. Raises BackupError if that member is empty or does
+    not answer.
+    """
     reports = AdminSteps(client).wait_for_answer(member, timeout=timeout_s)
     names = [one.answer.name for one in reports if one.answer]
     for address, name, answer, *_ in reports:

@@ -35,7 +35,8 @@ def back_up_offsite(
 ) -> tuple[Path, BackupFacts]:
     """Make a backup and upload it. Returns the local file and its facts. Raises BackupError.
 
-    Older backups are deleted only after this one was fetched back.
+    Older backups are deleted from the repository only after a check that its latest backup is the
+    uploaded file, or a later backup of the same cluster.
     """
     path = directory / f"raftudp-{datetime.now(UTC):%Y%m%dT%H%M%SZ}"
     advice = "Use a directory that is writable and has free space."

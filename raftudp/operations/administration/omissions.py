@@ -97,8 +97,8 @@ class Omission(NamedTuple):
 
     @property
     def preview(self) -> list[str]:
-        """The omission's lines in the preview. Known programs have explanations of their own
-        there.
+        """The omission's lines in the preview of a restore. They include the explanation, except
+        for a known program, which the preview explains separately.
         """
         line = f"- leave out {self.what}: {self.names}"
         is_explained = self.reason.name == "known_program"
@@ -134,7 +134,7 @@ class Omissions:
             self.add_all(known_program(name), keys)
 
     def add_all(self, reason: OmissionReason, keys: Sequence[bytes]) -> None:
-        """Count the next keys."""
+        """Count `keys` as left out for `reason`."""
         if keys:
             if reason not in self._counts:
                 self._counts[reason] = ChangeCount("leave out", reason.detail)

@@ -57,7 +57,9 @@ class ProgramPlan(NamedTuple):
 
 
 class ProgramKeys:
-    """Makes the plans for one backup. The methods raise BackupError."""
+    """Plans how the restore of a backup treats the keys of known programs, such as Patroni. The
+    methods raise BackupError.
+    """
 
     def __init__(
         self, backup: CheckedBackup, chosen: tuple[bytes, ...], included: tuple[str, ...]
@@ -68,7 +70,7 @@ class ProgramKeys:
         self._backup, self._chosen, self._included = backup, chosen, included
 
     def plan(self, source: Source, present: CheckedBackup) -> ProgramPlan:
-        """The plan for a cluster with this data."""
+        """Make the plan for a cluster whose current data is `present`."""
         running = present.facts.folders
         # A program that only etcd's snapshot has is moving here, and needs its keys.
         found = running if source is Source.ETCD else {**self._backup.facts.folders, **running}
@@ -134,7 +136,9 @@ class ProgramKeys:
         return EditedBackup(self._backup, {**edits}) if edits else self._backup
 
     def _guards(self, folders: Folders) -> dict[bytes, bytes | None]:
-        """The edits that replace the keys of these folders with their guards."""
+        """Return the backup edits that write each installation's `identity` and `guard` keys. The
+        edits also remove the program's other keys, unless --include names the program.
+        """
         if not folders:
             return {}
         revision, all_folders = max(1, self._backup.facts.revision), tuple(folders)
@@ -236,14 +240,16 @@ def _line_on_loss(folder: bytes, program: KnownProgram, *, is_guarded: bool) -> 
 
 
 def _written(folder: bytes, program: KnownProgram) -> list[bytes]:
-    """The keys that a restore writes to a lost folder: the program's `identity` and `guard`
-    keys.
+    """The keys that a restore writes below `folder` if only the backup has that installation: the
+    program's `identity` and `guard` keys.
     """
     return [folder + program.identity, *(folder + name for name, _ in program.guard)]
 
 
 def _still_guarded(running: Folders, present: CheckedBackup) -> Iterator[bytes]:
-    """The folders that have the guard of an earlier restore."""
+    """Yield the key prefixes of the installations that still have a `KnownProgram.guard` value from
+    an earlier restore.
+    """
     guards = {
         folder + name: (folder, value)
         for folder, one in running.items()

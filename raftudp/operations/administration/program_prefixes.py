@@ -1,4 +1,6 @@
-"""Finds the prefixes with which replicas keep the keys of known programs, and no other keys."""
+"""Finds prefixes that cover only the keys of known programs, such as Patroni. The replicas leave
+the keys with these prefixes unchanged during a restore.
+"""
 
 from __future__ import annotations
 
@@ -14,10 +16,11 @@ from raftudp.operations.administration.known_programs import Folders, KnownProgr
 def prefixes_for(
     folders: Folders, all_data: Sequence[CheckedBackup], kept: tuple[bytes, ...]
 ) -> tuple[Folders, set[bytes]]:
-    """The widest prefixes that cover the programs' keys, and no other key unless it is `kept`.
+    """Find the widest prefixes that cover the programs' keys, and no unrelated key except below the
+    prefixes in `kept`.
 
-    These are namespaces, folders or single keys. Also returns the keys that have no such prefix,
-    as `config` beside `config.bak`.
+    Each prefix is a namespace, a folder or a single key. Also returns the keys that no prefix can
+    separate from unrelated keys, such as `config` beside `config.bak`.
     """
     if not folders:
         return {}, set()
@@ -51,7 +54,9 @@ def prefixes_for(
 def shortened(
     prefixes: Folders, all_data: Sequence[CheckedBackup], kept: tuple[bytes, ...]
 ) -> Folders:
-    """Fewer prefixes for the same keys: each is cut where it first differs from all other keys."""
+    """Shorten each prefix as far as possible without covering unrelated keys, so that several
+    prefixes may merge. Keys below the prefixes in `kept` may be covered.
+    """
     ordered = sorted(prefixes)
     # Of the other keys between two prefixes, only the first and the last one matter.
     between: dict[int, tuple[bytes, bytes]] = {}

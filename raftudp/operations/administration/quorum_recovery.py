@@ -88,7 +88,7 @@ class _Recovery(AdministrativeCommand):
     _error = RecoveryError
 
     def run(self, survivor: str, confirm: Confirm) -> Recovered:
-        """Continue from what the marker file says."""
+        """Start, resume or finish the recovery from `survivor`, depending on the marker file."""
         self._survivor = survivor
         seen = self._marker.read()
         if seen is None:
@@ -111,8 +111,8 @@ class _Recovery(AdministrativeCommand):
         return self._finish(self._mark_recovering(seen, member))
 
     def _is_resumed(self, seen: MarkerContent) -> bool:
-        """Whether the marker file has a recovery from the same server. Since it started the epoch,
-        that server may have left the cluster, and may be missing in the list of servers.
+        """Whether the marker file records a recovery from the chosen surviving server. That server
+        may have left the cluster since then, and so may be missing from the list of servers.
         """
         is_recovery = seen.state in (MarkerState.RECOVERING, MarkerState.RECOVERED)
         return is_recovery and seen.survivor.name == self._survivor
@@ -128,7 +128,9 @@ class _Recovery(AdministrativeCommand):
     # -- the survey -------------------------------------------------------------------------------
 
     def _survey(self, seen: MarkerContent) -> Evidence:
-        """Ask all servers, and the others that their memberships name."""
+        """Collect the status of the expected servers, and of any further members that they
+        report.
+        """
         answers = self._ask(self._expected, SURVEY_TIMEOUT_S)
         known = dict(self._expected)
         if self._is_resumed(seen):
@@ -185,8 +187,8 @@ class _Recovery(AdministrativeCommand):
         return True
 
     def _is_finished(self, seen: MarkerContent, evidence: Evidence) -> bool:
-        """Whether the recovery from this server has finished, and its cluster still has a
-        quorum.
+        """Whether the recovery from the chosen surviving server has finished, and the recovered
+        cluster still has a quorum.
         """
         best = evidence.newest
         if seen.survivor.name != self._survivor or not best:
@@ -194,7 +196,7 @@ class _Recovery(AdministrativeCommand):
         return best[0].cluster == seen.cluster and not Voters(evidence).is_quorum_lost()
 
     def _open_recovered(self, seen: MarkerContent, evidence: Evidence) -> Recovered:
-        """Open the cluster of a finished recovery to clients, if that was interrupted."""
+        """Open the recovered cluster to clients, in case an earlier run ended before that step."""
         if self._open_again(seen.cluster) is not None:
             raise RecoveryError(str(judge(evidence, Recover(self._survivor))))
         return Recovered(
@@ -202,7 +204,9 @@ class _Recovery(AdministrativeCommand):
         )
 
     def _surviving_member(self, evidence: Evidence) -> Member:
-        """Check that the recovery is allowed; raises RecoveryError with what to do instead."""
+        """Return the surviving server as a `Member`. Raises RecoveryError, with advice, if a
+        recovery from that server is not allowed.
+        """
         name = self._survivor
         self._check(evidence, Recover(name))
         return Member(name, dict(self._expected)[name], evidence.answers[name].instance_id)
@@ -246,8 +250,8 @@ class _Recovery(AdministrativeCommand):
         return [*lines, *self._stay_off(evidence.silent)]
 
     def _stay_off(self, silent: Collection[str]) -> tuple[str, ...]:
-        """The warning about silent servers. Those of `raftudp up` need none: they learn of the
-        recovery from the marker file that they share.
+        """Return the warning about servers that do not answer, or an empty tuple. The servers of
+        `raftudp up` need no warning: they learn of the recovery from their shared marker file.
         """
         if not silent or self._places.prompt is Prompt.SHELL_OF_UP:
             return ()
@@ -256,7 +260,10 @@ class _Recovery(AdministrativeCommand):
     # -- the steps --------------------------------------------------------------------------------
 
     def _mark_recovering(self, seen: MarkerContent, member: Member) -> MarkerContent:
-        """Check again, because the confirmation may have taken long, and claim the epoch."""
+        """Record the new recovery epoch in the marker file, and return the file's new content.
+
+        The servers are checked again first, because the confirmation may have taken a long time.
+        """
         if self._surviving_member(self._survey(seen)) != member:
             raise self._refusal(advice.SURVIVOR_RESTARTED, survivor=member.name)
         cluster_id, epoch, _ = seen.cluster
@@ -286,8 +293,8 @@ class _Recovery(AdministrativeCommand):
         return Recovered(content.cluster, member.name, is_new=True, notices=notices)
 
     def _notices(self, survivor: str) -> tuple[str, ...]:
-        """What to do next, if other servers are silent. The shell of `raftudp up` says it with
-        its own command.
+        """Return advice about the other servers that do not answer after the recovery. Empty in the
+        shell of `raftudp up`, which gives its own advice.
         """
         if self._places.prompt is Prompt.SHELL_OF_UP:
             return ()
@@ -299,7 +306,10 @@ class _Recovery(AdministrativeCommand):
         return (*warnings, str(advice.RECOVERED_ALONE.found(servers=dict(others), leader=survivor)))
 
     def _has_adopted(self, content: MarkerContent, member: Member) -> bool:
-        """Whether any server is in the new epoch: all of them get it from the surviving server."""
+        """Whether any server reports the new recovery epoch, which proves that the surviving
+        server, `member`, has started it. Raises RecoveryError if `member` has lost its data before
+        that.
+        """
         answer = self._ask([(member.name, member.address)]).get(member.name)
         if answer is not None and answer.cluster == content.cluster:
             return True
@@ -337,8 +347,8 @@ class _Recovery(AdministrativeCommand):
 def _changes_of_others(
     evidence: Evidence, survivor: str, recovered: Cluster | None = None
 ) -> list[str]:
-    """What the other servers that answer will do, one line each. Those that are already in the
-    epoch `recovered` change nothing.
+    """Describe what the recovery does to each answering server except `survivor`, one line each.
+    Servers that are already in the recovery epoch of `recovered` are omitted.
     """
     lines = []
     for name, answer in evidence.answers.items():

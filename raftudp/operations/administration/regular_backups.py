@@ -18,7 +18,8 @@ from raftudp.operations.administration.administrative_command import CommandSett
 def update_report(
     client: Client, overdue_s: float | None, *, is_offsite: bool, **changes: Any
 ) -> None:
-    """Change a job's report, or create it. Without `overdue_s`, the recorded limit stays.
+    """Create or update a backup job's report in the cluster. If `overdue_s` is None, the recorded
+    age at which a backup is overdue stays unchanged.
 
     Raises ClientError.
     """

@@ -96,8 +96,8 @@ class PresentData:
                     raise _exists(place)
 
     def save(self) -> None:
-        """Save the data as it is now. A file of an interrupted run stays if it has all of that
-        data.
+        """Save the cluster's current data. An existing file, as from an interrupted run, is
+        accepted if it contains all of that data, and is never overwritten.
         """
         show = partial(self._settings.show_work, "saving the present data")
         with self._saving():

@@ -66,7 +66,7 @@ class UploadedBackup(NamedTuple):
 
 
 def missing_settings(variables: Mapping[str, str]) -> list[str]:
-    """The names of the variables that restic needs and does not have."""
+    """The names of the environment variables that restic needs and that `variables` lacks."""
     return [names[0] for names in _REQUIRED if not any(map(variables.get, names))]
 
 
@@ -100,7 +100,9 @@ def backups(timeout_s: float) -> list[UploadedBackup]:
 def upload(
     backup: Path, cluster_id: str, keys: int, made_at: datetime, tell: Callable[[str], None]
 ) -> None:
-    """Add a complete backup. Waits while another machine prunes. Raises BackupError or OSError."""
+    """Upload a backup file to the repository. Retries for about `LOCK_WAIT_S` while the repository
+    is locked, as when another machine prunes it. Raises BackupError or OSError.
+    """
     deadline_s, pause_s = time.monotonic() + LOCK_WAIT_S, 1
     while True:
         with suppress(BackupError):  # the credentials may not allow it

@@ -213,7 +213,9 @@ def restore(
 
 
 def _require_restorable(planner: RestorePlanner, servers: NamedAddresses, client: Client) -> None:
-    """Raises BackupError with all reasons for which a new cluster would not get the backup."""
+    """Check that the backup could be restored into a new cluster of `servers`. Otherwise raise
+    BackupError with all the reasons.
+    """
     reasons = []
     # Some servers may have started after the first check.
     for check in (
@@ -280,8 +282,8 @@ def cancel_restore(client: Client, timeout_s: float) -> bool:
 
 
 def _is_pending(client: Client, timeout_s: float) -> bool:
-    """Whether a restore is pending. Tries a write that changes nothing. What servers report may be
-    a second old.
+    """Whether a restore is running or was interrupted. This is tested with a write that changes
+    nothing, because the servers' status reports may be a second old.
     """
     try:
         client.transact({LOCK: None}, delete=[LOCK], timeout=timeout_s)
@@ -291,7 +293,9 @@ def _is_pending(client: Client, timeout_s: float) -> bool:
 
 
 def _with_pending_options(own: RestoreOptions, client: Client, timeout_s: float) -> RestoreOptions:
-    """Add the options of the interrupted restore. Raises BackupError if there is none."""
+    """Fill in the options that `own` lacks from the interrupted restore. Raises BackupError if no
+    restore is pending.
+    """
     if not _is_pending(client, timeout_s):
         raise BackupError(f"Nothing was changed. {_NOT_PENDING}")
     earlier = RestoreRequests(client).pending(timeout=timeout_s)
@@ -332,7 +336,12 @@ def _options_of(pending: RestoreAnswer) -> RestoreOptions:
 def _require_able_servers(
     backup: CheckedBackup, servers: NamedAddresses, client: Client, warn: Callable[[str], None]
 ) -> None:
-    """Raises BackupError if a server is too old, or has too little room. Each may become leader."""
+    """Raise BackupError if a server's version is too old, or its data limit too low, for the
+    backup.
+
+    All servers that answer are checked, because any of them may become the leader. If the cluster
+    already has the needed feature level, an old version only causes a warning.
+    """
     told, facts = client.ask_diagnosis([address for _, address in servers]), backup.facts
     answers = {name: told[address] for name, address in servers if address in told}
     level = max((log_level(answer) or 0 for answer in answers.values()), default=0)
@@ -398,7 +407,7 @@ class _ClusterCheck(AdministrativeCommand):
 
 
 class _Run:
-    """Does the steps of one restore."""
+    """One run of a restore. It performs the I/O for the steps that `RestoreSteps` yields."""
 
     def __init__(
         self,
@@ -439,7 +448,9 @@ class _Run:
         return PresentData(source, cluster_id, self._replacement.save_to, settings, size_bytes)
 
     def run(self) -> Restored:
-        """Do all steps. Raises BackupError, or the error of a refused confirmation."""
+        """Take the restore lock and run the restore. Raises BackupError, or the error of a refused
+        confirmation.
+        """
         try:
             with closing(self._lock):
                 self._lock.take()
@@ -465,7 +476,9 @@ class _Run:
         return self._result(is_changed=True)
 
     def run_dry(self) -> Restored:
-        """Make the preview, without the lock. Raises BackupError."""
+        """Compute the result and preview of a dry run, without taking the restore lock. Raises
+        BackupError.
+        """
         is_new, steps = self._created.is_new, self._steps
         # `_present` would take the lock whenever it shows progress.
         present = self._present_with(self._settings)

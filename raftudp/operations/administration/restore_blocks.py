@@ -36,7 +36,9 @@ def without_ended_leases(slices: Iterable[Slice], elapsed_ms: int) -> Iterator[S
 def blocks_of(
     begin: BeginRestore, slices: Iterable[Slice], block_bytes: int = BLOCK_BYTES
 ) -> Iterator[RestoreBlock]:
-    """The blocks in order. A slice of more than `block_bytes` is a block by itself."""
+    """Pack the data slices into numbered blocks for the restore that `begin` starts. A slice of
+    more than `block_bytes` is a block by itself.
+    """
     block, size_bytes = RestoreBlock(begin.restore_id, 0, ()), 0
     for taken in slices:
         if not isinstance(taken, DataSlice):

@@ -1,4 +1,4 @@
-"""Decides which command may restore, and shows the cluster whether it makes progress.
+"""The cluster-wide lock that a `restore` command holds for as long as it makes progress.
 
 See raftudp/operations/administration/README.md#a-blocked-command.
 """
@@ -46,7 +46,9 @@ class Superseded(RaftudpError):
 
 
 def dismiss_command(client: Client, timeout_s: float) -> None:
-    """Free the lock, and keep its command from taking it again. Raises ClientError."""
+    """Free the restore lock, and prevent the `restore` command that held it from taking it again.
+    Raises ClientError.
+    """
     client.transact({}, delete=[LATEST_COMMAND, RESTORE_LOCK], timeout=timeout_s)
 
 
@@ -89,8 +91,8 @@ class RestoreLock:
                 self.confirm()
 
     def confirm(self) -> None:
-        """Make sure that this command holds the lock. Raises Superseded unless this is still the
-        latest command, and ClientError.
+        """Take the lock again if it was lost. Raises Superseded if another restore or `--cancel`
+        has run in the meantime, and ClientError if a request fails.
         """
         self._require_latest()
         if not self._is_held():

@@ -42,7 +42,7 @@ class RestoreOptions(NamedTuple):
 
 
 class RestorePlan(NamedTuple):
-    """What one restore does."""
+    """The plan of a restore: which data it changes, keeps and leaves out."""
 
     keeping: Keeping
     elapsed_ms: int
@@ -82,13 +82,13 @@ class RestorePlan(NamedTuple):
         return bool(token_prefixes(self.keeping.prefixes))
 
     def slices(self) -> Iterator[Slice]:
-        """The data for the replicas."""
+        """The slices to send to the replicas: the edited backup, with the kept access tokens."""
         prefixes = token_prefixes(self.keeping.prefixes)
         return with_kept_tokens(self.programs.backup.slices(), prefixes, self.changes.kept_tokens)
 
 
 class RestorePlanner:
-    """Makes the plans for one backup. The methods raise BackupError."""
+    """Makes a `RestorePlan` from a backup and a cluster's data. The methods raise BackupError."""
 
     def __init__(
         self,
@@ -105,7 +105,7 @@ class RestorePlanner:
         self._programs = ProgramKeys(backup, options.kept_prefixes, options.included)
 
     def plan(self, cluster_id: bytes, present: CheckedBackup | None) -> RestorePlan:
-        """The plan for a cluster with this data; None stands for an empty one."""
+        """Plan the restore into a cluster whose current data is `present` (None if it is empty)."""
         options, source = self.options, source_of(self.backup.facts, cluster_id)
         age_ms = self._age_ms()
         rule, elapsed_ms, why_ended = self._leases(source, age_ms, is_empty=present is None)
@@ -130,7 +130,9 @@ class RestorePlanner:
         return RestorePlan(keeping, elapsed_ms, changes, self._heading(source), notes, programs)
 
     def check_for_empty_cluster(self) -> None:
-        """Raise the errors of the plan for an empty cluster, without the cost of a comparison."""
+        """Raise BackupError if no restore into an empty cluster can be planned. This is cheaper
+        than `plan`, because it compares no data.
+        """
         facts = self.backup.facts
         self._programs.plan(source_of(facts, b""), _NoData(facts, b""))
 

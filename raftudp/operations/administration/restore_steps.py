@@ -38,14 +38,16 @@ class FetchPresent(NamedTuple):
 
 
 class AskToReplace(NamedTuple):
-    """Show the preview. Raise an error unless the administrator confirms it."""
+    """The step that shows the restore's preview and asks the administrator to confirm it. The step
+    raises an error if the administrator declines.
+    """
 
     present: CheckedBackup
     lines: Sequence[str]
 
 
 class ShowPreview(NamedTuple):
-    """Show the preview of a restore that needs no confirmation."""
+    """The step that shows the preview of a restore that needs no confirmation."""
 
     lines: Sequence[str]
 
@@ -249,7 +251,7 @@ class RestoreSteps:
         return False
 
     def _load(self) -> Procedure[None]:
-        """Send the blocks, and switch to them."""
+        """Send the backup's blocks, and then make the cluster switch to the restored data."""
         self._require_done((yield SendBlocks(self._blocks())))
         facts, restore_id = self._backup.facts, self._command.restore_id
         before, self.stage = self.stage, RestoreStage.SWITCHING
@@ -268,7 +270,9 @@ class RestoreSteps:
             yield block
 
     def _cancel_if_failed(self, steps: Procedure[T]) -> Procedure[T]:
-        """Cancel the restore if its failure is permanent."""
+        """Run `steps`. If they raise an error that a retry would repeat, try to cancel the restore
+        before raising that error.
+        """
         # A failure that would happen again must not leave a cluster in use read-only.
         try:
             return (yield from steps)

@@ -1,7 +1,7 @@
-"""Tokens in a restore: their lines in the preview, and --keep for them.
+"""Handles access tokens in a restore: their lines in the preview, and the option --keep.
 
-Replicas keep no prefix below `raftudp/`. So the command sends the present tokens in place of those
-of the backup.
+Replicas do not apply --keep below `raftudp/`. So the command sends the cluster's current tokens in
+place of the backup's tokens.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ _END: Final = prefix_end(TOKEN_RECORD_PREFIX)
 
 
 def token_keys(keys: Sequence[bytes]) -> Sequence[bytes]:
-    """Those of the sorted keys that are records of tokens."""
+    """Select the keys of access tokens from the sorted `keys`."""
     return keys[bisect_left(keys, TOKEN_RECORD_PREFIX) : bisect_left(keys, _END)]
 
 
 def token_prefixes(prefixes: Iterable[bytes]) -> tuple[bytes, ...]:
-    """The values of --keep that are for tokens."""
+    """The values of --keep that select access tokens."""
     return tuple(one for one in prefixes if one.startswith(TOKEN_RECORD_PREFIX))
 
 
@@ -69,7 +69,7 @@ def names_in(keys: Sequence[bytes], prefix: bytes) -> str:
 def with_kept_tokens(
     slices: Iterable[Slice], prefixes: tuple[bytes, ...], kept: Mapping[bytes, bytes]
 ) -> Iterator[Slice]:
-    """Replace the records that have these prefixes of tokens with `kept`."""
+    """Yield `slices`, with the access tokens below `prefixes` replaced by the records in `kept`."""
     tokens = dict(kept)
     for taken in slices:
         if not (prefixes and isinstance(taken, RecordsSlice)):

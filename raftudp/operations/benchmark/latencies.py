@@ -1,4 +1,4 @@
-"""Stores latencies in little memory, with exact percentiles within 0.1%.
+"""Stores latencies in little memory. Percentiles are accurate to 0.1%.
 
 The method is that of HdrHistogram (hdrhistogram.org): short times are stored exactly, longer ones
 with a fixed number of significant bits. Its Python library is not used, because recording a value

@@ -83,7 +83,7 @@ class Level:
         return max(self.ended_us - self.began_us, 1) / 1e6
 
     def rate(self, tally: Tally) -> float:
-        """Operations per second."""
+        """The successful operations in `tally` per second of this measurement."""
         return tally.done / self.seconds
 
 
@@ -111,7 +111,7 @@ class _Client:
 
 
 class LoadGenerator:
-    """The clients of one cluster. `run` puts load on it."""
+    """A set of benchmark clients that put load on a cluster from one thread."""
 
     def __init__(
         self, servers: list[str], key_file: Path | None, *, clients: int, timeout_us: int
@@ -172,10 +172,11 @@ class LoadGenerator:
         tick: Callable[[], None] = lambda: None,
         among: slice = ALL_CLIENTS,
     ) -> None:
-        """Run operations for a time, or until there are no more, and wait for the last ones.
+        """Start operations for `seconds`, or until `operations` is exhausted, and then wait for
+        those still pending.
 
-        `level` has the results at any time. `tick` is called regularly. `among` selects the
-        clients.
+        The results are recorded in `level` as they arrive. `tick` is called regularly. `among`
+        selects the clients.
         """
         self._operations, self._level = operations, level
         self._is_over = False
@@ -217,7 +218,9 @@ class LoadGenerator:
         return None
 
     def _sweep(self, time_us: int) -> None:
-        """Call the sessions whose time has come although no datagram arrived."""
+        """Run the clients that have work without a new datagram: after a deadline, a failed
+        operation or a host name lookup.
+        """
         is_woken, self._is_woken = self._is_woken, False
         for client in self._clients:
             is_due = client.due_us is not None and client.due_us <= time_us

@@ -21,7 +21,7 @@ ReportRow: TypeAlias = tuple[Level, str, Tally]
 
 
 def rows(levels: Sequence[Level]) -> Iterator[ReportRow]:
-    """One row for each level and kind of operation that was used."""
+    """Yield a report row for the writes and for the reads of each measurement, if it had any."""
     for level in levels:
         for kind, tally in (("write", level.writes), ("read", level.reads)):
             if tally.latencies.count or tally.errors:
@@ -29,7 +29,9 @@ def rows(levels: Sequence[Level]) -> Iterator[ReportRow]:
 
 
 def as_json(levels: Sequence[Level]) -> str:
-    """One object with the list `results`. Times are in milliseconds, or null if there are none."""
+    """Format the measurements as a JSON object with the list `results`. Latencies are in
+    milliseconds, or null if no operation succeeded.
+    """
     results = [_fields(*row) for row in rows(levels)]
     return json.dumps({"results": results, "native_module": native.IS_ACTIVE})
 
@@ -53,7 +55,7 @@ def _ms(time_us: int | None) -> float | None:
 
 
 def print_table(levels: Sequence[Level], console: Console) -> None:
-    """Print one line for each level and kind of operation."""
+    """Print a table with one line for each measurement and kind of operation."""
     table = Table(box=None, padding=(0, 1, 0, 0), pad_edge=False, header_style="bold")
     heads = ("CLIENTS", "OUTSTANDING", "KIND", "A SECOND", "P50", "P99", "P99.9", "MAX", "ERRORS")
     for head in heads:
@@ -75,7 +77,7 @@ def print_table(levels: Sequence[Level], console: Console) -> None:
 
 
 def print_level(level: Level, console: Console) -> None:
-    """Print the histograms and errors of one level."""
+    """Print the histograms and errors of one measurement."""
     for _, kind, tally in rows([level]):
         rate = f"{level.rate(tally):,.0f} {kind}s a second"
         console.print(f"{level.outstanding} outstanding: {rate}")
@@ -104,7 +106,7 @@ def histogram(bars: Sequence[Bar]) -> Iterator[str]:
 
 
 def duration(time_us: int) -> str:
-    """A time with three digits and a unit."""
+    """Format a duration with up to three significant digits and a unit."""
     for unit_us, unit in ((1_000_000, "s"), (1_000, "ms")):
         if time_us >= unit_us:
             return f"{time_us / unit_us:.3g} {unit}" if time_us < 1_000 * unit_us else ">999 s"

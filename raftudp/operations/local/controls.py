@@ -27,7 +27,9 @@ class Faults(NamedTuple):
 
 
 class Controls:
-    """Runs one action at a time. Any thread may call it."""
+    """Runs actions such as kill, pause and recover on a `LocalCluster`. Any thread may start an
+    action, but only one action runs at a time.
+    """
 
     def __init__(self, cluster: LocalCluster) -> None:
         self._cluster = cluster

@@ -54,7 +54,9 @@ class Layout(NamedTuple):
 
 
 class KeptDirectory:
-    """A directory that only this process uses, until it is closed."""
+    """The directory of `raftudp up --data-directory`. It is locked against other runs until
+    `remove` or `leave` is called.
+    """
 
     def __init__(
         self,
@@ -107,8 +109,11 @@ class KeptDirectory:
             ) from None
 
     def _require_key(self, *, is_new: bool) -> None:
-        """Create the key of a new directory before its `cluster` file. So every directory that has
-        that file has a key.
+        """Create the key file if the directory is new. Raises ConfigurationError if a used
+        directory has lost its key file.
+
+        The key is created before the `cluster` file, so an interrupted first run can't leave a
+        cluster without a key.
         """
         key = self.path / _KEY
         if is_new and not key.exists():
@@ -142,12 +147,12 @@ class KeptDirectory:
             delete_data(self.path / f"ss-{number}")
 
     def remove(self) -> None:
-        """The run has ended: release the locks. All files are kept."""
+        """Release the directory's locks at the end of a run. No file is deleted."""
         os.close(self._cleaning_lock)
         os.close(self._lock)
 
     def leave(self, *_unwanted: Path) -> None:
-        """Like `remove`, after a run that failed."""
+        """Release the directory's locks after a failed run. No file is deleted."""
         self.remove()
 
 
@@ -169,8 +174,8 @@ def set_aside_folders(data: Path) -> list[Path]:
 
 
 def _delete_moved(aside: Path, data: Path) -> None:
-    """Delete everything except the folders that were set aside. This also finishes an earlier
-    deletion that was interrupted, even if `data` is in use again.
+    """Move the set-aside folders from the renamed data directory `aside` back to `data`, and delete
+    `aside`. This also finishes an interrupted deletion, even if `data` is in use again.
     """
     for folder in set_aside_folders(aside):
         make_directory(data)

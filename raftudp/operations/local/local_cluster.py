@@ -57,7 +57,7 @@ class LocalCluster:
         base_port: int | None = None,
         machine: str | None = None,
     ) -> None:
-        """Nothing is started before the `with` block.
+        """Configure the cluster. The replicas start only when the `with` block is entered.
 
         `directory`: where key, marker file, logs and data are. It is kept; without it, they are in
         a temporary directory. `has_disks`: replicas keep their data on disk, so a killed replica
@@ -88,7 +88,9 @@ class LocalCluster:
 
     @property
     def directory(self) -> Path:
-        """Where key, marker file, logs (`ss-0.log`, ...) and data are."""
+        """The directory with the key file, the marker file, the logs (`ss-0.log`, ...) and the
+        data.
+        """
         return self.processes.directory
 
     @property
@@ -197,8 +199,8 @@ class LocalCluster:
         return self._wait("a leader", find, timeout)
 
     def wait_until_ready(self, *names: str, timeout: float = TIMEOUT_S) -> None:
-        """Wait until these replicas are ready: members that have all data and know the leader.
-        Without names: all that run.
+        """Wait until the named replicas are ready: they are members, have all data and know the
+        leader. Without `names`, wait for all running replicas.
         """
         expected = {self.processes.find(name).name for name in names} or set(
             self.processes.running()
@@ -266,7 +268,7 @@ class LocalCluster:
         self.processes.resume(name)
 
     def partition(self, *groups: str | Iterable[str]) -> None:
-        """Lose all messages between these groups of replicas. `heal` ends this.
+        """Drop all messages between the given groups of replicas, until `heal` is called.
 
         A group is a name or several names; replicas that are not named form one more group. So
         `partition("ss-0")` isolates ss-0. Clients still reach all replicas. Raises RaftudpError

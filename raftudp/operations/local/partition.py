@@ -40,7 +40,9 @@ _POLL_INTERVAL_S: Final = 0.001
 
 
 class Partition:
-    """Which replicas can't hear each other now."""
+    """Simulates a network partition between local replicas, with packet filters on their
+    sockets.
+    """
 
     def __init__(self, ports: Mapping[str, int]) -> None:
         self._ports = ports
@@ -52,8 +54,8 @@ class Partition:
     def change(
         self, groups: Sequence[Iterable[str]], running: Mapping[str, subprocess.Popen[bytes]]
     ) -> None:
-        """Divide the replicas into these groups, and one of all others. Raises RaftudpError if the
-        system does not permit it.
+        """Partition the replicas into `groups`; all unnamed replicas form one more group. Raises
+        RaftudpError if the system does not permit the partition.
         """
         if not IS_LINUX:
             if groups:
@@ -73,8 +75,8 @@ class Partition:
             ) from error
 
     def include(self, name: str, process: subprocess.Popen[bytes]) -> None:
-        """Called when a replica was started. If there is a partition, apply it as soon as the
-        replica has its socket.
+        """Apply the current partition, if any, to a replica that was just started. Waits until the
+        replica has bound its socket.
         """
         if not self._group_of:
             return
@@ -102,7 +104,9 @@ class Partition:
 
 
 def _copy_socket(process: int, port: int) -> socket.socket | None:
-    """A copy of the UDP socket that this process has bound to `port`. Raises OSError."""
+    """Duplicate the UDP socket that the process with the ID `process` has bound to `port`. Returns
+    None if there is no such socket. Raises OSError.
+    """
     links = _links_of(port)
     for entry in Path(f"/proc/{process}/fd").iterdir():
         with suppress(FileNotFoundError):  # it was closed since
@@ -112,7 +116,7 @@ def _copy_socket(process: int, port: int) -> socket.socket | None:
 
 
 def _links_of(port: int) -> set[str]:
-    """How `/proc` shows descriptors of the UDP sockets that are bound to this port."""
+    """The link targets (`socket:[INODE]`) in `/proc/PID/fd` of the UDP sockets bound to `port`."""
     lines = Path("/proc/self/net/udp").read_text("ascii").splitlines()[1:]
     sockets = [line.split() for line in lines]
     return {
@@ -143,7 +147,7 @@ def _call(name: str, number: int, *arguments: int) -> int:
 
 
 def _attach(bound: socket.socket, unheard: Sequence[int]) -> None:
-    """Drop all datagrams from these ports."""
+    """Attach a filter to the socket that drops all datagrams from the ports in `unheard`."""
     count = len(unheard)
     tests = [(_IF_EQUAL, count - number, 0, port) for number, port in enumerate(unheard)]
     steps = [_LOAD_SENDER_PORT, *tests, (_RETURN, 0, 0, _ALL_BYTES), (_RETURN, 0, 0, 0)]
@@ -153,6 +157,6 @@ def _attach(bound: socket.socket, unheard: Sequence[int]) -> None:
 
 
 def _detach(bound: socket.socket) -> None:
-    """Receive everything again."""
+    """Remove the socket's packet filter, if it has one."""
     with suppress(FileNotFoundError):  # there was no filter
         bound.setsockopt(socket.SOL_SOCKET, _SO_DETACH_FILTER, 0)

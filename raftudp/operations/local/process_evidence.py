@@ -1,4 +1,4 @@
-"""What the parent of the replicas adds to a diagnosis."""
+"""Collects the facts for a diagnosis that only the replicas' parent process knows."""
 
 from __future__ import annotations
 

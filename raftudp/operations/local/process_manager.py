@@ -58,7 +58,9 @@ class ProcessManager:
         )
 
     def init(self, confirm: Confirm, progress: Callable[[str], None]) -> CreatedCluster:
-        """Like `raftudp init`, and if no replica has data, like `--after-total-loss`."""
+        """Create the cluster as `raftudp init` does. If the marker file exists but no replica
+        reports any data, replace the lost cluster as `--after-total-loss` does.
+        """
         servers = list(self._cluster.addresses.items())
         marker = FileMarker(self._cluster.marker_file)
         settings = self._settings(progress)

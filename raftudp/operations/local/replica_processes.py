@@ -120,8 +120,8 @@ class ReplicaProcesses:
         raise ConfigurationError(f"there is no replica {name!r}; use one of {names}")
 
     def _call(self, work: Callable[[], None]) -> None:
-        """Run `work` on the thread that starts processes. Ctrl-C interrupts only the caller, so no
-        process is started and then not known.
+        """Run `work` on the thread that starts processes, and wait for it. Ctrl-C interrupts only
+        the caller, so every process that is started is also recorded.
         """
         self._thread.submit(work).result()
 
@@ -200,8 +200,9 @@ class ReplicaProcesses:
         self._processes[name].send_signal(number)
 
     def partition(self, groups: Sequence[Iterable[str]]) -> None:
-        """Let replicas of different groups lose all messages between them. Replicas in no group
-        form one more. No groups: end the partition. Raises RaftudpError if that is not permitted.
+        """Drop all messages between replicas of different groups. Unnamed replicas form one more
+        group, and an empty `groups` ends the partition. Raises RaftudpError if the system does not
+        permit a partition.
         """
         for name in (name for group in groups for name in group):
             self.find(name)
@@ -256,8 +257,9 @@ class ReplicaProcesses:
             time.sleep(0.005)
 
     def require_running(self, when: str, names: Sequence[str] | None = None) -> None:
-        """Raise RaftudpError with the last log lines if one of these replicas has ended. `when` is
-        part of the text. Without `names`, all replicas are checked.
+        """Raise RaftudpError with the last log lines if one of the named replicas has ended.
+        Without `names`, all replicas are checked. `when` is a phrase for the message, such as "at
+        its start".
         """
         ended = [
             replica
@@ -284,7 +286,9 @@ class ReplicaProcesses:
         }
 
     def failure(self, name: str) -> ProcessFailure | None:
-        """Why the process of a replica failed. None if it runs, or ended without an error."""
+        """Why the process of a replica failed. None if it is running, ended without an error, or
+        was ended with `kill`.
+        """
         exit_status = self.failures().get(name)
         if exit_status is None:
             return None
@@ -337,8 +341,8 @@ def import_path_options() -> tuple[str, ...]:
 
 
 def _environment() -> dict[str, str]:
-    """This process's environment without the settings of raftudp, because each replica gets its
-    own.
+    """Return the environment for a replica: this process's variables without raftudp's settings,
+    because each replica gets its own. The setting for the native module is kept.
     """
     kept = {
         name: value

@@ -79,7 +79,9 @@ def create_user() -> int:
 
 
 def write_files(root: Path, files: Mapping[str, MachineFile], group: int = -1) -> None:
-    """Replace each file in one step. No other user can read a secret at any moment."""
+    """Write `files` below `root`, replacing each atomically. Group and mode are set before the
+    content is written, so that a secret is never readable by other users.
+    """
     for name, file in files.items():
         path = (root / name).resolve()
         for directory in reversed(path.parents):
@@ -119,7 +121,7 @@ def start_services(wanted: MachineSettings, files: Mapping[str, MachineFile]) ->
 
 
 def is_running(unit: str) -> bool:
-    """Whether a service has a process now."""
+    """Whether systemd reports the unit as active."""
     return _run("systemctl", "is-active", "--quiet", unit, may_fail=True)
 
 

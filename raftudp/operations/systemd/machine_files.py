@@ -1,4 +1,4 @@
-"""The files of a machine with systemd. This module only decides what they contain."""
+"""Computes the contents of the files that `raftudp setup` installs. This module writes nothing."""
 
 from __future__ import annotations
 
@@ -106,8 +106,8 @@ class MachineFile(NamedTuple):
 
 
 def machine_files(root: Path, wanted: MachineSettings) -> dict[str, MachineFile]:
-    """All files, by their path below `root`. It reads those that exist, and keeps what the
-    administrator has added to the settings. Raises ConfigurationError.
+    """Return the files that `raftudp setup` must write, by their path below `root`. The
+    administrator's additions to existing settings files are kept. Raises ConfigurationError.
     """
     _require_only_replica(root, wanted.name)
     servers = {"RAFTUDP_SERVERS": wanted.servers_text}
@@ -221,13 +221,15 @@ def _existing(root: Path, path: str) -> str:
 
 
 def listening_address(settings: str) -> HostPort | None:
-    """RAFTUDP_LISTEN in the text of a file of settings. Raises ConfigurationError."""
+    """Parse RAFTUDP_LISTEN from the text of a settings file. Returns None if no `host:port` is set,
+    and raises ConfigurationError if the address is invalid.
+    """
     found = re.findall(r"^\s*RAFTUDP_LISTEN=[\"']?(.+:\d+)", settings, re.MULTILINE)
     return parse_host_port(found[-1]) if found else None
 
 
 def _with_listening_port(text: str, port: int) -> str:
-    """The settings with the replica's port."""
+    """Return the settings file `text` with the port of RAFTUDP_LISTEN set to `port`."""
     # The administrator may have chosen one address to listen on. It stays.
     chosen = listening_address(text)
     address = HostPort(chosen.host if chosen else _EVERYWHERE, port)
@@ -235,9 +237,11 @@ def _with_listening_port(text: str, port: int) -> str:
 
 
 def _with_etcd_address(text: str, wanted: MachineSettings) -> str:
-    """The settings with the etcd gateway's address. The gateway listens only in the network of the
-    replicas, unless the administrator has chosen another address. A host name may stand for a
-    loopback address on its own machine, so it means all addresses.
+    """Return the settings file `text` with RAFTUDP_LISTEN set to the etcd gateway's address.
+
+    The gateway listens on the replica's IP address, unless the administrator has chosen another
+    address. If the replica has a host name instead, the gateway listens on all addresses, because
+    that name may resolve to a loopback address on this machine.
     """
     host = parse_host_port(wanted.servers[wanted.name]).host
     try:
@@ -254,14 +258,16 @@ def _with_etcd_address(text: str, wanted: MachineSettings) -> str:
 
 
 def _with_values(text: str, values: Mapping[str, str]) -> str:
-    """A file of settings with these values, and all other lines as they were."""
+    """Return the settings file `text` with the variables in `values` set. Other lines are kept."""
     kept = [line for line in text.splitlines() if line.partition("=")[0].strip() not in values]
     lines = [*(f"{name}={value}" for name, value in values.items()), *kept]
     return "".join(f"{line}\n" for line in lines)
 
 
 def _is_free_for_command(path: Path) -> bool:
-    """Whether `setup` may write the command at this path."""
+    """Whether `setup` may write its wrapper script to `path`: nothing is there, or an earlier
+    wrapper script is.
+    """
     # The program itself may be installed there.
     return not path.is_symlink() and (
         not path.exists() or path.read_bytes().startswith(_COMMAND_HEADER.encode())

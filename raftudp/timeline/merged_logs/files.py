@@ -27,7 +27,7 @@ def is_regular(file: io.FileIO) -> bool:
 def read_files(
     files: Mapping[str, io.FileIO], sources: Sources, selection: Selection, *, follows: bool
 ) -> None:
-    """Start a source for each open file. The name of standard input is `-`."""
+    """Start a thread in `sources` that reads each open file. The name of standard input is `-`."""
 
     def read(name: str, file: io.FileIO) -> None:
         can_grow = follows and is_regular(file) and os.pread(file.fileno(), 2, 0) != GZIP

@@ -1,4 +1,4 @@
-"""Runs the user's `kubectl`, and ends all its processes at the end."""
+"""Runs the user's `kubectl`, and kills the processes that still run when `Kubectl` is closed."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ in such a line for each attempt.
 
 
 class KubectlError(RaftudpError):
-    """kubectl is missing or has failed, or it has not found one cluster."""
+    """kubectl is missing or has failed, or not exactly one raftudp cluster matches."""
 
     @property
     def is_forbidden(self) -> bool:
@@ -33,8 +33,8 @@ class KubectlError(RaftudpError):
 
 
 class Kubectl:
-    """Runs kubectl commands, also from several threads. Without a namespace or a context, kubectl
-    uses its own.
+    """Runs kubectl commands; several threads may use it. If `namespace` or `context` is None,
+    kubectl's default applies.
     """
 
     def __init__(self, namespace: str | None, context: str | None) -> None:

@@ -56,15 +56,17 @@ class MergedLine(NamedTuple):
 
 
 class Selection(NamedTuple):
-    """Which lines are shown."""
+    """The filter for log lines: whether routine lines are shown, the lowest level and the earliest
+    time.
+    """
 
     with_routine: bool = False
     level: str = LEVELS[0]
     since: datetime = NO_TIME
 
     def has(self, at: datetime, level: str) -> bool:
-        """Whether a line is shown. Output without a level may tell of a crash, so no level hides
-        it.
+        """Whether a line with this time and level is shown. The level filter never hides output
+        without a level, because such output may report a crash.
         """
         is_too_low = level in LEVELS and LEVELS.index(level) < LEVELS.index(self.level)
         return not is_too_low and (at >= self.since or at == NO_TIME)
@@ -79,7 +81,9 @@ class _Record(NamedTuple):
 
 
 def parsed(lines: Iterable[str], selection: Selection) -> Iterator[MergedLine]:
-    """The lines of one file or pipe, which may come from several pods."""
+    """Parse the lines of one file or pipe, which may come from several pods. A line that
+    `selection` rejects is yielded with empty `texts`.
+    """
     latest: dict[str, tuple[datetime, str]] = {}
     """The time and the level of the last timestamped line, by pod. Indented continuation lines
     inherit the level, which is empty unless the log is in text format.
@@ -104,7 +108,7 @@ def parsed(lines: Iterable[str], selection: Selection) -> Iterator[MergedLine]:
 
 
 def _text_record(text: str, pod: str) -> _Record | None:
-    """A line of `--log-format text`."""
+    """Parse a line in the format of `--log-format text`. Returns None for any other line."""
     if not (found := TEXT_LINE.match(text)):
         return None
     stamp, server, message = found.group(1, 2, 3)
@@ -120,7 +124,9 @@ def _json_record(text: str) -> _Record | None:
 
 
 def _stamped_record(text: str, stamp: str) -> _Record | None:
-    """Other output, with the time that a tool such as `kubectl logs --timestamps` has added."""
+    """Build a record for output that is not a log line, dated with the `stamp` that a tool such as
+    `kubectl logs --timestamps` has added. None without a stamp, or for a blank or indented line.
+    """
     if not stamp or not text.strip() or text.startswith(INDENT):
         return None
     return _Record({"timestamp": stamp, "server": "", "event": "", "message": text})

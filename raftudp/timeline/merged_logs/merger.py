@@ -29,7 +29,9 @@ counts of their hidden repetitions are printed.
 
 
 class LogMerger:
-    """Holds lines back while earlier ones can still arrive. A pipe may never end."""
+    """Sorts the log lines of several servers by time as they arrive. A pipe may never end, so each
+    line is delayed only briefly, in case an earlier line follows.
+    """
 
     def __init__(
         self,
@@ -74,7 +76,9 @@ class LogMerger:
         self._past_ends_s = now_s + PAST_WAIT_S
 
     def due(self, now_s: float) -> Iterator[str]:
-        """The text of the lines that have waited long enough. `math.inf` is the end of all logs."""
+        """Yield the formatted rows of the lines whose delay is over at `now_s`. Pass `math.inf` to
+        flush all lines when the logs have ended.
+        """
         for line in self._due_lines(now_s):
             yield from self._rows.of(line)
 

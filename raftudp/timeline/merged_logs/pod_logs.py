@@ -44,7 +44,7 @@ class _Span:
 
 
 class PodLogs:
-    """The logs of one cluster."""
+    """Reads the logs of one cluster's pods with kubectl, and reports changes of those pods."""
 
     def __init__(
         self,
@@ -169,7 +169,7 @@ class PodLogs:
             self._note(pod.name, at, end.text, "warning" if end.exit_code else "info")
 
     def _next_state(self, pod: Pod) -> Pod:
-        """Wait a short time for a change of the pod."""
+        """Wait up to `RETRY_S` for a change of the pod, and return its latest state."""
         with self._changed:
             self._changed.wait_for(lambda: self._pods[pod.uid] is not pod, RETRY_S)
             return self._pods[pod.uid]
@@ -199,7 +199,9 @@ class PodLogs:
             yield f"[pod/{pod.name}/{CONTAINER}] {line}"
 
     def _note(self, name: str, at: datetime | None, text: str, level: str = "info") -> None:
-        """Tell what Kubernetes did. Without a time, it has happened now."""
+        """Queue an output line about a Kubernetes event of the pod `name`, unless the filter
+        rejects it. If `at` is None, the line gets the current time.
+        """
         at = at or datetime.now(UTC)
         if self._selection.has(at, level):
             texts = [printable(f"Kubernetes: {text}")]

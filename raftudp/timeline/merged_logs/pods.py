@@ -101,7 +101,9 @@ def pod_of(item: Mapping[str, Any]) -> Pod | None:
 
 
 def chosen_stateful_set(pods: Sequence[Pod], release: str | None) -> str:
-    """The only cluster, or that of a release or a StatefulSet. Raises KubectlError."""
+    """Return the name of the StatefulSet that `release` selects by its own name or its Helm
+    release. None selects all. Raises KubectlError unless exactly one is selected.
+    """
     if not pods:
         raise KubectlError(
             "the namespace has no pods of replicas. Name another one with --namespace, or another"

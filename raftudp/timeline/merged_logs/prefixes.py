@@ -26,7 +26,7 @@ _PREFIXES_MAXIMUM: Final = 256
 
 
 class BareLine(NamedTuple):
-    """A line as the server wrote it, and what the prefix said."""
+    """A log line as the server wrote it, with the source and timestamp from its removed prefix."""
 
     source: str
     """The name of the pod or container that wrote the line, taken from the line's prefix. Empty if
@@ -70,7 +70,9 @@ class PrefixRemover:
 
 
 def _unwrapped(text: str) -> str:
-    """The line of a text log in an object of `journalctl -o json`, `stern -o json` or Docker."""
+    """Extract a log line in text format from a JSON object of `journalctl -o json`, `stern -o json`
+    or Docker. Any other text is returned unchanged.
+    """
     if text.startswith("{") and '"event"' not in text:
         with suppress(ValueError, RecursionError):
             found = json.loads(text)

@@ -15,13 +15,13 @@ LINES_READ_AHEAD: Final = 10_000
 
 
 class Problem(NamedTuple):
-    """Why a source has ended early."""
+    """The queue item that says why a log could not be read to its end."""
 
     text: str
 
 
 class PastExpected:
-    """A source is about to deliver lines that were written some time ago."""
+    """The queue item that announces log lines which were written some time ago."""
 
 
 class AllEnded:
@@ -29,7 +29,9 @@ class AllEnded:
 
 
 class Sources:
-    """Threads that read logs. Only a source may start another one."""
+    """The threads that read logs, and their shared queue. Each thread after the first must be
+    started by a running thread, or `AllEnded` could be queued too early.
+    """
 
     def __init__(self) -> None:
         self.arrivals: Queue[MergedLine | Problem | PastExpected | AllEnded]

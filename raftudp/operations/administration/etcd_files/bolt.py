@@ -44,7 +44,7 @@ RECOGNISED_BYTES: Final = _USUAL_PAGE_BYTES + _PAGE.size + len(_MAGIC)
 
 
 def is_bolt(first_bytes: bytes) -> bool:
-    """Whether a file begins like one of bbolt, even if one of its meta pages is damaged."""
+    """Whether `first_bytes` are the start of a bbolt file. One damaged meta page is tolerated."""
     return any(first_bytes.startswith(_MAGIC, at + _PAGE.size) for at in (0, _USUAL_PAGE_BYTES))
 
 
@@ -60,7 +60,9 @@ class _Meta(NamedTuple):
 
 
 class BoltFile:
-    """Reads one file of bbolt. All methods raise DecodeError if it is damaged, and OSError."""
+    """Reads a bbolt file. Methods raise DecodeError if the file is damaged, and OSError if it can't
+    be read.
+    """
 
     def __init__(self, file: IO[bytes]) -> None:
         self._file = file
@@ -131,7 +133,7 @@ class BoltFile:
 
 
 class _Walk:
-    """Visits one tree in the order of its keys. It ends also if pages refer to each other."""
+    """Traverses a B+ tree in key order. Raises DecodeError if the tree's pages form a loop."""
 
     def __init__(self, file: BoltFile, meta: _Meta, flags: int) -> None:
         """Prepare to visit a tree in which each element of a leaf must have these `flags`."""

@@ -80,7 +80,7 @@ def _usual_change(record: bytes) -> Fields | None:
 
 @lru_cache(maxsize=4_096)
 def _number(varint: bytes) -> int:
-    """Decode a number, with a cache."""
+    """Decode a protobuf varint, and cache the result."""
     # Sizes, versions and leases repeat often, and a new key has the same revision twice.
     number = 0
     for byte in varint[::-1]:
@@ -128,7 +128,7 @@ def _fields(record: bytes, absent: Fields) -> Fields:
 
 
 def _varint(record: bytes, at: int) -> tuple[int, int]:
-    """A number of up to 64 bits, and the position after it."""
+    """Decode the varint of up to 64 bits at offset `at`. Returns its value and its end offset."""
     number = shift = 0
     for byte in record[at : at + 10]:
         number |= (byte & 0x7F) << shift

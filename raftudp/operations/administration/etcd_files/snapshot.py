@@ -93,7 +93,7 @@ message and an SQL condition on the table `keys`.
 
 @contextmanager
 def open_snapshot(name: str, file: IO[bytes]) -> Iterator[EtcdSnapshot]:
-    """Read and check all of a file. Raises BackupError if it is incomplete or damaged."""
+    """Open and fully check an etcd snapshot. Raises BackupError if it is incomplete or damaged."""
     # Without a name, the database needs a file only when it outgrows its cache.
     with closing(sqlite3.connect("")) as index:
         with _explaining(name):
@@ -228,8 +228,8 @@ class EtcdSnapshot:
         return True
 
     def _index_keys(self) -> tuple[int, int]:
-        """Replay the changes in the index. Returns the latest revision, and the number of
-        changes.
+        """Apply all changes in the snapshot to the SQLite index of keys. Returns the latest
+        revision, and the number of changes.
         """
         revision = changes = size_bytes = 0
         latest: dict[bytes, _Row | None] = {}
@@ -251,8 +251,8 @@ class EtcdSnapshot:
         return revision, changes
 
     def _update_index(self, latest: dict[bytes, _Row | None]) -> None:
-        """Write changed rows to the index. None deletes a key. In sorted order, each page of the
-        index is needed only once.
+        """Write changed rows to the SQLite index; a row of None deletes its key. The keys are
+        sorted first, so that the index's pages are visited in order.
         """
         deleted = sorted(key for key, row in latest.items() if row is None)
         self._index.executemany("DELETE FROM keys WHERE key = ?", zip(deleted))
