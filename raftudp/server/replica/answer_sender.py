@@ -1,4 +1,6 @@
-"""Sends the answers of an iteration, each in the form and size that its client can take."""
+"""Sends the answers of an event-loop iteration, each in a format and size that its client
+accepts.
+"""
 
 from __future__ import annotations
 
@@ -89,7 +91,9 @@ class AnswerSender:
         budget: WorkBudget,
         history_release: HistoryRelease,
     ) -> None:
-        """`body_bytes` returns the largest encoded message in one datagram to a client."""
+        """`body_bytes` returns the maximum size of an encoded message in one datagram to a
+        client.
+        """
         self._state_machine = state_machine
         self._transport = transport
         self._observer = observer

@@ -54,8 +54,8 @@ class Applier:
         self._command = None
 
     def apply(self, entries: Sequence[Entry], allowance: int, now_us: int) -> None:
-        """Apply the entries after `last_applied`, until `work` reaches `allowance`. Those that are
-        left must be given again.
+        """Apply the entries after `last_applied`, until `work` reaches `allowance`. The caller must
+        pass the remaining entries again.
         """
         state_machine, digests = self._state_machine, self._snapshots.digests
         self.work = 0
@@ -115,7 +115,9 @@ class Applier:
             position += 1
 
     def _continue(self, allowance: int, now_us: int) -> bool:
-        """Do steps of the command that has begun. Returns whether it has ended."""
+        """Continue the partly applied command until `work` reaches `allowance`. Returns whether the
+        command has finished.
+        """
         steps = self._command
         assert steps is not None
         self._command = None  # also after an exception

@@ -1,4 +1,6 @@
-"""Applies committed entries within the budget, and tells the components that follow the store."""
+"""Applies committed entries within the work budget, and notifies the components that react to
+changes of the store.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +23,7 @@ from raftudp.server.replica.snapshots.snapshot_work import SnapshotWork
 
 
 class CommittedEntries:
-    """The entries of one instance that are committed, and not applied yet."""
+    """Tracks the committed entries that a replica has not applied yet, and applies them."""
 
     def __init__(
         self,

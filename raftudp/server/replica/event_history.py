@@ -13,7 +13,9 @@ _LEFT_OUT: Final = frozenset({Action.UPDATE_TERM, Action.MEMBERSHIP, Action.TRUN
 
 
 class EventHistory:
-    """Remembers a limited number of events. One that is repeated in the same term counts once."""
+    """Remembers the latest `EVENTS_MAXIMUM` events. An event that is repeated in the same term is
+    kept once, with its latest time.
+    """
 
     def __init__(self) -> None:
         self._times_us: dict[TraceEvent, int] = {}

@@ -1,4 +1,4 @@
-"""What a client and the log get if an answer can't be encoded."""
+"""Builds the log report and the substitute answer for an answer that can't be encoded."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ def fault_of(answer: Answer, error: EncodeError) -> FormatFault:
 
 
 def substitute_for(answer: Answer, error: EncodeError) -> Answer | None:
-    """The answer that tells the client of the error. None if the protocol has no true one: a
-    refusal would say that an executed request was not done. The client then reports an unknown
-    outcome after its timeout.
+    """Return the answer that tells the client about an encoding error. Returns None if the protocol
+    has no suitable answer: a refusal would claim that an executed request was not done. The client
+    then reports an unknown outcome after its timeout.
     """
     if isinstance(answer, Called) and answer.status is not CallStatus.FAILED:
         return answer._replace(status=CallStatus.FAILED, data=str(error).encode(errors="replace"))

@@ -48,7 +48,9 @@ class Housekeeping:
         self._turns = {one: cycle(one.tasks) for one in (schedule.expiry, stage)}
 
     def note_changes(self, now_us: int) -> None:
-        """The store has changed, or is no longer frozen: announce the work that follows."""
+        """Schedule the expiry and clean-up work that is due after the store has changed, or is no
+        longer frozen.
+        """
         store = self._state_machine.store
         if self._state_machine.switched_at != self._switched_at:
             self._note_switch()
@@ -67,8 +69,8 @@ class Housekeeping:
             self._clean_up.set()
 
     def _note_switch(self) -> None:
-        """Called when a restore has replaced the store. Nothing may read the old one while it is
-        freed.
+        """Drop unfinished reads and reload all times to live, after a restore has replaced the
+        store. Nothing may read the old store while it is freed.
         """
         self._switched_at = self._state_machine.switched_at
         self._service.drop_reading()

@@ -101,8 +101,9 @@ class MachinePacing:
         return 0
 
     def _handle_failure(self, now_us: int) -> list[Input]:
-        """Try again later. After the second failure, a leader that may not skip the command hands
-        over to the next member, which may have more memory.
+        """Schedule a retry of the command that lacked memory. After the second failure, a leader
+        that may not skip the command hands leadership to the next member, which may have more
+        memory.
         """
         is_repeated = bool(self.stopped_at)
         self._failed_at = self._state_machine.last_applied + 1

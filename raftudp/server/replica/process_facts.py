@@ -1,4 +1,6 @@
-"""What the core must know about its process. Each new instance is told all of it again."""
+"""Keeps the facts about the process that the Raft core needs, such as datagram sizes and a request
+to stop, and repeats them to each new instance.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +36,7 @@ class ProcessFacts:
         self._core_inputs.append(ending)
 
     def note_path(self, name: str, body_bytes: int) -> None:
-        """Note the largest encoded message in a datagram to this server."""
+        """Record the maximum size of an encoded message in one datagram to the server `name`."""
         measured = PathMeasured(name, body_bytes)
         if self._paths.get(name) != measured:
             self._paths[name] = measured

@@ -132,24 +132,24 @@ class Transport(Protocol):
         """Send answers to clients. If one can't be encoded, send none and raise EncodeError."""
 
     def take_identity(self, identity: ServerId) -> None:
-        """The replica now runs as another instance."""
+        """Use `identity` from now on, because the replica has started a new instance."""
 
 
 class Observer(Protocol):
-    """Is called when something happens in a replica. It must not raise an exception or take
-    long.
+    """Receives a replica's events, for logs and metrics. Its methods must not raise an exception or
+    take long.
     """
 
     def handle_trace(self, event: TraceEvent, now_us: int) -> None:
-        """Called when the core reports an event."""
+        """Record an event that the Raft core has reported."""
 
     def handle_instance(self, identity: ServerId, now_us: int) -> None:
-        """Called when the replica starts an instance: at its start, and each time when the previous
-        one has ended.
+        """Record the start of a new instance of the replica. An instance starts with the process,
+        and whenever the previous instance has ended.
         """
 
     def handle_format_fault(self, fault: FormatFault, now_us: int) -> None:
         """Report data that does not fit its format."""
 
     def handle_request(self, report: RequestReport, now_us: int) -> None:
-        """Called when a client's request failed or was slow."""
+        """Record a client's request that failed, was slow, or belongs in the audit log."""

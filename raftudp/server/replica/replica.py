@@ -221,14 +221,16 @@ class Replica:
         self._send_answers()
 
     def handle_durable(self, count: int, now_us: int) -> None:
-        """Called when the oldest `count` of the storage's unfinished writes are durable now."""
+        """Record that the oldest `count` unfinished storage writes are durable, and send the
+        messages that waited for them.
+        """
         self._now_us = now_us
         leader = self._server if self.latest_status.role is Role.LEADER else None
         if self._barrier.handle_durable(count, leader):
             self._step_and_answer()
 
     def note_pause(self, duration_us: int) -> None:
-        """Called when the process stood still for `duration_us`. Call this before the next
+        """Tell the core that the process was paused for `duration_us`. Call this before the next
         `handle`.
         """
         self._inputs.append(ProcessPaused(duration_us))
@@ -246,7 +248,9 @@ class Replica:
         self._facts.note_too_old(names)
 
     def transfer_leadership(self, now_us: int) -> None:
-        """Ask the core to hand leadership to the server with the most data. There may be none."""
+        """Ask the core to hand leadership to the server with the most data, if there is a suitable
+        server.
+        """
         self._now_us = now_us
         self._inputs.append(TransferRequested("stop", None))
         self._step_and_answer()
@@ -300,7 +304,9 @@ class Replica:
         self.budget.requests -= self._schedule.requests.run(self.budget.requests, self._now_us)
 
     def _step(self) -> None:
-        """Run a step of the core. Repeat it while the result must be reported to it at once."""
+        """Run a step of the Raft core, and further steps while processing the outputs yields urgent
+        inputs for the core.
+        """
         is_urgent = True
         while is_urgent:
             inputs = self._inputs.copy()
@@ -311,7 +317,7 @@ class Replica:
         self.service.note_step(self._server, self._now_us, is_total_loss=is_total_loss)
 
     def _run_housekeeping(self) -> None:
-        """Do the replica's own work, as far as the budget allows."""
+        """Run due background work, such as expiry and snapshots, as far as the budget allows."""
         budget, schedule, now_us = self.budget, self._schedule, self._now_us
         run, known = self._housekeeping.run, len(self._inputs)
         if schedule.expiry.is_due(now_us):
@@ -371,7 +377,7 @@ class Replica:
         return is_urgent or is_alone or not sends
 
     def _transfer_snapshots(self, outputs: Outputs) -> bool:
-        """Install, load and send snapshots. Returns whether there is news for the core."""
+        """Install, load and send snapshots. Returns whether new inputs were queued for the core."""
         known = len(self._inputs)
         if outputs.installed is not None:
             self._committed.abandon()
@@ -403,8 +409,8 @@ class Replica:
         self._observer.handle_trace(event, self._now_us)
 
     def _update_status(self) -> None:
-        """The core reported an event: role, term, leader, membership or openness may have
-        changed.
+        """Refresh `latest_status` and pass it to the components. After an event of the core, the
+        role, term, leader or membership may have changed, or the cluster may have opened.
         """
         status = self.latest_status = self._server.status(self._now_us)
         self.self_report.note_status(status)
@@ -431,7 +437,7 @@ class Replica:
 
     @property
     def last_applied(self) -> Index:
-        """The index up to which the store holds the log."""
+        """The index of the last log entry that was applied to the store."""
         return self._state_machine.last_applied
 
     @property

@@ -64,7 +64,9 @@ class ResponseBatcher:
     """
 
     def __init__(self, body_bytes: Callable[[Origin], int]) -> None:
-        """`body_bytes` returns the largest encoded message in a datagram to a client."""
+        """`body_bytes` returns the maximum size of an encoded message in one datagram to a
+        client.
+        """
         self._body_bytes = body_bytes
         self._answers: list[AnswerTo] = []
         self._write_results: dict[tuple[Origin, bytes], list[WriteResult]] = {}
@@ -154,7 +156,7 @@ class ResponseBatcher:
         return work
 
     def take_answers(self, leader: LeaderHint) -> list[AnswerTo]:
-        """Returns all answers. Refusals name `leader`."""
+        """Remove and return all collected answers, combined by receiver. Refusals name `leader`."""
         self.is_empty, self.has_large = True, False
         taken, self._answers = self._answers, []
         for (origin, client_id), written in self._write_results.items():

@@ -46,7 +46,9 @@ class Identity(NamedTuple):
 
 
 class SelfReport:
-    """Describes one instance."""
+    """Derives a replica's state, and answers requests about the replica itself, such as
+    `Status`.
+    """
 
     def __init__(
         self,
@@ -75,7 +77,9 @@ class SelfReport:
         """
 
     def note_status(self, status: ServerStatus) -> None:
-        """Note when this server has become a voting member."""
+        """Record the log index at which this server became a voting member, or clear it if the
+        server is not a member.
+        """
         is_member = status.membership.is_filled_by(status.identity)
         if not is_member:
             self._joined_at = None

@@ -236,7 +236,9 @@ class ClientService:
         return 0
 
     def _read(self, allowance: int, now_us: int) -> int:
-        """Continue the reads and watches that take turns. Returns the units of work used."""
+        """Continue the reads and watches that are queued in `reading`. Returns the units of work
+        used.
+        """
         self.history_release.now_us = now_us
         return 0 if self._state_machine.is_half_applied else self.reading.run(allowance, now_us)
 
@@ -260,8 +262,9 @@ class ClientService:
                 early.alarm.set()
 
     def note_step(self, server: Server, now_us: int, *, is_total_loss: bool) -> None:
-        """Call this after the core's steps. This replica may have fallen behind, or the log may
-        have room for more long commands.
+        """Update the replica's availability and its count of unapplied work after the core's steps.
+        Refuses all watches if this replica has just fallen behind, and lets postponed commands
+        continue if the log has room for them.
         """
         self.availability.is_total_loss = is_total_loss
         server.update_lag(self._lag, now_us)
@@ -296,8 +299,10 @@ class ClientService:
             self.reads.note_applied(now_us)
 
     def update(self, status: ServerStatus, now_us: int) -> int:
-        """Called when the server's status has changed. If it is no longer the leader of the same
-        term, refuse all pending writes. Returns the units of work used."""
+        """Pass the server's new status to the components. If the server has lost leadership, refuse
+        pending writes and stop expiry; if it has become the leader, start expiry. Returns the units
+        of work used.
+        """
         before = self.availability.status
         self.availability.note_status(status)
         if status.is_open:
@@ -323,9 +328,7 @@ class ClientService:
         return work
 
     def drop_reading(self) -> None:
-        """Called when the store was replaced. Reads that have begun on the old one can't
-        continue.
-        """
+        """Drop all reads that are in progress, because the store that they read was replaced."""
         self.reading.clear()
         self.sender.large_messages.drop_pages()
 

@@ -21,7 +21,9 @@ class Storage(Protocol):
         """
 
     def set_aside(self) -> None:
-        """The instance has ended: the next one must not find its data."""
+        """Move the data of an instance that has ended out of the way, so that the next instance
+        starts empty.
+        """
 
 
 class MemoryStorage:

@@ -1,4 +1,6 @@
-"""Writes the core's outputs to the storage. A message leaves when what it promises is durable."""
+"""Writes the core's outputs to the storage, and holds back each message until the state that it
+depends on is durable.
+"""
 
 from __future__ import annotations
 
@@ -54,7 +56,9 @@ class WriteBarrier:
         """
 
     def end_instance(self) -> None:
-        """Set the data aside, and drop the messages that wait."""
+        """Set the stored data of an ended instance aside, and drop the messages that wait for its
+        writes.
+        """
         self._storage.set_aside()
         self._awaiting_sync.clear()
         self._votes_awaiting_sync = 0
@@ -119,7 +123,9 @@ class WriteBarrier:
         return None
 
     def _give_sign_of_life(self, waiting: Sequence[AddressedMessage], now_us: int) -> None:
-        """If answers to the leader wait for a slow disk, tell it that this server follows it."""
+        """If answers to the leader wait for a slow disk, tell the leader that this follower is
+        still alive.
+        """
         if now_us - self._awaiting_sync[0].began_us not in SIGNS_OF_LIFE_US:
             return
         for addressed in reversed(waiting):
@@ -129,8 +135,8 @@ class WriteBarrier:
                 return
 
     def handle_durable(self, count: int, leader: Server | None) -> bool:
-        """Send what has waited for the oldest `count` writes. Returns whether the core must run
-        now. `leader` is this server, if it leads.
+        """Send the messages that waited for the oldest `count` writes, which are now durable.
+        Returns whether the core must run now. `leader` is this server, if it leads.
         """
         is_urgent = False
         for _ in range(count):

@@ -219,8 +219,8 @@ def configuration_from(
 ) -> Configuration:
     """Check settings given as text, by option name with underscores. `insecure` is "1" or absent.
 
-    `from_environment` has the names of those that came from there: errors name them as they were
-    written. Raises one ConfigurationError with a line for each problem.
+    `from_environment` lists the options that came from environment variables, so that errors can
+    name the variable. Raises one ConfigurationError with a line for each problem.
     """
     return _Checker(options, from_environment).configuration()
 
@@ -337,7 +337,9 @@ class _Checker:
             return None
 
     def _with_this_one(self, servers: tuple[tuple[str, str], ...]) -> tuple[tuple[str, str], ...]:
-        """All servers. If `--servers` does not list this one, its `--address` is added."""
+        """Return `servers`, with this replica added at its `--address` if `--servers` does not list
+        it.
+        """
         name, address = self._text("name"), self._parsed("address", parse_host_port)
         if name is None or address is None or not servers:
             return servers
@@ -352,8 +354,8 @@ class _Checker:
         return tuple((peer, str(address) if peer == name else at) for peer, at in servers)
 
     def _warn_if_unreachable(self, listen: HostPort, servers: tuple[tuple[str, str], ...]) -> None:
-        """Compare where this replica listens with where other machines look for it. A difference
-        is no error, because a proxy or NAT may be in between.
+        """Record a warning if other machines may be unable to reach this replica at its listed
+        address. This is not an error, because a proxy or NAT may be in between.
         """
         places = {peer: parse_host_port(address) for peer, address in servers}
         name = self._text("name") or ""
@@ -469,7 +471,9 @@ class _Checker:
         return text in ("1", "true", "yes", "on")
 
     def _number(self, option: str, least: float, most: float) -> float:
-        """A number in a range. Returns the smallest one if the text is invalid."""
+        """Parse an option as a number from `least` to `most`. If the value is invalid, record a
+        problem and return `least`.
+        """
         text = self._text(option) or ""
         try:
             number = float(text)

@@ -29,7 +29,9 @@ from raftudp.system.disk.writer import DiskWriter, SnapshotFileStream
 
 
 class DiskStorage:
-    """The replica's `Storage`, and its `SnapshotFiles`."""
+    """Stores a replica's log and snapshots in its data directory. Implements `Storage` and
+    `SnapshotFiles`.
+    """
 
     durability = "disk"
 
@@ -61,14 +63,16 @@ class DiskStorage:
         self._note_snapshot(snapshot_bytes, at_cost_bytes=0)
 
     def take_identity(self, identity: ServerId) -> None:
-        """Called when a new, empty instance starts."""
+        """Begin to store the data of a new, empty instance with this identity."""
         self._identity = identity
         self._writer.begin(identity)
 
     # ---- Storage
 
     def write(self, outputs: Outputs) -> bool:
-        """Begin the write. It is never durable at once."""
+        """Queue the outputs of a step for writing. Always returns False, because the write is not
+        durable yet.
+        """
         assert self._identity is not None
         installed = outputs.installed
         if installed is not None:
@@ -90,7 +94,9 @@ class DiskStorage:
     # ---- SnapshotFiles
 
     def note_work(self, work: int) -> None:
-        """Count work that a restart would repeat, and that the size of the log does not show."""
+        """Count units of work towards the next snapshot. This is for work that a restart would
+        repeat, and that the size of the log does not show.
+        """
         self._due_cost_bytes -= work * self._bytes_per_work
         self.is_due = self._log_cost_bytes >= self._due_cost_bytes
 
@@ -115,8 +121,8 @@ class DiskStorage:
         return self._own
 
     def finish_own(self, index: Index) -> None:
-        """Called when the snapshot is complete. It replaces the log once the log is durable up to
-        the end of the snapshot, and so at least up to `index`.
+        """Finish the file of the snapshot from `begin_own`. The snapshot replaces the log once the
+        log is durable up to the end of the snapshot, and so at least up to `index`.
         """
         stream, self._own = self._own, None
         assert stream is not None
@@ -133,12 +139,16 @@ class DiskStorage:
 
     @cached_property
     def take_direct_write(self) -> Callable[[], Callable[[], None] | None]:
-        """Returns the write to a fast disk that the event loop must make now, if there is one."""
+        """A function that returns the disk write that the event loop must make itself, or None. The
+        event loop writes directly only to a fast disk.
+        """
         return self._writer.take_direct_write
 
     @cached_property
     def take_durable(self) -> Callable[[], int]:
-        """Returns how many writes have become durable since the last call; raises StorageError."""
+        """A function that returns the number of writes that have become durable since its last
+        call. It raises StorageError if a write has failed.
+        """
         return self._writer.take_durable
 
     @property
@@ -152,11 +162,13 @@ class DiskStorage:
         return self._writer.slowest_write_us
 
     def measure_wait_us(self, now_us: int) -> int:
-        """How far the disk is behind. Call this several times a second."""
+        """Return the age of the oldest unfinished write, in microseconds. Call this several times a
+        second.
+        """
         return self._writer.measure_wait_us(now_us)
 
     def write_durations(self) -> Histogram:
-        """How long all writes took to become durable."""
+        """A histogram of the times that writes took to become durable."""
         return self._writer.write_durations()
 
     def close(self) -> None:

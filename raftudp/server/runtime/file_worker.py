@@ -1,5 +1,5 @@
-"""Small file operations of the event loop, such as a line of the log. They usually take
-microseconds, but a busy disk or a full pipe can block them for seconds.
+"""Runs the event loop's small file operations, such as writing a log line, in another thread. They
+usually take microseconds, but a busy disk or a full pipe can block them for seconds.
 """
 
 from __future__ import annotations
@@ -26,7 +26,9 @@ class FileWorker:
         threading.Thread(target=self._work, name=name, daemon=True).start()
 
     def run(self, job: Callable[[], None]) -> None:
-        """Run a job. It is dropped if too many are blocked."""
+        """Queue a job, and wait up to `WAIT_S` for it if no other job is ahead. The job is dropped
+        if the queue is full.
+        """
         with self._changed:
             if len(self._jobs) >= self._jobs_maximum:
                 return

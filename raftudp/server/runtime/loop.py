@@ -53,8 +53,8 @@ class StopSettings(NamedTuple):
 
 
 class Loop:
-    """Each iteration reads the datagrams that have arrived, up to a maximum, and gives all of them
-    to the replica at once, with one time.
+    """The event loop of a replica. Each iteration reads the datagrams that have arrived, up to a
+    maximum, and passes them to the replica together, with the same timestamp.
     """
 
     def __init__(

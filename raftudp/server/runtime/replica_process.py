@@ -306,7 +306,7 @@ def _places(configuration: Configuration) -> Places:
 
 
 class _ReplicaData:
-    """The data of this replica: in memory, or on disk too."""
+    """Opens the replica's data directory, if it has one, and creates its instances and stores."""
 
     def __init__(self, configuration: Configuration, telemetry: Telemetry, waker: Waker) -> None:
         self._configuration = configuration
@@ -345,7 +345,10 @@ class _ReplicaData:
         return ReplicatedState(decode_command, history, machine)
 
     def _report_machine(self, method: str, error: Exception) -> None:
-        """Log a bug in the user's own state machine. The client hears of an exception too."""
+        """Log a failure of the user's state machine: an exception in `method`, lack of memory, or a
+        difference between replicas if `method` is empty. Exceptions are also reported to the
+        client.
+        """
         if isinstance(error, MachineOutOfMemory):
             stopped = StoppedMachine(error.name, error.index)
             self._telemetry.log_event(
@@ -377,7 +380,7 @@ class _ReplicaData:
         )
 
     def _compare_with_marker(self, path: Path, instance: StoredInstance) -> None:
-        """Set the data on disk aside if the cluster was recovered without it."""
+        """Set the data on disk aside if the cluster was recovered without this replica."""
         marker = self._configuration.marker
         try:
             content = None if marker is None else marker.read()

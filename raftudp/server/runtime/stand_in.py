@@ -37,8 +37,9 @@ class StandIn:
         self._thread.start()
 
     def cover(self, call: Callable[[], None]) -> None:
-        """Run a call that may block. It must not touch anything that an iteration uses. Raises what
-        an iteration has raised meanwhile.
+        """Run `call`, and let the second thread run the event loop if the call blocks. `call` must
+        not touch anything that an iteration uses. An exception from such an iteration is raised
+        here.
         """
         self._calls += 1
         self._turn.release()

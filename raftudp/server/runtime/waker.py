@@ -24,7 +24,7 @@ class Waker:
             self._writer.send(b"\0")
 
     def clear(self) -> None:
-        """Discard the calls so far, because the loop is awake."""
+        """Discard the pending wake-ups, because the event loop is awake."""
         with contextlib.suppress(BlockingIOError):
             self._reader.recv(4_096)
 

@@ -93,7 +93,9 @@ class Administration:
         reports: list[RequestReport],
         advance_for: Callable[[int], bytes],
     ) -> None:
-        """`advance_for` returns the first command of a recovery epoch that begins now."""
+        """`advance_for` takes the number of a recovery epoch that begins now, and returns the
+        encoded first command of that epoch.
+        """
         self._advance_for = advance_for
         self._random_bytes = random_bytes
         self._state_machine = state_machine
@@ -201,7 +203,7 @@ class Administration:
         all versions and replicas have.
 
         If the log uses the state machine already, accept the request. Then the leader still tries
-        to change to the version that it has itself, if that is later.
+        to change to its own version of the state machine, if that version is newer.
         """
         if isinstance(action, RaiseLevel):
             return [LevelRequested(token, action.level)]
@@ -218,8 +220,9 @@ class Administration:
     def handle_core_answer(
         self, proposal: Proposal, leader: LeaderHint = _NOBODY, member: LeaderHint | None = None
     ) -> None:
-        """Called when the core accepted or refused a request. `member`: the member that is the
-        reason, if there is one.
+        """Answer an administrative request that the core has accepted or refused. An accepted
+        request to open the cluster is answered later, by `opened`. `member` is the member that
+        caused the refusal, if any.
         """
         assert isinstance(proposal.token, bytes), "the token of an administrative request"
         self._changing.pop(proposal.token, None)
@@ -265,7 +268,7 @@ class Administration:
         self._send(known)
 
     def _send(self, known: _Challenge) -> None:
-        """Send the answer if there is one."""
+        """Send the answer to the request that used this challenge, if the answer is known yet."""
         assert known.used_for is not None
         if isinstance(known.answer, AdminAnswer | RequestRefused):
             self._responses.add(known.origin, known.answer)

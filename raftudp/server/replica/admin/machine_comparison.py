@@ -19,7 +19,7 @@ NO_CLIENT: Final = bytes(IDENTIFIER_BYTES)
 
 
 class MachineComparison:
-    """The comparisons that one replica requests while it leads."""
+    """Proposes the commands that make all replicas compare the user's state machine."""
 
     def __init__(self, state_machine: ReplicatedState) -> None:
         self._state_machine = state_machine

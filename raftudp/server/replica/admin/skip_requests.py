@@ -15,7 +15,7 @@ from raftudp.formats.wire.client_messages import RefusalReason
 
 
 class SkipRequests:
-    """The requests to skip the command at which a store has stopped."""
+    """Checks whether an administrator may skip the command that the store could not apply."""
 
     def __init__(self, server: Server, state_machine: ReplicatedState) -> None:
         self._server = server
@@ -33,7 +33,9 @@ class SkipRequests:
         return self._check is not None and self._check.last_applied < self._goal
 
     def refusal(self, now_us: int) -> RefusalReason | None:
-        """Why the command can't be skipped now. After NOT_READY, the client asks again."""
+        """Why the command can't be skipped now, or None if it can. After NOT_READY, the client asks
+        again.
+        """
         status = self._server.status(now_us)
         if status.role is not Role.LEADER:
             return RefusalReason.NOT_LEADER

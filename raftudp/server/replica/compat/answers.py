@@ -34,7 +34,7 @@ def can_read(key: bytes, record: bytes = b"") -> bool:
 
 
 def readable_count(keys: Sequence[bytes], records: Sequence[bytes]) -> int:
-    """How many of the first keys an old client can decode."""
+    """The number of leading keys that an old client can decode, together with their records."""
     if can_read(max(keys, key=len, default=b"")) and sum(map(len, records)) <= VALUE_BYTES_OLD:
         return len(keys)  # the usual case, in a fraction of the time
     return [*map(can_read, keys, records), False].index(False)

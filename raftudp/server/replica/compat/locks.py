@@ -1,11 +1,13 @@
-"""Gives clients of version 0.3.0 their share of a lock.
+"""Gives clients of version 0.3.0 a fair chance to take a lock.
 
-They watch its key at any replica, and try up to 200 ms after a release, if it is still free. They
-would never find it free if it always went to the next client in the queue. So while they try to get
-a lock, it has no queue, and all clients compete in the same way.
+These clients watch the lock's key at any replica, and try to take the lock up to 200 ms after a
+release, if it is still free. They would never find it free if it always went to the next client in
+the queue. So while they try to get a lock, it has no queue, and all clients compete in the same
+way.
 
-A leader may not know of one that waits for long. So now and then the watched replica holds back the
-changes after a release. The client then tries, and the leader sees that. Nobody else is delayed.
+A leader may not know of an old client that has waited for a long time. So now and then the watched
+replica holds back the changes after a release. The client then tries, and the leader sees that.
+Nobody else is delayed.
 """
 
 from __future__ import annotations
@@ -75,7 +77,9 @@ class OldLocks:
         """The clients that watch a lock, by process and key, the least recently seen first."""
 
     def note_attempt(self, key: bytes, now_us: int) -> None:
-        """Called when a client that does not know queues tries to get a lock."""
+        """Record that a client of version 0.3.0 tried to take the lock `key`. This disables the
+        lock's queue for `OLD_CLIENT_US`.
+        """
         self._tried_us.pop(key, None)
         self._tried_us[key] = now_us
         while self._tried_us[first := next(iter(self._tried_us))] + OLD_CLIENT_US <= now_us:

@@ -53,8 +53,8 @@ class Translator:
         """
 
     def translate(self, origin: Origin, request: Any, now_us: int) -> tuple[Origin, Any]:
-        """Returns the origin to give with the answers, and the request in its current form. Raises
-        DecodeError.
+        """Convert a request to its current form. Returns the origin to which answers must be
+        addressed, and the converted request. Raises DecodeError if the request is invalid.
         """
         if type(request) in TRANSLATED:
             asked, request = request, _current(request)
@@ -84,7 +84,9 @@ class Translator:
     def note_command(
         self, origin: Origin, key: CommandKey, operation: Operation, now_us: int
     ) -> None:
-        """Called when a command of an old client is proposed."""
+        """Handle a proposed command of an old client. Records an attempt of version 0.3.0 to take a
+        lock, and tells the client the feature level if it uses leases without a prefix check.
+        """
         if type(operation) is PutWithTtl:
             if operation.token_minimum == 0:  # versions after 0.3.0 want a token from 1 on
                 self.locks.note_attempt(operation.key, now_us)

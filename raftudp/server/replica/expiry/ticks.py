@@ -24,8 +24,8 @@ up to this time still counts all elapsed time.
 
 
 class Ticks:
-    """Proposes the `Tick` commands that advance the log's clock. Only a leader that has applied all
-    earlier terms knows long times to live, so only such a leader ticks.
+    """Proposes the `Tick` commands that advance the log's clock. Only a leader that has applied the
+    entries of all earlier terms knows which times to live are long, so only such a leader ticks.
     """
 
     def __init__(self, state_machine: ReplicatedState, expiries: Sequence[TtlExpiry]) -> None:
@@ -53,7 +53,7 @@ class Ticks:
         return has_clock and any(expiry.may_have_long for expiry in self._expiries)
 
     def stop(self) -> None:
-        """Called when this replica is no longer the leader."""
+        """Stop counting time for the log's clock, because this replica is no longer the leader."""
         self._since_us, self._due_us, self._proposed = None, NOW, Tick(0)
         self.alarm.reset()
 

@@ -61,7 +61,7 @@ once the heaps have more than two entries for each time to live, plus this numbe
 
 
 def leader_command(operation: Operation) -> bytes:
-    """A command that a leader appends by itself."""
+    """Encode an operation as a command that the leader proposes itself, outside any session."""
     return encode_command(Command(bytes(IDENTIFIER_BYTES), 0, 0, 0, operation))
 
 
@@ -143,8 +143,8 @@ class TtlExpiry:
         return self._first_end_us() <= now_us - LATE_US
 
     def _is_current(self) -> bool:
-        """Whether this replica leads, and its store has all ticks, renewals and recoveries of
-        earlier terms.
+        """Whether this replica is the leader, and has applied all clock ticks, renewals and
+        recoveries of earlier terms.
         """
         machine = self._state_machine
         return (
@@ -154,8 +154,9 @@ class TtlExpiry:
         )
 
     def lead(self, inherited_index: Index = 0, epoch: int = FIRST_EPOCH) -> None:
-        """Called when this replica has become the leader. It starts to count times to live once
-        it has applied its log."""
+        """Start tracking times to live, because this replica has become the leader. Counting begins
+        once the log is applied up to `inherited_index` and the store has reached `epoch`.
+        """
         self.stop()
         self.inherited_index, self._epoch = inherited_index, epoch
         self._ttls.take_renewed()
@@ -168,7 +169,7 @@ class TtlExpiry:
         self.alarm.reset()
 
     def stop(self) -> None:
-        """Called when this replica is no longer the leader."""
+        """Stop tracking times to live, because this replica is no longer the leader."""
         self._is_leading = self.is_loading = False
         self._loaded = None
         used = (self._ends, self._queue, self._lock_queue, self._queued, self._long)
@@ -222,7 +223,9 @@ class TtlExpiry:
         return [], 1  # the times can't be read until the inherited log is applied
 
     def _expire_some(self, now_us: int) -> tuple[list[Input], int]:
-        """Propose the expiry of some keys whose time has ended, and go on with a sweep."""
+        """Propose the expiry of some keys that are due, and continue to remove obsolete heap
+        entries. Returns the proposal, if any, and the units of work used.
+        """
         expired: list[bytes] = []
         work = 1
         for queue in (self._lock_queue, *self._unswept, self._queue):
@@ -272,7 +275,9 @@ class TtlExpiry:
         self._long.pop(key, None)
 
     def _free_some(self) -> int:
-        """Free a part of what an earlier leadership has left. Returns the units of work used."""
+        """Free some of the expiry tables from this replica's earlier terms as leader. Returns the
+        units of work used.
+        """
         unused = self._unused[-1]
         count = min(len(unused), STEP_WORK)
         remove = unused.popitem if isinstance(unused, dict) else unused.pop
@@ -296,7 +301,9 @@ class TtlExpiry:
         return [leader_command(expiry)], COMMAND_WORK + min(work, STEP_WORK)
 
     def left_us(self, key: bytes, now_us: int) -> int | None:
-        """How long the key lives at most, if nobody renews it. None if it has no time to live."""
+        """The microseconds until the leader will propose the key's expiry, unless the key is
+        renewed. None if the key has no time to live.
+        """
         ttl = self._ttls.get(key)
         if ttl is None:
             return None
@@ -359,8 +366,8 @@ class Renewal(NamedTuple):
 
 
 class LeaseExpiry(TtlExpiry):
-    """Like `TtlExpiry`, for leases, with their names in place of keys. They last as long as in
-    etcd, because its clients count on that.
+    """Tracks when each lease ends, and proposes its expiry. Lease names take the place of the keys
+    in `TtlExpiry`. Leases last as long as in etcd, because etcd's clients rely on that.
     """
 
     _takeover_us = TAKEOVER_US
@@ -418,7 +425,8 @@ class LeaseExpiry(TtlExpiry):
         self, renewal: Renewal, now_us: int, unapplied: UnappliedCommands | None = None
     ) -> RenewalAnswer | None:
         """Returns the answer to a renewal. Call this once the read index is applied, or `unapplied`
-        has searched up to it. None if this replica has not led all the time.
+        has searched up to it. None if this replica has not been the leader continuously since
+        `begin_renewal`.
         """
         if not self._is_leading or renewal.leadership != self._leadership:
             return None

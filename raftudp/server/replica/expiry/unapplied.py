@@ -1,4 +1,4 @@
-"""Finds out which leases and tokens the committed commands may change that are not applied yet.
+"""Finds the leases and gateway tokens that committed but unapplied commands may change.
 
 A read normally waits until the store has applied its read index. If no command up to that index
 concerns it, the store has the right answer already. So renewals, and the reads of tokens before
@@ -100,11 +100,13 @@ class UnappliedCommands:
         return work
 
     def may_grant(self, name: bytes) -> bool:
-        """Whether a command may create the lease with this `lease_name`."""
+        """Whether a command that is not applied yet might create the lease with this
+        `lease_name`.
+        """
         return self._is_pending((_GRANT, name))
 
     def may_end(self, name: bytes) -> bool:
-        """Whether a command may revoke this lease, or let it expire."""
+        """Whether a command that is not applied yet might revoke this lease, or let it expire."""
         return self._is_pending((_END, name))
 
     def may_change_token(self, key: bytes) -> bool:

@@ -1,1 +1,3 @@
-"""What a request must pass: rights, the audit log, the data limit, a pending restore."""
+"""Checks requests against availability, access rights, the data limit and a pending restore, and
+reports token changes to the audit log.
+"""

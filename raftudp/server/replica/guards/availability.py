@@ -38,7 +38,7 @@ OnStore: TypeAlias = (
 
 
 class Availability:
-    """The server's status as it concerns clients, and the refusals that follow from it."""
+    """Holds the server's latest status, and decides from it which client requests are refused."""
 
     def __init__(
         self, state_machine: ReplicatedState, status: ServerStatus, must_wait: Callable[[], bool]
@@ -56,7 +56,7 @@ class Availability:
         self.note_status(status)
 
     def note_status(self, status: ServerStatus) -> None:
-        """Take the server's new status."""
+        """Store the server's new status, and update `leader` and `leads`."""
         self.status = status
         self.leader = leader_hint(status)
         self.leads = status.role is Role.LEADER
@@ -67,7 +67,9 @@ class Availability:
         self._was_readable = self._was_readable or self._is_readable()
 
     def serves(self, cluster: Cluster | None) -> bool:
-        """Whether all writes and reads that name this cluster are served."""
+        """Whether requests that name `cluster` may skip `refusal_of`: this replica belongs to that
+        cluster, has a readable store, and is not left behind.
+        """
         is_own = cluster is not None and cluster == self.status.cluster
         return is_own and self._was_readable and not self.status.is_left_behind
 

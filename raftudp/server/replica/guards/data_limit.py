@@ -96,8 +96,8 @@ class DataLimit:
         """
 
     def begin_iteration(self, *, leads: bool) -> None:
-        """Call this before the first write of an iteration. Only a leader's limit counts: the core
-        of any other server refuses all writes, and the client turns to the leader.
+        """Update `is_near`. Call this before the first write of an iteration. Only a leader's limit
+        counts: the core of any other server refuses all writes, and the client turns to the leader.
         """
         if leads and not self._leads:
             self._inherited = self._log.last_log_index
@@ -106,7 +106,9 @@ class DataLimit:
         self.is_near = leads and size_bytes > self.bytes_maximum - FAR_BYTES
 
     def admits(self, command: CommandKey, operation: Operation) -> bool:
-        """Whether a write is accepted."""
+        """Whether the data limit allows this write. The bytes that an admitted write adds stay
+        reserved until `forget` is called.
+        """
         state_machine = self._state_machine
         if type(operation) is BeginRestore or type(operation) is RestoreBlock:
             return not self._leads or self._fits_alone(operation)
@@ -137,11 +139,13 @@ class DataLimit:
         return size_bytes <= self.bytes_maximum + SYSTEM_RESERVE_BYTES
 
     def forget(self, command: CommandKey) -> None:
-        """Called when this write was applied, or was not accepted for another reason."""
+        """Release the bytes reserved for a write that was applied, or refused after its
+        admission.
+        """
         self._pending_bytes -= self.pending.pop(command, 0)
 
     def forget_all(self) -> None:
-        """Called when leadership is lost."""
+        """Release the bytes reserved for all pending writes, because leadership is lost."""
         self._leads = False
         self.pending.clear()
         self._pending_bytes = 0

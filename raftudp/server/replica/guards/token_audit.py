@@ -1,4 +1,6 @@
-"""Reports the writes that change the gateway's tokens, for the audit log. They pass no gateway."""
+"""Reports the writes that change gateway tokens, for the audit log. A gateway can't report these
+writes, because they go directly to a replica.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +14,7 @@ from raftudp.server.replica.received import Origin, RequestReport
 
 
 class TokenAudit:
-    """The changes of tokens that this replica has proposed."""
+    """Tracks the proposed commands that change gateway tokens, and reports their outcomes."""
 
     def __init__(self, state_machine: ReplicatedState, reports: list[RequestReport]) -> None:
         self._state_machine = state_machine
@@ -23,7 +25,7 @@ class TokenAudit:
         """
 
     def begin(self, origin: Origin, command: CommandKey, operation: Operation) -> None:
-        """Called when a command is proposed."""
+        """Prepare an audit report for each gateway token that a proposed command may change."""
         client_id, _, sequence = command
         for key, is_deleted in self._changes(operation):
             if key.startswith(TOKEN_RECORD_PREFIX):
@@ -33,12 +35,12 @@ class TokenAudit:
                 self.pending.setdefault(command, []).append(report)
 
     def end(self, key: CommandKey, outcome: str) -> None:
-        """Called when a command is `done` or `not done`, or its outcome is `unknown`."""
+        """Queue a command's audit reports with its `outcome`: `done`, `not done` or `unknown`."""
         self._reports += (one._replace(outcome=outcome) for one in self.pending.pop(key, ()))
 
     def cancel(self, key: CommandKey) -> None:
-        """Called when the command did not reach the log, for example because another replica
-        leads.
+        """Discard the audit reports of a command that did not reach the log, for example because
+        another replica leads.
         """
         self.pending.pop(key, None)
 

@@ -103,7 +103,9 @@ class EarlyAnswers:
         *,
         has_news: bool,
     ) -> None:
-        """Send an answer, and expect the next request."""
+        """Send the answer to a watch or lock wait. If possible, keep the answer for resending until
+        the client's next request arrives.
+        """
         self._responses.add(origin, answer)
         if (
             not request.wait_ms  # then the client knows by itself when the answer is late
@@ -147,7 +149,9 @@ class EarlyAnswers:
         return True
 
     def confirm(self, origin: Origin, key: bytes, now_us: int) -> None:
-        """Called when the client's next request for this key has come."""
+        """Forget the answer kept for this client and key, because the client's next request has
+        arrived.
+        """
         if sent := self._forget((origin.process, key)):
             sent.budget.note_answer(None, sent.sent_us, now_us)
             if not self._sent:  # saves a wake-up

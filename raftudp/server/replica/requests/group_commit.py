@@ -38,7 +38,7 @@ WAIT_US_MAXIMUM: Final = 3_000
 
 
 class GroupCommit:
-    """The writes that wait for the next round."""
+    """Collects writes for up to `WAIT_US_MAXIMUM`, so that they share a replication round."""
 
     def __init__(self) -> None:
         self._group: list[ReceivedRequest] = []
@@ -53,8 +53,8 @@ class GroupCommit:
         self._awaited: set[bytes] = set()
 
     def admit(self, requests: Sequence[ReceivedRequest], now_us: int) -> Sequence[ReceivedRequest]:
-        """Take new requests. Returns those to handle now: all that are not writes, and the whole
-        group if its round begins.
+        """Add new writes to the waiting group. Returns the requests to handle now: all requests
+        that are not writes, and all collected writes if their replication round begins.
         """
         writes = [one for one in requests if type(one.request) is Write]
         if not writes and now_us < self.due_us:

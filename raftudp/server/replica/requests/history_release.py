@@ -80,7 +80,9 @@ class HistoryRelease:
         self._hold((reader, revision), _Hold(revision, until_us, is_shared))
 
     def note_watch(self, after: int) -> None:
-        """Called when a watch has got only a part of the changes after this revision."""
+        """Keep the changes after revision `after` for `REPEATED_WITHIN_US`, because a watch has
+        received only some of them.
+        """
         interval = self.now_us // INTERVAL_US  # its watches count as one reader
         if earlier := self._readers.get(interval):
             after = min(after, earlier.after)
@@ -94,7 +96,9 @@ class HistoryRelease:
             readers.popitem(last=False)
 
     def step(self, now_us: int) -> int:
-        """Free one block or deleted range, if there is one. Returns the units of work used."""
+        """Free one block of changes or one deleted range that no reader needs any more, if there is
+        any. Returns the units of work used.
+        """
         store = self._state_machine.store
         if now_us >= self._recent[1]:
             self._settled = min(self._recent[0], self.given_up)

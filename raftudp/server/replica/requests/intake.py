@@ -52,7 +52,9 @@ class Handler(Protocol):
         may_be_long: bool,
         /,
     ) -> int:
-        """`may_be_long`: whether a long command may enter the log."""
+        """Handle one request. `may_be_long` says whether a command that is expensive to apply may
+        enter the log now.
+        """
 
 
 class Acceptor(Protocol):
@@ -105,7 +107,9 @@ class Intake:
         return bool(self._arrived.jobs or (self._long_commands.jobs and self._log_work.has_room))
 
     def update_backlog(self) -> None:
-        """Find out whether waiting requests can go on. Call this when the log's room changes."""
+        """Check again whether any queued request can be handled. Call this when `LogWork.has_room`
+        may have changed.
+        """
         self._has_backlog = self._can_take_turn()
         self.alarm.reset()
 
@@ -127,8 +131,8 @@ class Intake:
     def admit_joined(
         self, origin: Origin, body: bytes, cluster: Cluster | None, now_us: int
     ) -> None:
-        """Called when the handler has got the last part of a request. All parts name the same
-        cluster.
+        """Decode a request that was reassembled from its parts, and handle or queue it. `cluster`
+        is the cluster that all parts name. Raises DecodeError if the request is invalid.
         """
         self._left -= work_of(0, len(body))
         request = decode_request(body)
@@ -173,8 +177,9 @@ class Intake:
         *,
         is_long: bool,
     ) -> None:
-        """Let a request wait. If there is no room, it is dropped like a lost datagram. A refusal
-        would need the same checks as an acceptance, because a write may be a repetition.
+        """Queue a request for a later iteration. If the queue is full, the request is dropped like
+        a lost datagram. A refusal would need the same checks as an acceptance, because a write may
+        be a repetition.
         """
         turns = self._long_commands if is_long else self._arrived
 

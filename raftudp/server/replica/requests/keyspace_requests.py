@@ -88,7 +88,9 @@ class KeyspaceRequests:
         recovery epoch. It is sent as `AdvanceEpoch.confirmed`."""
 
     def note_status(self, status: ServerStatus) -> None:
-        """Called when the server's status has changed."""
+        """Record the server's new role and recovery epoch. If the cluster is open, also check
+        whether the revisions must advance after a recovery.
+        """
         self.epoch = self.epoch if status.cluster is None else status.cluster.epoch
         self._is_leader = status.role is Role.LEADER
         self._is_open = status.is_open
@@ -102,8 +104,9 @@ class KeyspaceRequests:
         return self._is_leader and self._state_machine.last_applied >= self.expiry.inherited_index
 
     def refusal_of_all(self) -> RefusalReason | None:
-        """Why all writes and linearizable reads are refused. If this replica can't become the
-        leader, the core refuses them and has the better reason.
+        """The reason to refuse all writes and linearizable reads, or None. They are refused until
+        the revisions have advanced after a recovery, and below `SERVING_LEVEL`. In the second case,
+        a replica that can't become the leader returns None, because its core has a better reason.
         """
         if self.must_wait() or (self._state_machine.level < SERVING_LEVEL and self._may_lead):
             if not self._is_leader:
@@ -145,8 +148,8 @@ class KeyspaceRequests:
     # ---- commands
 
     def result_of(self, operation: KeyspaceOperation, index: int) -> bytes | Stepwise[bytes]:
-        """The answer to the command that was executed at this log index. It takes steps if keys
-        must be read for it.
+        """Return the encoded result of the command that was executed at this log index. If keys
+        must be read for the result, return a generator that builds it in steps.
         """
         receipt = self._state_machine.keyspace.receipt_at(index)
         fetches = _fetches(operation, receipt)
@@ -184,8 +187,8 @@ class KeyspaceRequests:
     # ---- reads
 
     def answer(self, request: KeyspaceRead, now_us: int) -> Stepwise[Answer | None]:
-        """The answer to a read, from the state after its first step. None if the history has lost
-        that state before the last step.
+        """Build the answer to a read in steps, from the store's state after the first step. Returns
+        None if the history of changes loses that state before the last step.
         """
         store = self._state_machine.store
         match request:
@@ -245,7 +248,9 @@ class KeyspaceRequests:
         return LeaseAnswer(number, Failure.NONE, revision, found.ttl_ms, left_us, tuple(keys), more)
 
     def left_us(self, key: bytes, now_us: int) -> int | None:
-        """How long a key with a lease lives at most. None for all other keys."""
+        """The microseconds until the lease of `key` expires, unless it is renewed. None if the key
+        is absent or has no lease.
+        """
         record = self._state_machine.store.records.get(key)
         return None if record is None else self.expiry.left_us(lease_name(lease_of(record)), now_us)
 

@@ -120,7 +120,9 @@ class LargeMessages:
         unacknowledged: Unacknowledged[Origin] | None = None,
         first_transfer: int = 0,
     ) -> None:
-        """`body_bytes` returns the largest encoded message in a datagram to a client."""
+        """`body_bytes` returns the maximum size of an encoded message in one datagram to a
+        client.
+        """
         self._responses = responses
         self._budget = budget
         self._body_bytes = body_bytes
@@ -151,7 +153,9 @@ class LargeMessages:
     # ---- requests
 
     def receive_part(self, origin: Origin, parts: Part | Run, now_us: int) -> bytes | None:
-        """Handle a part or a run. Returns the whole message when it is complete, once.
+        """Receive one part of a large request, or a `Run` of consecutive parts. Returns the whole
+        message if this call completes it, and otherwise None. Raises DecodeError if the parts
+        contradict earlier ones.
 
         Raises DecodeError if the parts contradict earlier ones.
         """
@@ -210,14 +214,16 @@ class LargeMessages:
             self._wake(client, now_us)
 
     def drop_pages(self) -> None:
-        """Read no more pages. Their clients will ask again."""
+        """Abandon the unread pages of all range reads. Their clients will ask again."""
         for client in self._clients.values():
             client.lists.clear()
 
     def receive_acknowledgement(
         self, origin: Origin, acknowledgement: PartsArrived, now_us: int
     ) -> None:
-        """Called when a client acknowledges parts of answers."""
+        """Record which parts of large answers a client has received, and schedule further
+        sending.
+        """
         client = self._clients.get(origin.process)
         if client is not None:
             client.origin = origin
@@ -293,8 +299,8 @@ class LargeMessages:
         )
 
     def _number(self, now_us: int) -> int:
-        """The number of a new transfer. The time keeps it unique when this process starts another
-        instance.
+        """Allocate the number of a new transfer. The number is based on the current time, so that
+        it stays unique when this process starts another instance.
         """
         self._transfer = max(self._transfer + 1, self._first_transfer + now_us)
         return self._transfer

@@ -124,7 +124,9 @@ class LockQueues:
         return min(self._ticks, default=NEVER)
 
     def lead(self, now_us: int) -> None:
-        """Called when this replica has become the leader."""
+        """Delay all offers of locks by `REJOIN_US`, because this replica has just become the leader
+        and clients must rejoin the queues.
+        """
         self._rejoined_us = now_us + REJOIN_US
 
     def receive(self, origin: Origin, request: LockWait, now_us: int) -> None:
@@ -168,7 +170,9 @@ class LockQueues:
                 self.alarm.set()
 
     def note_failed_attempt(self, key: bytes, now_us: int) -> None:
-        """Called when a client has found the lock taken."""
+        """Record that a client found the lock `key` taken. The lock then counts as wanted for
+        `CONTENDED_US`.
+        """
         failed_us = self._failed_us
         failed_us[key] = now_us
         failed_us.move_to_end(key)
@@ -230,7 +234,7 @@ class LockQueues:
             self._ticks.clear()
 
     def _changed(self, allowance: int) -> list[bytes]:
-        """The keys that were changed since the last call and have a queue."""
+        """The keys of the locks that have a queue and may have changed since the last call."""
         since, self._searched = self._searched, self._state_machine.last_applied
         history = self._state_machine.history
         if since == self._searched:

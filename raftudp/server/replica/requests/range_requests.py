@@ -50,8 +50,8 @@ def series(
     wanted: RangePages,
     release: HistoryRelease | None = None,
 ) -> Series:
-    """The pages of a list. Each page is read when it is needed, at the revision of the first one.
-    So it needs no other read index, even if this replica no longer leads.
+    """Yield the pages of a range read. Each page is read on demand, at the revision of the first
+    page. So later pages need no new read index, even if this replica no longer leads.
     """
     view, counts = _view(origin, wanted), wanted.for_etcd
     while True:

@@ -1,5 +1,6 @@
 """Handles the reads of clients. Stale reads are due at once, linearizable ones when the store has
-applied their read index. Then a read of one small key is answered, and all others take turns.
+applied their read index. Then a read of one small key is answered, and all other reads are queued
+in `WorkQueues`.
 
 Linearizable reads share a read index and its round to the followers (dissertation, section 6.4).
 Reads that arrive during a round wait for its end, and share the next one. They never join the
@@ -220,8 +221,8 @@ class Reads:
         request: LifetimeRequest | LeaseRequest | LeaseCheck | LeasesRequest | RenewLeases,
         now_us: int,
     ) -> None:
-        """Called when a client asks how long a key or a lease lives, or renews leases. Only the
-        leader has these times.
+        """Queue a request that asks about leases or a key's remaining time, or renews leases. The
+        request waits for a read index, because only the leader knows the expiry times.
         """
         if isinstance(request, RenewLeases):
             renewal = self._keyspace.expiry.begin_renewal(request, now_us)
@@ -230,8 +231,9 @@ class Reads:
             self._gather(origin, [request], now_us)
 
     def receive_backup(self, origin: Origin, request: Backup | MemberBackup, now_us: int) -> int:
-        """Called when a client asks for a block of the current backup, or for a new one. Returns
-        the units of work used."""
+        """Answer a request for a block of the current backup, or start a new backup. Returns the
+        units of work used.
+        """
         if not self._backups.is_known(request):
             if request.token == self._backups.failed_token:
                 self._refuse(origin, request, RefusalReason.NOT_ENCODED, 0)
@@ -250,8 +252,8 @@ class Reads:
         return work_of(0, len(block.data))
 
     def receive_saved_backup(self, origin: Origin, request: BackupSaved) -> None:
-        """A client reports that it has saved a backup. Its token need not be known any more:
-        an upload can take long, and the leader can change meanwhile.
+        """Record and acknowledge a client's report that it has saved a backup. The backup's token
+        need not be known any more: an upload can take long, and the leader can change meanwhile.
         """
         self._has_saved_backup = True
         self._responses.add(origin, BackupNoted(request.request))
@@ -309,7 +311,9 @@ class Reads:
         return ReadRequested(self._next_token)
 
     def handle_grant(self, grant: ReadGrant, now_us: int) -> None:
-        """Called when the core granted or refused the read index of a batch."""
+        """Record the read index that the core has granted to a batch of reads, or refuse these
+        reads if the core has refused the index.
+        """
         assert isinstance(grant.token, int), "the core returns the token of ReadRequested"
         batch = self.batches[grant.token]
         batch.read_index = grant.read_index
@@ -370,9 +374,10 @@ class Reads:
         return NOW if self._due or self._with_urgent else NEVER
 
     def answer_due(self, allowance: int, now_us: int) -> int:
-        """Answer reads, or let them take turns. Returns the units of work used. Urgent reads and
-        the others each get `allowance`. In the middle of a command, only urgent reads are
-        answered."""
+        """Answer the reads that are due, and queue the expensive ones. Returns the units of work
+        used. Urgent reads and the others each get `allowance`. In the middle of a command, only
+        urgent reads are answered.
+        """
         due, records, work = self._due, self._state_machine.store.records, 0
         revision = self._state_machine.revision
         is_restoring = self._state_machine.restore is not None
@@ -438,13 +443,17 @@ class Reads:
                 return None
 
     def _is_refused(self, origin: Origin, one: ReadItem) -> bool:
-        """Refuse a read if a restore prevents it. The log tells of the restore only once."""
+        """Refuse a read if a restore prevents it, and return whether it was refused. The refusal is
+        not logged, because the restore itself is logged once.
+        """
         if is_refused := refuses_read(self._state_machine, one):
             self._responses.add_refused(origin, RefusalReason.RESTORING, one.request)
         return is_refused
 
     def _take_urgent(self, allowance: int, now_us: int) -> int:
-        """Handle the next urgent read, or search the log for it. Returns the units of work used."""
+        """Handle the next urgent read, or search the unapplied log entries for commands that affect
+        the read. Returns the units of work used.
+        """
         batch = self._with_urgent[0]
         assert batch.read_index is not None
         is_early = batch.read_index > self._state_machine.last_applied
@@ -511,8 +520,9 @@ class Reads:
         return CHECK_WORK + encoding_work(answer)
 
     def _answer_get(self, origin: Origin, request: int, record: bytes | None, revision: int) -> int:
-        """Answer the read of one key. `revision` is the current one. Returns the units of work
-        used."""
+        """Answer the read of one key. `revision` is the store's current revision. Returns the units
+        of work used.
+        """
         self.served += 1
         if record is None:
             self._responses.add_value(origin, revision, GetResult(request, value=None, revision=0))

@@ -39,8 +39,10 @@ class SwitchRenewals:
         It is reset to 0 once the store has applied that entry."""
 
     def advance(self, committed: Index, allowance: int, now_us: int, *, leads: bool) -> int:
-        """Follow the log. Call this after commands were applied, while a restore is pending or
-        `followed` is set. Returns the units of work used."""
+        """Look ahead in the committed log, and answer the renewals and reads whose results are
+        known before the `SwitchRestore` ends. Call this after commands were applied, while a
+        restore is pending or `followed` is set. Returns the units of work used.
+        """
         machine, lookahead = self._state_machine, self._unapplied.lookahead
         if machine.last_applied >= self.followed:
             self.followed, self._writes.early_results = 0, {}

@@ -28,7 +28,9 @@ ChangesAnswer: TypeAlias = WatchPage | EventsAnswer
 
 
 class Search(NamedTuple):
-    """What a request asks of the history. Equal searches find the same changes."""
+    """The parameters of a watch's search in the history of changes. Equal searches find the same
+    changes.
+    """
 
     intervals: tuple[Interval, ...]
     place: Place
@@ -117,8 +119,8 @@ def failure_of(machine: ReplicatedState, request: Watch, search: Search) -> Watc
 
 
 def find(machine: ReplicatedState, search: Search, asked: Place) -> Stepwise[WatchResult]:
-    """Read the next changes of a search from the history. `asked` is the place in the request. Only
-    an answer without news depends on it.
+    """Read the next changes of a search from the history. `asked` is the position that the client
+    requested. Only an answer without changes depends on it.
     """
     intervals, place, with_previous, form, revisions, is_whole, kept = search
     store, offset = kept.store if kept else machine.store, machine.store.revisions.offset

@@ -4,9 +4,9 @@ time is up.
 The client repeats a request that gets no answer, and asks again after each answer. So nothing is
 lost if a datagram or this process is, and a client that disappears leaves nothing behind.
 
-A watch that may have changes takes turns with the other reads. Many watches of one prefix share all
-work except the datagrams: the prefix is looked up once for each change, and the changes are read
-and encoded once.
+A watch that may have changes is queued in `WorkQueues` with the other reads. Many watches of one
+prefix share all work except the datagrams: the prefix is looked up once for each change, and the
+changes are read and encoded once.
 """
 
 from __future__ import annotations
@@ -65,8 +65,8 @@ class _Watch:
 class Watches:
     """All watches that wait for an answer from this replica.
 
-    While any is `pending`, set `alarm` when the store changes. Call `find_due` before the turns
-    are run.
+    While `pending` is not empty, set `alarm` when the store changes. Call `find_due` before
+    `WorkQueues.run`.
     """
 
     def __init__(
@@ -153,8 +153,9 @@ class Watches:
             self.alarm.set()
 
     def refuse_all(self, reason: RefusalReason) -> int:
-        """Refuse all watches, because their changes will not come here. Returns the units of
-        work used."""
+        """Refuse all watches, because this replica will not learn of further changes. Returns the
+        units of work used.
+        """
         watches = list(self.pending.values())
         for watch in watches:
             self._refuse(watch, reason)
@@ -292,7 +293,7 @@ class Watches:
         return 0
 
     def _search(self, watch: _Watch) -> Stepwise[WatchResult]:
-        """The changes that a watch does not have yet. There may be none."""
+        """Search the history, in steps, for changes that a watch has not received yet."""
         machine, request = self._state_machine, watch.request
         switched_at = machine.switched_at
         search = search_before_switch(machine, request, watch.origin, watch.after)

@@ -150,7 +150,9 @@ class ProposedWrite:
 
 
 class Postponed(NamedTuple):
-    """Commands that were neither accepted nor refused. They must be given again later."""
+    """Commands that were neither accepted nor refused. The caller must pass them to
+    `WriteRequests.receive` again later.
+    """
 
     write: Write
     is_long: bool
@@ -180,7 +182,9 @@ class WriteRequests:
         time_of_day_us: Callable[[], int],
         note_unversioned: Callable[[Origin, CommandKey, Operation, int], None],
     ) -> None:
-        """`note_unversioned` gets the new commands of each `UnversionedOrigin`."""
+        """`note_unversioned` is called for each decoded command that is proposed for an old client
+        (an `UnversionedOrigin`).
+        """
         self._note_unversioned = note_unversioned
         self._process = process
         self._state_machine = state_machine
@@ -249,8 +253,9 @@ class WriteRequests:
         return others, work
 
     def _accept_if_small(self, origin: Origin, write: Write, allowance: int, now_us: int) -> int:
-        """Add all commands to the proposal and return the units of work used, or add none and
-        return 0."""
+        """Add all commands of `write` to the proposal, if they are new small writes and no limit is
+        near. Returns the units of work used, or 0 if nothing was added.
+        """
         commands, pending = write.commands, self.pending
         work = CHANGE_WORK * (1 + len(commands)) + sum(map(len, commands)) // _BYTES_PER_WORK
         if work > allowance or not (small := self._state_machine.new_small_writes(commands)):
@@ -285,10 +290,11 @@ class WriteRequests:
         may_be_long: bool = True,
     ) -> tuple[list[Postponed], int]:
         """Handle a Write: answer commands whose result is known, and collect the others for a
-        proposal. With `refusal`, refuse all. Returns what must wait, and the units of work used.
+        proposal. With `refusal`, refuse all. Returns the postponed commands, and the units of work
+        used.
 
-        The commands beyond one step of work must wait. So must long ones, if the log has no room or
-        not `may_be_long`.
+        Commands beyond the first `STEP_WORK` units of work are postponed. Commands that are
+        expensive to apply are postponed too, if `LogWork.has_room` or `may_be_long` is false.
 
         Raises DecodeError before anything is changed, if its content is not commands of one client.
         """
@@ -355,7 +361,9 @@ class WriteRequests:
                 return True
 
     def _read_commands(self, write: Write) -> tuple[list[tuple[CommandKey, Operation | None]], int]:
-        """The first commands of a Write, and the units of work used to take them in."""
+        """Validate and decode the commands of a Write, until the work reaches `STEP_WORK`. Returns
+        these commands and the units of work used.
+        """
         read_command, commands, work = self._state_machine.read_command, [], 0
         for data in write.commands:
             if work >= STEP_WORK:
@@ -378,8 +386,9 @@ class WriteRequests:
         *,
         now_us: int,
     ) -> int:
-        """Add a command to the proposal. A short one counts with the work to apply it, so that the
-        log does not grow faster than it is applied. Returns that work.
+        """Add a command to the proposal, and return the units of work to charge for it now. A cheap
+        command is charged its `apply_work`, so that the log does not grow faster than it is
+        applied. An expensive command is charged 0, and counted in `LogWork` instead.
         """
         # Searching is cheaper than decoding each command.
         if data.find(TOKEN_RECORD_PREFIX) >= 0 or type(operation) is DeletePrefix:
@@ -472,10 +481,11 @@ class WriteRequests:
         return [CommandsProposed(PROPOSAL, gathered)]
 
     def handle_core_answer(self, refusal: Refusal | None) -> None:
-        """Called when the core accepted all commands of this iteration, or refused all.
+        """Handle the core's answer to this iteration's proposal. If the core has refused the
+        proposal, send a refusal for each of its commands.
 
-        Some may already have their result, because an earlier copy can be committed in the same
-        step.
+        Some commands may already have their result, because an earlier copy can be committed in the
+        same step.
         """
         proposed, self._proposed = self._proposed, []
         self._proposal += 1
@@ -535,7 +545,9 @@ class WriteRequests:
                 self._responses.add_failure(origin, called, error)
 
     def small_writes_applied(self, applied: list[AppliedWrite], now_us: int) -> None:
-        """A batch was applied: answer the commands that this process has the requests of."""
+        """Answer those commands in a batch of applied small writes whose clients wait at this
+        replica.
+        """
         if self.data_limit.pending:
             for key, _, _ in applied:
                 self.data_limit.forget(key)

@@ -19,7 +19,7 @@ current time. It returns the units of work used.
 
 
 class Alarm:
-    """When a component must be called. An alarm may be early, but never late."""
+    """The time at which a component must next be called. An alarm may be early, but never late."""
 
     __slots__ = ("armed", "deadline_us", "due_us")
 
@@ -33,7 +33,7 @@ class Alarm:
         """
 
     def set(self, due_us: int = NOW) -> None:
-        """Announce that the component has new work at this time. An earlier time stays."""
+        """Make the alarm due at `due_us`, unless it is already set to an earlier time."""
         if due_us < self.due_us:
             self.due_us = due_us
             self.armed.add(self)
@@ -55,7 +55,7 @@ class WorkStage:
         self.tasks: Final[list[tuple[Alarm, Work]]] = []
 
     def add(self, alarm: Alarm, work: Work) -> None:
-        """Whenever the alarm is due, the replica wakes up and calls `work`."""
+        """Add a component to this stage, so that `work` is called whenever `alarm` is due."""
         self.tasks.append((alarm, work))
         self._register(alarm)
 
@@ -74,7 +74,9 @@ class WorkStage:
 
 
 class Schedule:
-    """All work of an instance besides the core's, in the order of an iteration."""
+    """The stages of an event-loop iteration, in order, with the alarms of their components. The
+    step of the Raft core is not among them.
+    """
 
     def __init__(self) -> None:
         self.alarms: Final[list[Alarm]] = []

@@ -33,8 +33,9 @@ class Load(NamedTuple):
 
 
 class WorkBudget:
-    """What is left of each share in this iteration. Components get an allowance and return their
-    work. Only `Replica` and `CommittedEntries` subtract that work.
+    """The units of work that each kind of task may still use in this event-loop iteration.
+    Components get an allowance and return the work that they used. Only `Replica` and
+    `CommittedEntries` subtract that work.
     """
 
     __slots__ = (
@@ -97,7 +98,9 @@ class WorkBudget:
         self._granted = 2 * share + self.requests + self.reads + self.housekeeping
 
     def end_commands(self) -> None:
-        """No more commands are applied in this iteration."""
+        """Give up the remaining budget for commands, so that this iteration applies no more of
+        them.
+        """
         self._granted -= max(self.commands, 0)
         self.commands = min(self.commands, 0)
 
@@ -117,7 +120,7 @@ class WorkBudget:
 
     @property
     def work(self) -> int:
-        """All work of this iteration so far."""
+        """The total units of work that this iteration has used so far."""
         left = self.requests + self.commands + self.answers + self.reads + self.housekeeping
         return self._granted - left + self.expiry
 

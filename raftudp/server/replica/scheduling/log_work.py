@@ -1,4 +1,4 @@
-"""Limits how much long work a leader has in its log that is not applied yet.
+"""Limits the total work of the expensive commands in a leader's log that are not applied yet.
 
 Commands are applied in order, so a small write waits for all that are before it. Commands that
 visit many keys therefore enter the log a few at a time, and small writes come between them.
@@ -13,7 +13,9 @@ from raftudp.limits import UNAPPLIED_SHARES_MAXIMUM
 
 
 class LogWork:
-    """The estimated work of the long commands that this leader has proposed."""
+    """Tracks the estimated work of the expensive commands that this leader has proposed and not
+    applied yet.
+    """
 
     def __init__(self, share: int) -> None:
         self._work_maximum = UNAPPLIED_SHARES_MAXIMUM * share
@@ -35,13 +37,15 @@ class LogWork:
 
     @property
     def has_room_for_expiry(self) -> bool:
-        """Whether a long expiry may be proposed. Expiry has a reserve, because waiting writes take
-        all other room at once.
+        """Whether an expensive expiry command may be proposed. Expiry has a reserve above the usual
+        limit, because waiting writes use up all capacity as soon as it becomes free.
         """
         return self.work < self._work_maximum + self._reserve
 
     def add(self, work: int) -> None:
-        """Called when a long command is proposed in the core's next step."""
+        """Count the estimated work of an expensive command that is proposed in the core's next
+        step.
+        """
         self.work += work
         self._proposed += work
 
@@ -56,6 +60,8 @@ class LogWork:
             self.work -= self._appended.popleft()[1]
 
     def clear(self) -> None:
-        """Called when this replica no longer leads, so its entries may be replaced."""
+        """Forget all counted work, because this replica no longer leads and its entries may be
+        replaced.
+        """
         self.work = self._proposed = 0
         self._appended.clear()

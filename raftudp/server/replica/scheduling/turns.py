@@ -53,8 +53,9 @@ class _Queue:
 
 
 class WorkQueues:
-    """Work that waits. The first step of a job only yields an estimate of its work. The job returns
-    the work of its last step, with that of encoding its answer.
+    """Runs the jobs of several callers in steps, with fair queuing. A job is a generator that first
+    yields an estimate of its work, and then the work of each step. It returns the work of its last
+    step, including the encoding of its answer.
     """
 
     def __init__(self, budget: WorkBudget, size_maximum: int) -> None:
@@ -87,7 +88,9 @@ class WorkQueues:
         return len(self.jobs)
 
     def repeat(self, name: Hashable, now_us: int) -> bool:
-        """Called when a caller asks again. Returns False if there is no such job."""
+        """Record that the request for the job `name` was repeated, so that the job is not dropped
+        as abandoned. Returns False if there is no such job.
+        """
         job = self.jobs.get(name)
         if job is not None:
             job.asked_us = now_us

@@ -40,7 +40,7 @@ def backup_source(state: ReplicatedState, head: SnapshotHead) -> SnapshotSource:
 
 
 class Backups:
-    """The backup of one instance; there is one at a time."""
+    """Produces a backup of the store and serves its blocks, for one client at a time."""
 
     def __init__(
         self, state_machine: ReplicatedState, wake: Callable[[], None] = lambda: None
@@ -143,7 +143,7 @@ class Backups:
 
     @property
     def is_producing(self) -> bool:
-        """Whether a part is not produced yet. The store is frozen until then."""
+        """Whether the backup is still being encoded. The store stays frozen until encoding ends."""
         return self._source is not None or self._tail is not None
 
     @property
@@ -155,7 +155,9 @@ class Backups:
         return not is_ahead and (self._source is not None or self._tail is not None)
 
     def freeze(self, head: SnapshotHead, unapplied: Sequence[Entry] = ()) -> None:
-        """Freeze the store as it is now. `head` describes it. `unapplied` is for `with_log`."""
+        """Freeze the store in its current state, which `head` describes. `unapplied` has the log
+        entries after that state, which only a `MemberBackup` includes.
+        """
         assert self.is_wanted
         self._head = head
         if self.with_log:
@@ -165,7 +167,7 @@ class Backups:
             self._source = backup_source(self._state_machine, head)
 
     def produce(self) -> int:
-        """Produce the next bytes. Returns the units of work used."""
+        """Encode the next part of the backup. Returns the units of work used."""
         data, work = self._read()
         self._rest += data
         self._size_bytes += len(data)

@@ -1,4 +1,5 @@
-"""Decides when and how far the log is compacted: entries that were applied are in the store.
+"""Decides when and how far the log is compacted. Applied entries can be dropped, because the store
+contains their effects.
 
 A follower that lags a little gets entries from the log. One that lags more, or starts empty, gets a
 snapshot. So the latest entries are kept for the first kind, and for the second kind the entries
@@ -25,8 +26,8 @@ compaction also drops entries that a follower still needs.
 
 
 class Compaction(NamedTuple):
-    """How much of the log is kept. With a smaller part, a follower that paused needs a snapshot
-    sooner.
+    """The number of entries and bytes that log compaction keeps. With lower limits, a follower that
+    has paused needs a snapshot sooner.
     """
 
     entries: int = LOG_ENTRIES_KEPT
@@ -49,8 +50,9 @@ class Compaction(NamedTuple):
         bytes_after: Callable[[Index], int],
         count_maximum: int,
     ) -> Index:
-        """The last index to drop now of a log that begins at `first`. A smaller index than `first`
-        means none. `bytes_after` gives the size of the entries after an index.
+        """Return the index of the last entry to drop from a log that begins at index `first`. A
+        result below `first` means that nothing is dropped. `bytes_after` gives the size of the
+        entries after an index.
 
         Each call drops at most `count_maximum` entries, because freeing memory takes time.
         """

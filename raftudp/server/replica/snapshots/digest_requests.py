@@ -43,7 +43,7 @@ class _Current(NamedTuple):
 
 
 class Digests:
-    """The digests of one instance."""
+    """Schedules, computes and caches the digests of the store that clients request."""
 
     def __init__(self, state_machine: ReplicatedState) -> None:
         self._state_machine = state_machine
@@ -90,7 +90,9 @@ class Digests:
         self._find_next()
 
     def compute(self) -> int:
-        """Read the next slice. Returns the units of work used."""
+        """Add the next slice of the frozen store to the digest, or finish the digest. Returns the
+        units of work used.
+        """
         assert self._current is not None
         index, frozen, content = self._current
         taken = frozen.read()
@@ -112,8 +114,8 @@ class Digests:
             self._current = None
 
     def skip_to(self, index: Index) -> None:
-        """Called when the store was replaced by a newer one, so that it never applies the indexes
-        before.
+        """Drop the requested digests below `index` that have not begun, because a snapshot has
+        moved the store past their log indexes.
         """
         for skipped in [each for each in self._digests if each < index]:
             if not self._digests[skipped].has_begun:

@@ -31,14 +31,16 @@ class SnapshotFiles(Protocol):
         """Whether the log is so long that this replica should save a snapshot."""
 
     def note_work(self, work: int) -> None:
-        """Count work that a restart would repeat, and that the size of the log does not show."""
+        """Count units of work towards the next snapshot. This is for work that a restart would
+        repeat, and that the size of the log does not show.
+        """
 
     def begin_own(self) -> SnapshotStream:
         """Start to save a snapshot of this replica."""
 
     def finish_own(self, index: Index) -> None:
-        """Called when all bytes of this replica's snapshot were written. It includes everything up
-        to `index`.
+        """Complete the snapshot from `begin_own`, after all its bytes were passed to the stream.
+        The snapshot covers the log up to `index`.
         """
 
     def begin_received(self) -> SnapshotStream:

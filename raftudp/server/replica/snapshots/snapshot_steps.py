@@ -92,10 +92,11 @@ class SnapshotSource:
 
 
 class OutgoingSnapshots:
-    """This replica's own snapshot, as bytes in memory. There is one at a time.
+    """Holds the snapshot that this replica sends to followers, as bytes in memory. There is at most
+    one such snapshot.
 
-    During a restore there is no room for these bytes. It then keeps the slices, which refer to the
-    objects of the store, and encodes them again when they are sent.
+    During a restore there is no room for these bytes. This class then keeps slices of the store,
+    which share the store's objects, and encodes them again when they are sent.
     """
 
     def __init__(
@@ -138,11 +139,13 @@ class OutgoingSnapshots:
 
     @property
     def size_bytes(self) -> int:
-        """The size of what was produced so far."""
+        """The number of bytes of the snapshot that were produced so far."""
         return self._offsets[-1]
 
     def begin(self, head: SnapshotHead) -> None:
-        """Freeze the current state, which `head` describes. It replaces the previous snapshot."""
+        """Freeze the current state, which `head` describes. The new snapshot replaces the previous
+        one.
+        """
         self.release()
         self._snapshot += 1
         self._head = head
@@ -367,7 +370,8 @@ class IncomingSnapshots:
         return transfer.stream.backlog_bytes >= SNAPSHOT_BACKLOG_BYTES
 
     def receive(self, piece: PieceReceived) -> SnapshotDamaged | None:
-        """Store a piece or a run until it is loaded.
+        """Store a piece of a snapshot, or a run of consecutive pieces, until it is loaded. Returns
+        `SnapshotDamaged` if it contradicts earlier pieces, and otherwise None.
 
         A piece may arrive twice, and in any order. A piece of another leader or another snapshot
         starts a new transfer.
@@ -391,8 +395,10 @@ class IncomingSnapshots:
         return None
 
     def load(self, allowance: int) -> tuple[list[Input], int]:
-        """Load pieces that wait. After a gap was closed, there may be megabytes. Returns what
-        the core must know, and the units of work used."""
+        """Load received snapshot pieces until the work reaches `allowance`. Megabytes may be
+        waiting after a missing piece has arrived. Returns the inputs for the core (the snapshot is
+        complete, or damaged), and the units of work used.
+        """
         transfer = self._transfer
         if transfer is None or not transfer.has_work:
             return [], 0

@@ -41,7 +41,7 @@ RETRY_US: Final = 60_000_000
 
 
 class SnapshotWork:
-    """The snapshot work of one instance."""
+    """Coordinates a replica's snapshots, backups, digests and log compaction."""
 
     def __init__(
         self,
@@ -114,8 +114,8 @@ class SnapshotWork:
     def without_excess_pieces(
         self, addressed_messages: Sequence[AddressedMessage]
     ) -> Sequence[AddressedMessage]:
-        """The messages that the core gets. If this replica is too slow for the snapshot that a
-        leader sends, its pieces are dropped, as in a slow network. Then the leader sends more
+        """Return the messages for the core, without snapshot pieces if this replica can't load or
+        save them fast enough. The leader sees the loss, as in a slow network, and sends more
         slowly.
         """
         if not self._incoming.is_congested:
@@ -127,7 +127,9 @@ class SnapshotWork:
         ]
 
     def step(self, now_us: int) -> int:
-        """Produce or free a part of a snapshot. Returns the units of work used."""
+        """Do the next step of a snapshot, backup or digest, or free a part of an unused store.
+        Returns the units of work used.
+        """
         if self.backups.with_log and self.backups.is_wanted:
             self._back_up(now_us)  # without a quorum, the core may take no step for long
         if self._may_save:
@@ -148,8 +150,8 @@ class SnapshotWork:
         return self._outgoing.work
 
     def _encode(self, produce: Callable[[], int], now_us: int) -> int:
-        """Produce a part of a snapshot, or drop one that can't be encoded. Returns the units of
-        work used.
+        """Call `produce` for the next part of a snapshot or backup, which is dropped if it can't be
+        encoded. Returns the units of work used.
 
         All replicas have the same state. So an exception would end them all, after each restart.
         """
@@ -215,8 +217,9 @@ class SnapshotWork:
             self._files.note_work(work)
 
     def begin_due(self, now_us: int) -> bool:
-        """After the commands of a step: begin a snapshot, backup or digest that is due, and drop
-        an outdated one. Returns whether a freeze may have ended.
+        """Begin a snapshot, backup or digest that is due, and drop outdated snapshots and backups.
+        Call this after the commands of a step are applied. Returns whether the store may have been
+        unfrozen.
         """
         applied, has_backup = self._state_machine.last_applied, self.backups.token is not None
         if self.is_transferring and self._incoming.is_overtaken(applied):
@@ -296,7 +299,9 @@ class SnapshotWork:
         self.alarm.reset()
 
     def begin_digest(self) -> None:
-        """Called when the store has applied an index at which a client wants a digest."""
+        """Begin the digest that a client has requested for the index that was just applied. The
+        request is dropped if the store can't be frozen now.
+        """
         self.digests.begin(is_frozen=not self._can_freeze)
         self.alarm.reset()
 
@@ -308,7 +313,7 @@ class SnapshotWork:
 
     @property
     def _is_frozen(self) -> bool:
-        """Whether the store is frozen for something."""
+        """Whether the store is frozen for a snapshot, backup or digest."""
         others = self._outgoing.is_producing or self.backups.is_producing
         return others or self.digests.is_computing or self._source is not None
 
@@ -319,7 +324,9 @@ class SnapshotWork:
         return self._is_wanted or (is_due and not self._is_frozen)
 
     def abandon(self) -> None:
-        """The instance has ended: drop everything."""
+        """Drop the backup, the unfinished digest, and any snapshot that is being saved or received,
+        because the instance has ended.
+        """
         self.backups.drop()
         self.digests.abandon()
         self._abandon_saving()

@@ -21,11 +21,13 @@ SECRET: Final = "secret:"  # noqa: S105  # a prefix, not a password
 
 
 def fill_secret(place: str, api: KubernetesApi | None = None, replicas: Iterable[str] = ()) -> bool:
-    """Create a key in `secret:NAMESPACE/NAME`, unless it has one. Returns whether it was created.
+    """Create a key in `secret:NAMESPACE/NAME`, unless that Secret already has a key. Returns
+    whether a key was created.
 
-    `replicas` are the pods that use the key. If one runs, the key was deleted, and a new one would
-    lock out its clients. Raises ConfigurationError if the name is invalid or this is no pod, and
-    KubernetesError if the API server refuses or the key was deleted.
+    `replicas` are the pods that use the key. If such a pod runs although the Secret has no key, the
+    key was deleted, and a new key would lock out the clients. Raises ConfigurationError if the name
+    is invalid or this is no pod, and KubernetesError if the API server refuses or the key was
+    deleted.
     """
     name = SecretName.parse(place.removeprefix(SECRET))
     if name is None:

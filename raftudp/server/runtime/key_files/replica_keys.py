@@ -15,7 +15,9 @@ from raftudp.server.runtime.transport.datagram_transport import DatagramTranspor
 
 
 class ReplicaKeys:
-    """The shared keys. While their file can't be used, the last ones stay."""
+    """Holds the cluster's shared keys, and reloads them when the key file changes. While the file
+    is unusable, the previous keys stay in use.
+    """
 
     def __init__(self, path: Path | None) -> None:
         """Read the key file, if there is one. Raises KeyFileError."""
@@ -28,13 +30,15 @@ class ReplicaKeys:
         """
 
     def look(self) -> None:
-        """See whether the file has changed. Any thread may call this."""
+        """Record the key file's current time, inode, size and permissions, so that
+        `replace_if_changed` notices a change. Any thread may call this.
+        """
         if self._path is not None:
             self._latest_stamp = stamp_of(self._path)
 
     def replace_if_changed(self, transport: DatagramTransport, telemetry: Telemetry) -> None:
-        """Use the keys of a changed file. A refused file is tried again each time: the reason may
-        not be in the file.
+        """Load the key file into `transport` if the file has changed. An unusable file is tried
+        again at each call, because the cause may be outside the file.
         """
         before, self._stamp = self._stamp, self._latest_stamp
         if self._path is None or (self._stamp == before and not self.problem and before):

@@ -25,7 +25,7 @@ class Fullness(IntEnum):
 
 
 class DataWarnings:
-    """How full the store was at the latest update."""
+    """Tracks whether the store is nearly full or full, and detects changes of that state."""
 
     def __init__(self) -> None:
         self.fullness = Fullness.NORMAL
@@ -36,7 +36,9 @@ class DataWarnings:
         """
 
     def update(self, memory_bytes: int, bytes_maximum: int, refused: int) -> bool:
-        """Whether the fullness has changed. `refused` counts the refused writes since the start."""
+        """Recompute `fullness`, and return whether it has changed. `refused` counts the refused
+        writes since the start.
+        """
         before, has_refused = self.fullness, refused > self._refused
         self._refused = refused
         least = NEARLY_FULL_PERCENT if before is Fullness.NORMAL else NO_LONGER_PERCENT

@@ -99,7 +99,9 @@ _EXECUTED: Final = {"done", "absent", "different"}
 
 
 def message_of(event: TraceEvent, server: str, leader: str = "") -> str:
-    """What happened on `server`. `leader` led the event's term, if that is known."""
+    """Return the log message for an event of the core on `server`. `leader` is the name of the
+    leader in the event's term, if known.
+    """
     planned = HANDOVER_EVENTS.get(event.action) if event.detail == HANDOVER else None
     if event.detail == DISK_BEHIND:
         planned = DISK_HANDOVER
@@ -116,12 +118,14 @@ def message_of(event: TraceEvent, server: str, leader: str = "") -> str:
 
 
 def state_message(state: str, server: str) -> str:
-    """What the state of `server` means. The state of a later version is returned as it is."""
+    """Return the log message for the state of `server`. An unknown state, as from a later version,
+    is returned unchanged.
+    """
     return STATES[state].format(server=server) if state in STATES else state
 
 
 def request_message(server: str, kind: str, outcome: str, duration_ms: float) -> str:
-    """What happened to a client's request that failed or was slow."""
+    """Return the log message for a client's request that failed or was slow."""
     if outcome in _EXECUTED:
         return f"A client's {kind} request was slow: it took {duration_ms:.0f} ms."
     if outcome == "pending_lost":
@@ -134,6 +138,6 @@ def request_message(server: str, kind: str, outcome: str, duration_ms: float) ->
 
 
 def refusals_message(refused: Mapping[str, int]) -> str:
-    """Which datagrams were refused, and why."""
+    """Return the log message for refused datagrams. `refused` has their number by reason."""
     reasons = [f"{count} {REFUSED.get(reason, reason)}" for reason, count in refused.items()]
     return f"Datagrams were refused: {'; '.join(reasons)}."

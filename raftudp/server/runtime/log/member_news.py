@@ -1,4 +1,6 @@
-"""What a leader logs about the other members: who is missing, who is back, and that all are."""
+"""Builds a leader's log lines about the other members: a member is silent, a member is back, or all
+members answer and have the data.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +32,7 @@ class NewsLine(NamedTuple):
 
 
 class MemberNews:
-    """Compares the members with how they were at the previous call."""
+    """Detects when members fall silent, answer again or restart, and builds the log lines."""
 
     def __init__(self, silent_us: int) -> None:
         """`silent_us`: how long a member may not answer before that is reported."""
@@ -115,7 +117,9 @@ class MemberNews:
         return [NewsLine(logging.WARNING, "member_silent", message, name)]
 
     def _is_whole(self, status: ServerStatus, followers: Collection[FollowerStatus]) -> bool:
-        """Whether all members are there. If one is not, the count of updates begins again."""
+        """Whether the cluster is open, its membership is committed, and all members answer and have
+        the data. Resets `_whole_updates` if a member is missing, silent, stopping or left behind.
+        """
         if len(followers) + 1 < len(status.membership.members) or any(
             one.last_heard_us is None
             or one.last_heard_us >= self._silent_us

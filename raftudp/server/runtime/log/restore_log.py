@@ -30,7 +30,9 @@ def report_of(state: ReplicatedState) -> RestoreReport | None:
 
 
 class RestoreLog:
-    """Compares the store with how it was at the previous call."""
+    """Logs the changes in the state of a restore, by comparing the store between calls of
+    `update`.
+    """
 
     def __init__(self, telemetry: Telemetry, site: Site) -> None:
         self._log = telemetry.log_event
@@ -45,8 +47,9 @@ class RestoreLog:
         self._placeholder_updates = 0
 
     def update(self, state: ReplicatedState, cluster_id: bytes | None = None) -> None:
-        """Log what has changed. Call this only while the replica is ready. Before, it replays
-        restores of the past.
+        """Log whether a restore has begun, been interrupted, finished or been cancelled since the
+        previous call. Call this only while the replica is ready, because until then it replays past
+        restores.
         """
         restore, before_advance = state.restore, state.store.revisions.before_advance
         if restore is not None and restore.begin == PLACEHOLDER:

@@ -13,10 +13,14 @@ SILENT_US: Final = 2_000_000
 
 
 class SilentMembers:
-    """Follows the members while this replica leads: only the leader gets answers from all."""
+    """Tracks how long each member has not answered, while this replica leads. Only the leader gets
+    answers from all members.
+    """
 
     def __init__(self, silent_us: int = SILENT_US) -> None:
-        """`silent_us` must be longer than several heartbeats."""
+        """`silent_us` is the time without an answer after which a member counts as failed. It must
+        be longer than several heartbeats.
+        """
         self._silent_us = silent_us
         self._term = 0
         """The term in which this replica leads; 0 while it does not."""
@@ -31,7 +35,7 @@ class SilentMembers:
         """
 
     def update(self, status: ServerStatus, now_us: int) -> None:
-        """Bring the public attributes up to date."""
+        """Recompute `last_contact_us` and `failures_tolerated` from the server's status."""
         if status.role is not Role.LEADER:
             self._term = 0
             self.last_contact_us, self.failures_tolerated = {}, None

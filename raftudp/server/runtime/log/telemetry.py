@@ -131,7 +131,9 @@ class LogOutput:
     """
 
     def __init__(self, descriptor: int, worker: FileWorker | None = None) -> None:
-        """With a `worker`, a file that blocks does not block the caller."""
+        """If `worker` is given, its thread does the writing, so that a blocked file delays the
+        caller only briefly.
+        """
         self._descriptor = descriptor
         self._worker = worker
 
@@ -163,8 +165,8 @@ def configure_logging(log_format: str, log_level: str, worker: FileWorker | None
 def new_logger(
     log_format: str, log_level: str, descriptor: int | None = None, output: Any = None
 ) -> structlog.typing.FilteringBoundLogger:
-    """A logger with the lines of `configure_logging` that changes no global setting. It may write
-    to another file.
+    """Create a logger that formats lines like `configure_logging`, without changing global
+    settings. It writes to the file `descriptor`, by default standard output.
 
     `output` replaces the `LogOutput` for that file.
     """
@@ -232,7 +234,9 @@ def _time_and_event_first(
 def _message_first(
     _logger: object, _method: str, fields: MutableMapping[str, Any]
 ) -> MutableMapping[str, Any]:
-    """For a person at a terminal: the message, then what to do, then the event and its fields."""
+    """Order a log line's fields for a terminal: the message, then what to do, then the event and
+    its fields.
+    """
     event, message = fields.pop("event"), fields.pop("message", "")
     what_to_do = fields.pop("what_to_do", "")
     advice = f"What to do: {what_to_do}" if what_to_do else ""
@@ -324,7 +328,7 @@ class Telemetry:
         self._log.log(level, event, **facts)
 
     def handle_instance(self, identity: ServerId, now_us: int) -> None:  # noqa: ARG002  # the protocol's argument
-        """Called when the replica starts an instance."""
+        """Log the start of a new instance, and add its ID to all later lines."""
         self._followed = (0, "")
         whole = identity.instance_id.hex()
         self._log = self._log.bind(incarnation=whole[:8])
@@ -332,7 +336,7 @@ class Telemetry:
         self.log_event(logging.INFO, "incarnation", message=message, incarnation_whole=whole)
 
     def handle_trace(self, event: TraceEvent, now_us: int) -> None:
-        """Called when the core reports an event."""
+        """Log an event of the Raft core, and count changes of the leader."""
         self.recent_trouble.note_event(event, now_us)
         if event.action in (Action.FOLLOW, Action.BECOME_LEADER):
             self.leader_changes += 1
@@ -366,7 +370,7 @@ class Telemetry:
         return logging.DEBUG if is_past else LEVELS[event.action]
 
     def handle_pause(self, pause_us: int, now_us: int) -> None:
-        """Called when the event loop was late. A pause that can cause an election is logged."""
+        """Log and record a pause of the event loop, if it was long enough to cause an election."""
         pause_ms = pause_us // 1_000
         if pause_ms < self._election_timeout_ms:
             return
@@ -382,8 +386,8 @@ class Telemetry:
         )
 
     def handle_slow_disk(self, slowest_us: int, wait_us: int, now_us: int) -> None:
-        """Called while the disk is slow, with the duration of its slowest recent write, and the age
-        of its oldest unfinished one.
+        """Warn about a slow disk, at most once per `SLOW_DISK_INTERVAL_US`. `slowest_us` is the
+        duration of the slowest recent write, and `wait_us` the age of the oldest unfinished write.
         """
         if now_us - self._slow_disk_logged_us < SLOW_DISK_INTERVAL_US:
             return
@@ -402,7 +406,8 @@ class Telemetry:
     def handle_state(self, state: str, what_to_do: str, *, is_removed: bool) -> None:
         """Log the replica's state and what to do about it, if one of them has changed.
 
-        Without a leader the advice changes when an election should have ended. That is a warning.
+        Without a leader the advice changes when an election should have ended. That change is
+        logged as a warning.
         """
         if (state, what_to_do, is_removed) == self._logged_state:
             return
@@ -500,7 +505,7 @@ class Telemetry:
         self._log_limited(logging.ERROR, "format_error", facts, now_us)
 
     def handle_request(self, report: RequestReport, now_us: int) -> None:
-        """Called when a client's request failed, was slow, or is for the audit log."""
+        """Log a client's request that failed, was slow, or belongs in the audit log."""
         if report.audited_key:
             self._audit(report)
             return
@@ -528,8 +533,8 @@ class Telemetry:
         self.log_event(level, "client_request", **facts, **suppressed)
 
     def _audit(self, report: RequestReport) -> None:
-        """Write an audit line. These lines have no limit. Only clients with the cluster key can
-        cause them.
+        """Log a change of a gateway token. Audit lines are not rate-limited; only clients with the
+        cluster key can cause them.
         """
         key = report.audited_key.decode(errors="backslashreplace")
         self.log_event(
@@ -544,7 +549,7 @@ class Telemetry:
         )
 
     def handle_duplicate_process(self, identity: ServerId) -> None:
-        """Called when two processes send messages with the same instance ID."""
+        """Log an error because two processes send messages with the same instance ID."""
         self.log_event(
             logging.ERROR,
             "two_processes_under_one_identity",
@@ -556,8 +561,8 @@ class Telemetry:
         )
 
     def handle_last_copy(self, what_to_do: str, now_us: int) -> None:
-        """Called when this replica was told to stop, and may have the only copy of the data. The
-        line is repeated, because an administrator must act.
+        """Log an error because this replica was told to stop, and may have the only copy of the
+        data. The line is repeated every `LAST_COPY_INTERVAL_US`, because an administrator must act.
         """
         if now_us - self._last_copy_logged_us >= LAST_COPY_INTERVAL_US:
             self._last_copy_logged_us = now_us
@@ -569,7 +574,7 @@ class Telemetry:
             )
 
     def handle_overdue(self, why: str, waited_us: int, durability: str) -> None:
-        """Called when the stop timeout ended before the others could continue without this
+        """Warn that the stop timeout ended before the other replicas could continue without this
         replica.
         """
         means = "the cluster may have to wait until this replica is back"
@@ -593,7 +598,9 @@ class Telemetry:
         )
 
     def handle_path(self, change: PathChange) -> None:
-        """Called when the largest datagram that reaches another replica has changed."""
+        """Log the new maximum size of datagrams to another replica. A size below
+        `DATAGRAM_BYTES_MINIMUM` is logged as a warning.
+        """
         facts: dict[str, object] = {
             "message": f"Datagrams of up to {change.datagram_bytes} bytes reach {change.peer}.",
             "peer": change.peer,
@@ -609,8 +616,8 @@ class Telemetry:
         self.log_event(logging.WARNING, "path_too_narrow", **facts)
 
     def handle_gso_refusal(self, refusal: GsoRefusal, now_us: int) -> None:
-        """Called when the kernel refused several datagrams in one call, so they are sent one by one
-        for a minute.
+        """Log that the kernel refused to send several datagrams in one call (segmentation offload),
+        so that they are sent one by one for up to a minute.
         """
         facts = {
             "message": f"Datagrams to {refusal.host} are sent one by one for a minute.",
@@ -621,15 +628,17 @@ class Telemetry:
         self._log_limited(logging.INFO, "segmentation_offload_refused", facts, now_us)
 
     def handle_refusals(self, refused: Mapping[str, int], now_us: int) -> None:
-        """Called when datagrams were refused since the last such line."""
+        """Warn about the datagrams that were refused since the previous warning. `refused` has
+        their number by reason.
+        """
         facts = {"message": refusals_message(refused), "refused": dict(refused)}
         self._log_limited(logging.WARNING, "datagrams_refused", facts, now_us)
 
     def _log_limited(
         self, level: int, event: str, facts: Mapping[str, object], now_us: int
     ) -> None:
-        """Write a line that others can cause, within the limit. Each level of an event has a limit
-        of its own, so that `debug` lines do not suppress others.
+        """Write a rate-limited log line, for an event that clients or other servers can cause. Each
+        level of an event has a limit of its own, so that `debug` lines do not suppress others.
         """
         counted_as = f"{event} {level}"
         if self._limit.allows(counted_as, now_us):
@@ -637,7 +646,9 @@ class Telemetry:
 
 
 def request_id(report: RequestReport) -> str:
-    """The ID that the client has in its errors, so that one search finds the lines of both."""
+    """Return a request's ID for the log. The client's errors have the same ID, so that one search
+    finds the lines of both client and replica.
+    """
     if report.client_id:
         return f"{report.client_id[:CLIENT_ID_BYTES_SHOWN].hex()}-{report.request}"
     number = report.request
@@ -645,5 +656,5 @@ def request_id(report: RequestReport) -> str:
 
 
 def snake_case(words: str) -> str:
-    """BecomeLeader becomes become_leader, the form of events in the log."""
+    """Convert a name such as `BecomeLeader` to `become_leader`, the form of events in the log."""
     return "".join(f"_{c.lower()}" if c.isupper() else c for c in words).lstrip("_")

@@ -39,7 +39,9 @@ _PARAGRAPHS: Final = {
 
 
 def without_routine(fields: Mapping[str, Any]) -> Mapping[str, Any] | None:
-    """The fields that a person needs. None if the whole line is routine."""
+    """Return a log line's fields without routine advice, or None if the whole line is routine or
+    has the level `debug`.
+    """
     if fields["event"] in ROUTINE or fields.get("level") == "debug":
         return None
     # Advice at the level `info` is about a normal state that ends by itself. Only a new cluster
@@ -50,8 +52,8 @@ def without_routine(fields: Mapping[str, Any]) -> Mapping[str, Any] | None:
 
 
 def sentence_lines(fields: Mapping[str, Any]) -> list[str]:
-    """The message, and then indented lines with the advice. Warnings and audit lines also have
-    their reasons and other fields.
+    """Format a log entry as lines of text: the message, and then indented lines with the advice.
+    Warnings and audit lines also have their reasons and other fields.
     """
     message, level = str(fields.get("message") or fields["event"]), fields.get("level")
     is_warning = level in WARNINGS

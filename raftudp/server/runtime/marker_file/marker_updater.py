@@ -94,7 +94,9 @@ class MarkerUpdater:
 def _wanted(
     content: MarkerContent | None, status: ServerStatus, *, is_own: bool
 ) -> MarkerContent | None:
-    """What the file should say. None while this replica must leave it alone."""
+    """Return the content that the marker file should have, or None if this replica must not change
+    the file now.
+    """
     cluster = status.cluster
     if cluster is None:
         return None

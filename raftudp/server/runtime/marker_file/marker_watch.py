@@ -72,7 +72,9 @@ class MarkerWatch:
         return content is not None and content.state is not MarkerState.CREATING
 
     def check(self, telemetry: Telemetry, cluster: Cluster | None) -> None:
-        """Read the marker if it is time to. `cluster` is the one that this replica belongs to."""
+        """Read the marker if a read is due, and log any new problem with it. `cluster` is the
+        cluster that this replica belongs to.
+        """
         marker, now_us = self._marker, self._clock()
         if marker is None:
             return

@@ -14,9 +14,9 @@ from raftudp.system.marker.content import MarkerContent, MarkerState
 def is_superseded(content: MarkerContent | None, identity: ServerId, cluster: Cluster) -> bool:
     """Whether a recovery from another replica has replaced this instance.
 
-    While the marker says *recovering*, this may be the last copy, so it continues. The surviving
-    replica continues too: it may have reported the new epoch before that was on its disk. Raises
-    ConfigurationError if the marker is for another cluster.
+    While the marker says *recovering*, this instance may have the last copy of the data, so it
+    continues. The surviving replica continues too: it may have reported the new epoch before that
+    was on its disk. Raises ConfigurationError if the marker is for another cluster.
     """
     if content is None:
         return False

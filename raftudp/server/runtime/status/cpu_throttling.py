@@ -25,7 +25,9 @@ LOG_INTERVAL_US: Final = 60_000_000
 
 
 class CpuThrottling:
-    """Samples `cpu.stat` of this process's groups, and of all groups above them."""
+    """Detects CPU throttling by sampling `cpu.stat` of this process's control groups and their
+    ancestors.
+    """
 
     def __init__(self, telemetry: Telemetry, root: Path = Path("/")) -> None:
         self._telemetry = telemetry

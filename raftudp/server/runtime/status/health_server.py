@@ -119,8 +119,8 @@ def _add_histogram(family: HistogramMetricFamily, labels: list[str], histogram: 
 
 
 class _Server(ThreadingHTTPServer):
-    """Uses one thread for each request, up to a limit. Requests beyond the limit are not
-    answered.
+    """An HTTP server with one thread for each request. Connections beyond
+    `REQUESTS_AT_A_TIME_MAXIMUM` are closed without an answer.
     """
 
     daemon_threads = True
@@ -151,7 +151,7 @@ class _Server(ThreadingHTTPServer):
         super().process_request(request, client_address)
 
     def process_request_thread(self, request: Any, client_address: Any) -> None:
-        """Handle a request, then free the thread."""
+        """Handle a request, then release its place in the limit of concurrent requests."""
         try:
             super().process_request_thread(request, client_address)
         finally:
@@ -201,7 +201,9 @@ class _Handler(BaseHTTPRequestHandler):
 def serve_health(
     where: HostPort, health: HealthState, clock: Callable[[], int] = monotonic_us
 ) -> ThreadingHTTPServer:
-    """Serve on a daemon thread. Raises OSError if the port can't be used."""
+    """Serve the health checks and metrics on a daemon thread. Raises OSError if the port can't be
+    used.
+    """
     server = _Server(where, health, clock)
     threading.Thread(target=server.serve_forever, name="health", daemon=True).start()
     return server

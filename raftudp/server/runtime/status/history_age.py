@@ -1,4 +1,6 @@
-"""Estimates how far back in time a replica's history reaches. Its changes have no times."""
+"""Estimates how far back in time a replica's history of changes reaches. The history itself has no
+timestamps.
+"""
 
 from __future__ import annotations
 
@@ -18,8 +20,9 @@ class HistoryAge:
         self._samples: deque[tuple[int, int]] = deque()
 
     def seconds(self, begins_after: int, applied: int, now_us: int) -> int:
-        """For how many seconds at least the history has all changes. Call this several times a
-        second.
+        """Return a lower bound for the seconds that the history covers. The history begins after
+        the log index `begins_after`. Call this several times a second, because it also takes the
+        samples.
         """
         samples = self._samples
         if samples and applied < samples[-1][0]:  # the replica has started again without data

@@ -16,7 +16,9 @@ from raftudp.diagnosis.wait_figures import (
 
 
 class LeaderWaits:
-    """Derives the waits from the replica's status, which it gets several times a second."""
+    """Measures how long a leader has waited for a commit and for each follower, from samples of its
+    status. Call `update` several times a second.
+    """
 
     def __init__(self) -> None:
         self._waiting_at: tuple[int, int] | None = None

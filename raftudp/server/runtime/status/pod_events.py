@@ -114,8 +114,8 @@ class PodEvents:
 def pod_events(
     pod: str, environment: Mapping[str, str] = os.environ
 ) -> Callable[[str, str, int], None]:
-    """`PodEvents.report` for the pod in which this process runs. Outside of Kubernetes it does
-    nothing.
+    """Return `PodEvents.report` for the pod in which this process runs. Outside Kubernetes, return
+    a function that does nothing.
     """
     api = KubernetesApi.of_this_pod(environment)
     if api is None:

@@ -80,8 +80,9 @@ class StatusPublisher:
         disk: DiskStorage | None = None,
         report_event: Callable[[str, str, int], None] = lambda *_: None,
     ) -> None:
-        """`advise` returns what to do in a state. `report_event` is called with a reason (one
-        word), a text and the time, repeatedly, while a person may help.
+        """`advise` returns the advice for a replica's state. `report_event` creates a Kubernetes
+        Event from a reason (one word), a text and the time. It is called repeatedly while the
+        replica may need an administrator.
         """
         self._socket = udp_socket
         self._replica = replica
@@ -168,14 +169,18 @@ class StatusPublisher:
             self._telemetry.handle_duplicate_process(identity)
 
     def log_new_state(self, now_us: int) -> None:
-        """Called when the state may have changed, so that its line has the time of the change."""
+        """Log the replica's state now if it has changed, so that the line has the time of the
+        change. Catching up, and the lack of a leader, are logged only if they last.
+        """
         if (state := self._replica.state(now_us)) == replica_states.CATCHING_UP:
             self.state = state  # even a first leader passes through it. It is logged if it lasts
         elif state != self.state:
             self._report_state(state, self._replica.status(now_us), now_us)
 
     def _report_state(self, state: str, status: ServerStatus, now_us: int) -> Finding:
-        """Log the state if it has changed. If only an administrator can help, create an event."""
+        """Log the state if it has changed. If only an administrator can help, create a Kubernetes
+        Event. Returns the advice for the state.
+        """
         if state == replica_states.PEERS_TOO_OLD:
             found = too_old_finding(status.too_old_members)
         else:
@@ -361,7 +366,8 @@ class StatusPublisher:
         return what_to_do
 
     def _log_refusals(self, refused: Counter[str], now_us: int) -> None:
-        """Log what was refused since the last such line, if enough time has passed.
+        """Log the number of newly refused datagrams and requests, at most once per
+        `REFUSALS_INTERVAL_US`.
 
         Messages for an earlier instance of this replica are normal after a restart without data.
         """

@@ -25,8 +25,8 @@ would miss a busy watch that is between two requests.
 
 
 class GracefulShutdown:
-    """The shutdown of one replica. It has no side effects: it returns decisions, and the caller
-    acts.
+    """Decides when a stopping replica hands over leadership, and when it may end. The caller acts
+    on these decisions.
     """
 
     def __init__(
@@ -46,8 +46,9 @@ class GracefulShutdown:
         `last_copy_timeout_us`: how long the stop timeout is suspended while the replica may have
         the only copy of the data; for a replica without a disk.
 
-        `missing_pods_timeout_us`: the same while the cluster needs this replica because other
-        members have no pods; if `peers` are the other pods of a StatefulSet.
+        `missing_pods_timeout_us`: how long the stop timeout is suspended while the cluster needs
+        this replica because other members have no pods. Set it only if `peers` are the other pods
+        of a StatefulSet.
         """
         self.leaves: Final = leaves
         self.began_us: Final = now_us
@@ -106,7 +107,9 @@ class GracefulShutdown:
         return is_alone or is_permitted
 
     def what_it_waits_for(self, status: ServerStatus) -> str | None:
-        """What the replica waited for when the timeout ended; None if it had permission to end."""
+        """Describe, for the log, why the replica can't end safely yet. Returns None if it may
+        end.
+        """
         if self._may_end_now(status):
             return None
         if missing := self.members_without_pods(status):
@@ -155,7 +158,10 @@ class GracefulShutdown:
 
     @property
     def deadline_us(self) -> int:
-        """The deadline as it is known now. It moves while the replica may have the only copy."""
+        """The time at which the replica ends even without permission. `may_end` postpones it while
+        the replica may have the only copy of the data, or is needed because other members have no
+        pods.
+        """
         return self._deadline_us
 
     def longest_wait_us(self, status: ServerStatus, now_us: int) -> int:
@@ -166,5 +172,5 @@ class GracefulShutdown:
 
     @property
     def latest_end_us(self) -> int:
-        """The latest possible end, if no other replica gets the data."""
+        """The latest time at which the process ends, if no other replica gets the data."""
         return max(self._deadline_us, self._last_copy_until_us)

@@ -29,8 +29,8 @@ _PR_SET_PDEATHSIG = 1
 
 
 def kill_with_parent() -> bool:
-    """Ask the kernel to kill this process when the parent ends, if the environment names a
-    parent. Returns whether it does.
+    """Ask the kernel to kill this process when the parent ends, if the environment names a parent.
+    Returns whether a parent is named.
     """
     parent = os.environ.pop(PARENT_VARIABLE, "")
     if parent:
@@ -39,7 +39,9 @@ def kill_with_parent() -> bool:
 
 
 def kill_after(parent: int) -> None:
-    """Ask the kernel to kill this process when its parent ends. It may have ended already."""
+    """Arrange for this process to be killed when its parent, the process `parent`, ends. If the
+    parent has already ended, this process is killed now.
+    """
     if not IS_LINUX:
         threading.Thread(target=_watch, args=(parent,), name="parent", daemon=True).start()
         return

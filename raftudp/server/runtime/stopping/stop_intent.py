@@ -50,7 +50,7 @@ _PLURAL: Final = "statefulsets"
 
 
 class Intent(NamedTuple):
-    """The purpose of a stop."""
+    """Whether a stopping replica will come back, and whether it waits for the other replicas."""
 
     leaves: bool
     """Whether the replica leaves the cluster for good."""
@@ -217,7 +217,8 @@ def _keeps_pods(found: Object | None) -> bool:
 
 
 class StopIntent:
-    """Finds out the purpose of a stop, on another thread. Called by the event loop's thread.
+    """Finds out whether a stopping replica will come back, by calling `ask`, by default on another
+    thread. Use this object from the event loop's thread.
 
     It asks repeatedly. While there is no valid answer, the pauses become longer.
     """

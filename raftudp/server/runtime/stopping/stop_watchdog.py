@@ -23,7 +23,7 @@ chance after it continues.
 
 
 class StopWatchdog:
-    """Counts the ticks without progress of the event loop."""
+    """Calls `end` when the event loop has made no progress in `STUCK_TICKS` consecutive checks."""
 
     def __init__(
         self,
@@ -31,8 +31,8 @@ class StopWatchdog:
         end: Callable[[], None],
         tick: Callable[[], None] = lambda: time.sleep(TICK_S),
     ) -> None:
-        """`progress` returns another object after each progress of the loop. `end` is called when
-        the loop is stuck. `tick` waits.
+        """`progress` must return a new object whenever the event loop has made progress. `end` is
+        called when the loop is stuck. `tick` waits between two checks.
         """
         self._progress = progress
         self._end = end

@@ -26,7 +26,9 @@ from raftudp.system.network.udp import Datagrams, SocketAddress
 
 
 class ApplicationDatagrams:
-    """The application keys of one replica: one for each of its cluster keys."""
+    """Decrypts and encrypts datagrams with application keys. A replica has one application key for
+    each of its cluster keys.
+    """
 
     def __init__(self, process: bytes, cluster_keys: KeyRing | None) -> None:
         self._process = process
@@ -50,8 +52,8 @@ class ApplicationDatagrams:
             self._encryptors.setdefault(key_id, DatagramEncryptor(ring, self._process))
 
     def split(self, datagrams: Sequence[Datagrams]) -> tuple[list[Datagrams], list[Datagrams]]:
-        """Returns the datagrams that name an application key, and the others. For segments, the
-        first decides.
+        """Returns the datagrams that name an application key, and the others. Datagrams that were
+        received together as segments are classified by the first of them.
         """
         own: list[Datagrams] = []
         others: list[Datagrams] = []
@@ -81,8 +83,8 @@ class ApplicationDatagrams:
     def encrypt(
         self, sender: ServerId, cluster: Cluster | None, answers: Sequence[AnswerTo]
     ) -> list[Datagrams]:
-        """Encrypt each answer with the key of its request. It is dropped if that key is no longer
-        valid.
+        """Encrypt each answer with the key of its request. An answer is dropped if that key is no
+        longer valid.
         """
         by_key: dict[bytes, list[tuple[tuple[SocketAddress, bytes], Answer]]] = {}
         for (address, process), answer in answers:

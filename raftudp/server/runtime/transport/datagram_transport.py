@@ -148,7 +148,7 @@ class DatagramTransport:
         """The number of messages not sent because the address of the receiver is unknown."""
 
     def take_identity(self, identity: ServerId) -> None:
-        """Called when this replica now runs as another instance, which belongs to no cluster."""
+        """Use the identity of a new instance from now on, and reset `cluster` to None."""
         self._identity = identity
         self.cluster = None
 
@@ -187,7 +187,9 @@ class DatagramTransport:
     def _take_message(
         self, opened: DecryptedDatagram, address: SocketAddress, now_us: int
     ) -> AddressedMessage | None:
-        """Return the message for the core, if it is for this instance or for any with its name."""
+        """Check a message from another server, and return it for the core. Returns None if it is
+        misaddressed or malformed, or if its sender's version is not accepted yet.
+        """
         _, sender, receiver, cluster, process, _, _, _, message = opened
         message_class, count = datagram_count(message)
         me = self._identity
@@ -292,7 +294,9 @@ class DatagramTransport:
         return may_count
 
     def _diagnose(self, request: int, now_us: int) -> DiagnosisAnswer:
-        """What this replica knows about its connections and its machine."""
+        """Build the answer to a diagnosis request: when each peer was last heard, the names that
+        don't resolve, and this replica's measured values.
+        """
         heard = sorted((now_us - heard_us, name) for name, heard_us in self._addresses.heard_us())
         figures = dict(self.figures)
         if self._unknown_key_us is not None:
@@ -350,7 +354,9 @@ class DatagramTransport:
             self._send_singly(messages)
 
     def _send_singly(self, messages: list[tuple[tuple[SocketAddress, Route], Message]]) -> None:
-        """Drop the messages that can't be encoded. Raft is safe if any message is lost."""
+        """Send messages one by one, and drop those that can't be encoded. Raft tolerates the loss
+        of any message.
+        """
         for route, message in messages:
             try:
                 self._socket.send_batch(encrypt_messages(self._encryptor, [(route, message)]))
@@ -382,12 +388,14 @@ class DatagramTransport:
     # ---- the size of datagrams
 
     def client_body_bytes(self, origin: Origin) -> int:
-        """The largest encoded answer that fits into a datagram to this client."""
+        """The size of the largest encoded answer that fits into a datagram to this client."""
         envelope_bytes = self._encryptor.overhead(self._identity, ANY_SERVER)
         return self._client_paths.body_bytes(origin, envelope_bytes)
 
     def peer_body_bytes(self) -> dict[str, int]:
-        """The largest encoded message for each other replica that was heard, by its name."""
+        """The maximum size of an encoded message in one datagram to each replica that was heard, by
+        its name.
+        """
         paths, overhead = self._peer_paths, self._encryptor.overhead
         return {
             name: paths.body_bytes(name, overhead(self._identity, ServerId(name, ANY_INSTANCE)))

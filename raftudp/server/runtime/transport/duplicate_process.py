@@ -41,7 +41,9 @@ class DuplicateProcessWatch:
         self._restarted: set[ServerId] = set()
 
     def observe(self, sender: ServerId, process: bytes, now_us: int) -> None:
-        """Called when a message of this sender came from this process."""
+        """Record that `process` sent a message as the instance `sender`, and detect a restart or a
+        duplicate process.
+        """
         processes = self._processes.get(sender)
         if processes is None:
             if len(self._processes) >= SENDING_PROCESSES_MAXIMUM:

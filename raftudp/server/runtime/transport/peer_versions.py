@@ -81,8 +81,8 @@ class PeerVersions:
         address: SocketAddress,
         now_us: int,
     ) -> None:
-        """Called when a process that is not `accepted` was heard. These messages wait for its
-        version.
+        """Keep the messages `waiting` from a process that is not `accepted`, and ask for its
+        version. If the version is known to be too old, the messages are dropped.
         """
         known = self._processes.get(process)
         if known is None:
@@ -100,7 +100,9 @@ class PeerVersions:
             self._ask(known, ASK_INTERVAL_US, now_us)
 
     def handle_answer(self, process: bytes, answer: Any, now_us: int) -> list[AddressedMessage]:
-        """Take a peer's answer. Returns its messages that have waited, if it is `accepted` now."""
+        """Handle a peer's answer to the request for its version. If the peer is now `accepted`,
+        return its messages that were held back.
+        """
         known = self._processes.get(process)
         if known is None:
             return []
@@ -128,8 +130,9 @@ class PeerVersions:
         return [] if known.is_too_old else held
 
     def watch(self, now_us: int) -> None:
-        """Update `too_old`. Call this several times a second. A follower is silent unless it is
-        asked, also after a lost question or a broken link.
+        """Update `too_old`, and ask the peers that are not `accepted` for their versions again.
+        Call this several times a second, because a follower sends nothing unless it is asked, even
+        after a lost request or a broken link.
         """
         running = set()
         for process, known in self._processes.items():
