@@ -26,8 +26,8 @@ def _kubectl(it: Subject, *words: str) -> CommandLine:
 
 
 def other_directory_note(places: Places) -> str:
-    """Return the advice to check the data directories, which fills `{check}`. It is empty under
-    `raftudp up` and on Kubernetes, which choose the directory themselves.
+    """Return the advice to check the data directories, for `{check}` in the templates below. The
+    text is empty under `raftudp up` and on Kubernetes, which choose the directory themselves.
     """
     if places.known_in_pod is not None or places.prompt is Prompt.SHELL_OF_UP:
         return ""

@@ -1,4 +1,6 @@
-"""The diagnosis for a client with the application key: names, answers over UDP, and one read."""
+"""Diagnoses a cluster with only the application key, from name resolution, the servers' status
+answers and one trial read.
+"""
 
 from __future__ import annotations
 
@@ -72,7 +74,9 @@ class ClientView(NamedTuple):
     is_in_pod: bool
 
     def explanation(self) -> Explanation:
-        """The most likely cause, and a line for each server."""
+        """Return the most likely cause of any problem, and a one-line description of each
+        server.
+        """
         found = self._finding()
         lines = (
             ServerExplanation(one.report.name or one.report.server, one.report.server, str(one))

@@ -51,7 +51,9 @@ DEFAULT_NAMESPACE: Final = "default"
 
 
 class CommandLine(str):
-    """A command to copy. It keeps its parts, so that its text is never parsed."""
+    """A command line for the user to copy. The program and its arguments are also stored
+    separately, so that the text never has to be parsed.
+    """
 
     program = ""
     """The program to run, such as `kubectl`. Empty for a command of the raftudp shell."""
@@ -90,7 +92,7 @@ class Remedy(NamedTuple):
 
     @property
     def line(self) -> str:
-        """Text and command in one line, for logs."""
+        """The introduction, note and command in one line, for logs."""
         note = f" ({self.note[0].lower()}{self.note[1:].removesuffix('.')})" if self.note else ""
         return f"{self.text}{note}: {self.command}"
 
@@ -112,7 +114,7 @@ def start_command(names: Iterable[str]) -> CommandLine:
 
 
 def scale(it: Subject) -> CommandLine:
-    """`kubectl scale`, so that the StatefulSet has pods for all of `it.servers`."""
+    """Build the `kubectl scale` command that gives the StatefulSet pods for all of `it.servers`."""
     stateful_set, last = max(filter(None, map(set_and_ordinal, it.servers)))
     words = ("statefulset", stateful_set, f"--replicas={last + 1}")
     return kubectl_command(it.site.places.namespace, "scale", *words)
@@ -128,7 +130,7 @@ def host_command(it: Subject, *program: str) -> CommandLine:
 
 
 def shell_command(servers: NamedAddresses, places: Places, *words: str) -> CommandLine:
-    """The command that opens a shell on these servers."""
+    """Build the `raftudp-shell` command for `servers`, with `words` as further arguments."""
     return _line(["raftudp-shell", "--servers", _addresses(servers), *_files(places), *words])
 
 
@@ -137,7 +139,9 @@ def status(it: Subject) -> CommandLine:
 
 
 def recover(it: Subject) -> CommandLine:
-    """`raftudp recover`. It declares that the data of `it.servers` is lost for good."""
+    """Build the command that recovers the cluster from `it.survivor`, and declares the data of
+    `it.servers` permanently lost.
+    """
     survivor = it.survivor or UNKNOWN_NAME
     if it.site.places.prompt is Prompt.SHELL_OF_UP:
         return CommandLine(shlex.join(["recover", survivor, *_gone(it)]))
@@ -152,7 +156,9 @@ def init(it: Subject) -> CommandLine:
 
 
 def replace(it: Subject) -> CommandLine:
-    """`raftudp init --after-total-loss`, without `it.servers`: their data is lost for good."""
+    """Build the `init` command that replaces a lost cluster by an empty cluster. The servers in
+    `it.servers` are left out, and their data is declared permanently lost.
+    """
     if it.site.places.prompt is Prompt.SHELL_OF_UP and not it.servers:
         return CommandLine(INIT)
     site, words = _after_loss(it)
@@ -160,8 +166,9 @@ def replace(it: Subject) -> CommandLine:
 
 
 def restore_after_loss(it: Subject) -> CommandLine:
-    """`raftudp restore --after-total-loss`: like `replace`, but with a backup. In a pod the command
-    gets --yes, because its standard input is the backup, so it can't ask.
+    """Build the `raftudp restore --after-total-loss` command, which replaces a lost cluster from a
+    backup. In a pod the command gets --yes, because it reads the backup from standard input and so
+    can't ask for confirmation.
     """
     site, words = _after_loss(it)
     if site.places.known_in_pod is not None:
@@ -185,7 +192,7 @@ def _with_cluster_note(command: CommandLine, it: Subject) -> CommandLine:
 
 
 def client_command(site: Site, *words: str) -> CommandLine:
-    """A command of `raftudp` that needs the servers and the key, and no marker file."""
+    """Build the command `raftudp WORDS` with the servers and the key file, but no marker file."""
     servers, places = site
     if places.known_in_pod is not None:
         return _in_pod(["raftudp", *words], servers, places, [])
@@ -194,7 +201,7 @@ def client_command(site: Site, *words: str) -> CommandLine:
 
 
 def backup(it: Subject, *options: str, file: str = NEW_BACKUP) -> CommandLine:
-    """`raftudp backup` into a file on the user's machine."""
+    """Build the `raftudp backup` command that writes to `file` on the user's machine."""
     servers, places = it.site
     if places.known_in_pod is not None:
         words = ("exec", places.pod, "--", "raftudp", "backup", *options, "-")
@@ -204,7 +211,9 @@ def backup(it: Subject, *options: str, file: str = NEW_BACKUP) -> CommandLine:
 
 
 def member_backup(it: Subject) -> CommandLine:
-    """`raftudp backup --from`, into a file whose name no earlier backup is likely to have."""
+    """Build the `raftudp backup --from` command that saves the data of `it.survivor`. The file is
+    named after that server, so that an earlier backup is unlikely to have the same name.
+    """
     member = it.survivor or UNKNOWN_NAME
     command = backup(it, "--from", member, file=f"{NEW_BACKUP}-of-{member}")
     if it.site.places.known_in_pod is None:
@@ -216,7 +225,7 @@ def member_backup(it: Subject) -> CommandLine:
 
 
 def restore(it: Subject) -> CommandLine:
-    """`raftudp restore` into a cluster without data."""
+    """Build the `raftudp restore` command for a cluster without data."""
     return _restore(it.site, [])
 
 
@@ -248,7 +257,7 @@ def cancel_restore(it: Subject) -> CommandLine:
 
 
 def serve_command(servers: NamedAddresses, name: str, places: Places) -> CommandLine:
-    """`raftudp serve` for a new or existing member of these servers."""
+    """Build the `raftudp serve` command for the server `name`, which need not be in `servers`."""
     address = dict(servers).get(name, UNKNOWN_ADDRESS)
     listed = {**dict(servers), name: address}
     words = ["raftudp", "serve", "--name", name, "--listen", address]

@@ -21,11 +21,12 @@ def places_of(
     environment: Mapping[str, str] = os.environ,
     parent_process: int | None = None,
 ) -> Places:
-    """Return the paths that the user of a client, shell or administrative command gave.
+    """Return the `Places` for advised commands, with the absolute paths of the marker file and the
+    key file that the user gave.
 
     A process that was started by `kubectl exec` has no parent process in its container. Its user is
-    outside, and needs commands that begin with `kubectl`. These leave out what the pod's settings
-    contain.
+    outside the pod, and needs commands that begin with `kubectl`. Such commands omit the options
+    that the pod's settings contain.
     """
     key = None if key_file is None else str(key_file)
     places = Places(_absolute(marker), _absolute(key))
@@ -70,6 +71,8 @@ def pod_for_commands(environment: Mapping[str, str], this_pod: str) -> str:
 
 
 def is_started_by_up(places: Places, addresses: Iterable[str]) -> bool:
-    """Whether `raftudp up` runs these servers. The user may have given their addresses."""
+    """Whether `raftudp up` runs the servers at `addresses`, regardless of whether the client
+    discovered them or the user listed them.
+    """
     up = up_at(",".join(addresses))
     return places.is_found_up or (up is not None and up.key_file == places.key_file)

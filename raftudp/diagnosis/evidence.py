@@ -120,8 +120,8 @@ class Evidence:
 
     @cached_property
     def answers(self) -> dict[str, StatusAnswer]:
-        """The answers of the servers, by name. If a name runs twice, the process with the more
-        recent data counts.
+        """The status answers, by server name. If two processes answer under one name, the answer
+        with the more recent log is used.
         """
         found: dict[str, StatusAnswer] = {}
         for answer in filter(None, (report.answer for report in self.reports)):
@@ -150,14 +150,18 @@ class Evidence:
 
     @cached_property
     def leader(self) -> StatusAnswer | None:
-        """The leader of the latest term in the latest recovery epoch."""
+        """The status answer of the leader with the highest term in the latest recovery epoch, or
+        None if no leader of that epoch answered.
+        """
         latest = {answer.cluster for answer in self.newest}
         leaders = [a for a in self.answers.values() if a.role == "leader" and a.cluster in latest]
         return max(leaders, key=lambda answer: answer.term, default=None)
 
     @property
     def best_informed(self) -> StatusAnswer | None:
-        """The leader, or else a server with the most recent log."""
+        """The status answer of the leader, or else of a server with the most recent log. None if no
+        server with a log answered.
+        """
         return self.leader or next(iter(self.newest), None)
 
     @property
@@ -210,8 +214,8 @@ class Evidence:
 
     @cached_property
     def site(self) -> Site:
-        """What advised commands need to reach this cluster. They can't include a server without a
-        name.
+        """The servers and file paths that advised commands need to reach this cluster. Servers
+        whose names are unknown are omitted.
         """
         return Site([(n, at) for n, at in self.addresses.items() if n != at], self.places)
 
@@ -236,7 +240,9 @@ class Evidence:
 
     @cached_property
     def silent_leader(self) -> str | None:
-        """The latest leader that a server names, if it does not answer itself."""
+        """The name of the most recent leader that the servers report, if that leader did not answer
+        this client; otherwise None.
+        """
         latest = {answer.cluster for answer in self.newest}
         led = [a for a in self.answers.values() if a.leader.name and a.cluster in latest]
         name = max(led, key=lambda answer: answer.term).leader.name if led else None
@@ -295,13 +301,15 @@ class Evidence:
         return [one.name for place, one in enumerate(leader.followers) if bits >> place & 1]
 
     def is_cut_off(self, address: str) -> bool:
-        """Whether this server has heard others, and now hears none of them."""
+        """Whether the server at `address` once received messages from other servers, but has
+        received none within `UNHEARD_US`.
+        """
         heard = self.diagnoses[address].heard if address in self.diagnoses else ()
         ages_us = [ago_us for name, ago_us in heard if name != self.names[address]]
         return min(ages_us, default=0) > UNHEARD_US
 
     def refused_votes(self, address: str) -> list[str]:
-        """The latest votes that a server refused, with the reasons."""
+        """Describe each vote that the server at `address` recently refused, with the reason."""
         return [
             f"refused to vote for {event.other} {event.ago_us / 1e6:.0f} s ago: {event.detail}"
             for event in (self.histories[address].events if address in self.histories else ())
@@ -315,7 +323,7 @@ def has_log(answer: StatusAnswer) -> bool:
 
 
 def log_position(answer: StatusAnswer) -> tuple[int, int, int]:
-    """How recent a log is: the recovery epoch, then the last term and index."""
+    """Return a sort key for how recent a server's log is: recovery epoch, last term, last index."""
     epoch = 0 if answer.cluster is None else answer.cluster.epoch
     return epoch, answer.last_log_term, answer.last_log_index
 

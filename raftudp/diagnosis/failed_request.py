@@ -124,7 +124,9 @@ class FailedRequest(NamedTuple):
 
     @property
     def silent_leader(self) -> LeaderHint | None:
-        """The leader that all serving replicas name, if it has not answered at all."""
+        """The leader that all serving replicas name, if that leader has not answered. Otherwise
+        None, as also for a request to one particular server.
+        """
         named = {one.told_leader for one in self.answered if one.condition is Condition.SERVING}
         if self.is_directed or len(named) != 1 or (leader := named.pop()) is None:
             return None
@@ -136,7 +138,9 @@ class FailedRequest(NamedTuple):
         return ", ".join(f"{at.rpartition(':')[0]} ({why})" for at, why in self.unresolved.items())
 
     def error(self, found: Diagnosis) -> NoAnswer:
-        """The error that carries this finding."""
+        """Build the exception for this failed request, with `found` as its message and
+        `finding`.
+        """
         reason = _REASONS[self.condition]
         text = f"{found}{_BEGIN_ANEW if self.condition is Condition.OTHER_CLUSTER else ''}"
         is_name = self.is_directed and found.cause == "name-not-resolved"

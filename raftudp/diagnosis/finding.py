@@ -1,4 +1,4 @@
-"""The result of a diagnosis, and its text for each reader."""
+"""The result of a diagnosis, and its text for the shell, errors, logs and `/readyz`."""
 
 from __future__ import annotations
 
@@ -83,7 +83,9 @@ class Finding(NamedTuple):
 
 
 class Case(NamedTuple):
-    """A row of the table in `advice`. The texts are templates for `str.format`."""
+    """A template for a `Finding`, as listed in the module `advice`. The texts are format strings
+    for `str.format`.
+    """
 
     cause: str
     """The name of the cause, from raftudp/docs/reference/causes.md. Empty if the text is only a
@@ -105,7 +107,7 @@ class Case(NamedTuple):
         cluster_id: bytes | None = None,
         **facts: object,
     ) -> Finding:
-        """Fill in the texts and the command."""
+        """Return a `Finding` with this case's texts and command, filled in from the arguments."""
         names = Names(servers)
         cluster = "the cluster" if cluster_id is None else f"the cluster {cluster_id.hex()}"
         problem, step, purpose = (

@@ -162,10 +162,10 @@ def tolerated_failures(members: int) -> int:
 
 
 class Voters:
-    """The members, by the most recent log, that may still have the data with which they vote.
+    """The voting members that may still have their data, according to the most recent log.
 
-    A member that answers as another instance has lost it, even if it is catching up. A silent one
-    has it, unless it is known to be gone.
+    A member that answers with a different instance ID has lost its data, even if it is catching up.
+    A member that does not answer is assumed to have its data, unless it is known to be gone.
     """
 
     def __init__(self, evidence: Evidence) -> None:
@@ -211,7 +211,9 @@ def _with_versions(evidence: Evidence) -> Finding:
 
 
 def _split_brain(evidence: Evidence) -> Finding | None:
-    """Find servers of another cluster, or of an epoch that a recovery has replaced."""
+    """Return a finding if one cluster is serving while other servers belong to a different cluster,
+    or if servers remain in an epoch that a recovery has replaced.
+    """
     sides: dict[Cluster, dict[str, StatusAnswer]] = {}
     for address, _, answer, _ in evidence.reports:  # both sides may use the same names
         if answer is not None and answer.cluster is not None:
@@ -326,7 +328,9 @@ def _at_addresses(case: Case, evidence: Evidence, names: Sequence[str]) -> Findi
 
 
 def _refused_files(evidence: Evidence) -> Iterator[Finding]:
-    """The findings about refused files. Servers that have the same problem share a finding."""
+    """Yield findings about files that gateways or replicas can't use. Servers that have the same
+    problem share a finding.
+    """
     for (file, error), reports in groupby(evidence.refused_files, lambda each: each[:2]):
         servers, name = [each.server for each in reports], file.replace("_", " ")
         yield advice.FILE_REFUSED.found(servers=servers, file=name, error=error)
@@ -336,7 +340,7 @@ def _refused_files(evidence: Evidence) -> Iterator[Finding]:
 
 
 def _interrupted_recovery(evidence: Evidence) -> Finding | None:
-    """The finding if the marker file has a recovery that can still be finished."""
+    """Return a finding if the marker file records a recovery that can still be finished."""
     marker = evidence.marker
     if marker is None or marker.state is not MarkerState.RECOVERING or evidence.is_open:
         return None
@@ -473,7 +477,9 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
 
 
 def _all_followers_slow(leader: StatusAnswer) -> Finding | None:
-    """The finding if every follower answers late, so that no single one is the likely cause."""
+    """Return a finding if there are several followers and all answer the leader late, so that no
+    single follower is the likely cause.
+    """
     round_trips = {name: rtt_us or 0 for name, _index, _lag, rtt_us, _heard_us in leader.followers}
     if len(round_trips) <= 1 or (shortest_us := min(round_trips.values())) <= SLOW_US:
         return None
@@ -483,7 +489,9 @@ def _all_followers_slow(leader: StatusAnswer) -> Finding | None:
 
 
 def _lagging(evidence: Evidence) -> set[str]:
-    """The servers that answer, but can't store a new entry soon."""
+    """Return the names of the servers that answer, but wait for their disk or lag behind the
+    leader, and so can't store a new entry soon.
+    """
     return {*evidence.figure(DISK_WAIT), *evidence.followers_in(FOLLOWERS_BEHIND)}
 
 
@@ -548,8 +556,8 @@ def _absent_members(evidence: Evidence, leader: StatusAnswer) -> Iterator[Findin
 
 
 def _blocked_join(evidence: Evidence) -> Finding | None:
-    """The finding if a new server can't join because a member is down. The leader adds a new name
-    only while all members run.
+    """Return a finding if a new server can't join because a member is down. The leader adds a
+    server with a new name only while all members run.
     """
     leader, members = evidence.leader, evidence.members
     down = [name for name in evidence.silent if name in members and not _is_heard(evidence, name)]
@@ -607,7 +615,9 @@ def _not_open(evidence: Evidence, leader: StatusAnswer) -> Finding:
 
 
 def _unfinished_creation(usual: Case, site: Site, epoch: int) -> Finding:
-    """The finding about a creation that has not finished."""
+    """Return the finding about an unfinished creation of a cluster. The case `usual` applies unless
+    the cluster replaces a lost cluster outside `raftudp up`.
+    """
     # A cluster that begins in a later epoch replaces a lost one, whose clients may be running.
     if epoch == FIRST_EPOCH or site.places.prompt is Prompt.SHELL_OF_UP:
         return usual.found(site)
@@ -638,7 +648,7 @@ def pending_restore(report: RestoreReport, site: Site, cluster_id: bytes | None)
 
 
 def _full_store(evidence: Evidence, leader: str) -> Finding | None:
-    """The finding about the data limit."""
+    """Return a finding if the leader's store counts as full, or else None."""
     # Only the leader's limit counts. A new or older leader reports no refusal, but the sizes.
     used, maximum, has_refused = (
         evidence.figure(figure).get(leader, 0)
@@ -792,14 +802,16 @@ def _is_new(evidence: Evidence) -> bool:
 
 
 def _data_elsewhere(evidence: Evidence) -> Finding | None:
-    """The finding if all servers that answer are empty, and one hears from a member with data."""
+    """Return a finding if all servers that answer are empty, but at least one of them receives
+    messages from a member with data.
+    """
     hearing = [name for name, answer in evidence.answers.items() if answer.state == "quorum-lost"]
     return advice.DATA_ELSEWHERE.found(servers=hearing) if hearing and not evidence.newest else None
 
 
 def _total_loss(site: Site, marker: MarkerContent | None, used: bytes | None = None) -> Finding:
-    """The finding if all these servers are empty, but a cluster existed. Its other members may have
-    the data.
+    """Return the finding for a cluster whose servers in `site` are all empty. If the marker file
+    lists further members, which may have the data, the advice is to start them first.
     """
     asked = dict(site.servers)
     if marker and (unlisted := {name: at for name, at in marker.servers if name not in asked}):
@@ -870,7 +882,7 @@ def _missing(case: Case, evidence: Evidence, silent: Sequence[str], **facts: obj
 
 
 def _start(evidence: Evidence, silent: Sequence[str]) -> Finding | None:
-    """How to start servers, or to see why they do not answer."""
+    """Return advice on how to start the `silent` servers, or to see why they do not answer."""
     site, here = evidence.site, evidence.processes
     stopped = [name for name in silent if evidence.runs(name) is False]
     if here is not None:
@@ -885,9 +897,10 @@ def _start(evidence: Evidence, silent: Sequence[str]) -> Finding | None:
 
 
 def _start_by_hand(evidence: Evidence, silent: Sequence[str], stopped: list[str]) -> Finding | None:
-    """Advise how to start or check silent servers outside `raftudp up` and Kubernetes. The data
-    directory of a silent server is not known, and a command without it starts the server empty. So
-    there is such a command only if the data of that server is not needed.
+    """Advise how to start or check silent servers outside `raftudp up` and Kubernetes.
+
+    A `raftudp serve` command is offered only if the server's data is not needed. The data directory
+    is unknown, so the command would start the server empty.
     """
     site = evidence.site
     names = stopped + [name for name in silent if evidence.runs(name) is None]
@@ -1040,8 +1053,8 @@ def _init(evidence: Evidence, site: Site) -> Finding | None:
 
 
 def _failed_creation(evidence: Evidence, site: Site, marker: MarkerContent) -> Finding | None:
-    """The finding if all members answer, but too many have restarted empty to finish the
-    creation.
+    """Return a finding if all members answer, but so many have restarted empty that the creation of
+    the cluster can't finish.
     """
     members, answers, joined = marker.membership.members, evidence.answers, evidence.joined
     if any(member.name not in answers for member in members):
@@ -1061,8 +1074,8 @@ def _failed_creation(evidence: Evidence, site: Site, marker: MarkerContent) -> F
 
 
 def _init_after_loss(evidence: Evidence, site: Site) -> Finding | None:
-    """Check a plan to replace a lost cluster. All servers must answer and be empty. Other members
-    can be declared gone.
+    """Return the objection to replacing a lost cluster, or None. All servers in `site` must answer
+    and be empty. Other members can be declared gone.
     """
     marker = evidence.marker
     assert marker is not None, "the marker file names the lost cluster"
@@ -1088,8 +1101,8 @@ def _unchanged(found: Finding | None) -> Finding | None:
 
 
 def _recover(evidence: Evidence, survivor: str) -> Finding | None:
-    """Check a plan to recover. The quorum must be lost, and no server may have newer data than the
-    surviving one.
+    """Return the objection to a recovery from `survivor`, or None. The quorum must be lost, and no
+    server that answers may have newer data than `survivor`.
     """
     site, marker, gone = evidence.site, evidence.marker, sorted(evidence.gone)
     assert marker is not None, "the marker file has the latest recovery epoch"
@@ -1132,8 +1145,10 @@ def _recover(evidence: Evidence, survivor: str) -> Finding | None:
 
 
 def _finish_recovery(evidence: Evidence, survivor: str) -> Finding | None:
-    """Check a plan to finish a recovery. Servers that were declared gone may have come back, and
-    serve clients in the epoch before. The new epoch is not open yet, so nothing was written in it.
+    """Return the objection to finishing an interrupted recovery, or None.
+
+    `survivor` must match the marker file, and no majority may have come back to serve clients in
+    the previous epoch. The new epoch is not open yet, so it has no writes to lose.
     """
     marker = evidence.marker
     assert marker is not None, "the marker file names the recovery"
@@ -1151,9 +1166,10 @@ def _finish_recovery(evidence: Evidence, survivor: str) -> Finding | None:
 
 
 def _skip(evidence: Evidence, index: int) -> Finding | None:
-    """Check a plan to skip a command. A majority must answer, and none of them may have applied the
-    command. A replica that has applied it starts empty afterwards, so there may only be a minority
-    of those.
+    """Return the objection to skipping the command at log index `index`, or None.
+
+    A majority must answer, and no server that answers may have applied the command. Replicas that
+    have applied it restart empty after the skip, so they must be a minority.
     """
     answers = [report.answer for report in evidence.reports if report.answer is not None]
     if further := [answer.name for answer in answers if answer.last_applied >= index]:
@@ -1171,9 +1187,11 @@ def _skip(evidence: Evidence, index: int) -> Finding | None:
 
 
 def _wipe(evidence: Evidence, names: Collection[str]) -> Finding | None:
-    """The consequence if these servers lose their data. None if no data is at risk.
+    """Return a warning if wiping the servers in `names` would lose the quorum or all data, or else
+    None.
 
-    Here a silent server does not count, unless it is stopped and its disk is known.
+    A server that does not answer counts as having data only if `raftudp up` knows that it is
+    stopped and has a disk.
     """
     stopped = evidence.processes.stopped if evidence.processes else ()
     holding = {name for name, answer in evidence.answers.items() if has_log(answer)}
@@ -1201,7 +1219,7 @@ def _wipe(evidence: Evidence, names: Collection[str]) -> Finding | None:
 
 
 def _replica(own: OwnState) -> Finding:
-    """Judge a replica by what it knows itself. The texts are empty if nothing is wrong."""
+    """Diagnose a replica from its own state. The finding has no text if nothing is wrong."""
     if own.state == replica_states.NOT_INITIALISED and own.marker_problem:
         return advice.MARKER_UNREADABLE.found(why=own.marker_problem)
     if own.status.is_dismissed:

@@ -15,8 +15,8 @@ SUPPORTED_LEVEL: Final = "level_supported"
 
 
 def level_figure(level: int) -> dict[str, int]:
-    """Return the figures for the log's feature `level`, and the highest one this version
-    supports.
+    """Return the named diagnosis values for the log's feature `level`, and for the highest feature
+    level that this version supports.
     """
     return {LOG_LEVEL: level, SUPPORTED_LEVEL: LEVEL_SUPPORTED}
 

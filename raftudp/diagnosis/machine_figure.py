@@ -12,8 +12,8 @@ _PREFIX: Final = "machine:"
 
 
 def machine_figure(machine: UseMachine | None) -> dict[str, int]:
-    """Return a figure whose name has the state machine's class, and whose value is its version.
-    Without a state machine, the class name is empty.
+    """Return a diagnosis value that is named after the state machine's class and holds its
+    version.
     """
     name, version = (machine.name, machine.version) if machine else ("", 0)
     return {(_PREFIX + name).encode()[:STATUS_TEXT_BYTES_MAXIMUM].decode(errors="ignore"): version}

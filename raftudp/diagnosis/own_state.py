@@ -43,7 +43,7 @@ class OwnStateJudge:
         self._started_us = self._leader_seen_us = clock()
 
     def __call__(self, state: str, status: ServerStatus) -> Finding:
-        """What is wrong and what to do. The texts are empty if nothing is wrong."""
+        """Diagnose the replica's current state. The finding has no text if nothing is wrong."""
         if state != "no-quorum":
             self._leader_seen_us = self._clock()
         since_us = self._clock() - LEADER_MISSED_US

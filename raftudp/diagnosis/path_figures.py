@@ -56,12 +56,16 @@ def path_figures(status: ServerStatus) -> dict[str, int]:
 
 
 def datagram_bytes(diagnosis: DiagnosisAnswer | None) -> int | None:
-    """The size of datagrams on the narrowest path to another replica. None if not reported."""
+    """Return the smallest datagram size limit, in bytes, among a replica's network paths to the
+    other replicas. Returns None if it is not reported.
+    """
     return dict(diagnosis.figures).get(DATAGRAM_BYTES) if diagnosis else None
 
 
 def follower_losses(diagnosis: DiagnosisAnswer | None, count: int) -> Sequence[float | None]:
-    """The loss of each of a leader's `count` followers, from 0 to 1. None where not reported."""
+    """Return the message loss rate, from 0 to 1, between a leader and each of its `count`
+    followers. A rate that is not reported is None.
+    """
     figures = dict(diagnosis.figures) if diagnosis else {}
     told = [figures[name] / 1_000 if name in figures else None for name in LOSSES[:count]]
     return told + [None] * (count - len(told))

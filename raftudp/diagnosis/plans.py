@@ -9,37 +9,41 @@ from raftudp.diagnosis.commands import Site
 
 
 class Init(NamedTuple):
-    """Create a cluster of these servers, or finish or open the one in the marker file."""
+    """The plan to create a cluster of the servers in `site`, or to finish or open the cluster that
+    the marker file records.
+    """
 
     site: Site
 
 
 class InitAfterLoss(NamedTuple):
-    """Replace the cluster in the marker file by an empty one of these servers."""
+    """The plan to replace the lost cluster that the marker file records by an empty cluster of the
+    servers in `site`.
+    """
 
     site: Site
 
 
 class Recover(NamedTuple):
-    """Start a new recovery epoch with the data of one server."""
+    """The plan to start a new recovery epoch with the data of the server `survivor`."""
 
     survivor: str
 
 
 class FinishRecovery(NamedTuple):
-    """Continue the recovery in the marker file."""
+    """The plan to finish the interrupted recovery that the marker file records."""
 
     survivor: str
 
 
 class Wipe(NamedTuple):
-    """Delete the data of these servers."""
+    """The plan to delete the data of `servers`."""
 
     servers: Collection[str]
 
 
 class SkipIndex(NamedTuple):
-    """Let all replicas skip the command at this log index."""
+    """The plan to make all replicas skip the command at the log index `stopped_at`."""
 
     stopped_at: int
 

@@ -37,7 +37,9 @@ class RestoreReport(NamedTuple):
     """
 
     def figures(self) -> dict[str, int]:
-        """Encode the report as figures of a diagnosis. A long file name is cut to its end."""
+        """Encode the report as named values for a `DiagnosisAnswer`. Only the end of a long file
+        name is kept.
+        """
         file = "".join(each if each.isprintable() else "?" for each in self.file)
         if len(file.encode()) > (room := STATUS_TEXT_BYTES_MAXIMUM - len(_FILE)):
             file = "..." + file.encode()[len("...") - room :].decode(errors="ignore")
@@ -47,7 +49,7 @@ class RestoreReport(NamedTuple):
 
     @property
     def effect(self) -> str:
-        """What clients notice, as the beginning of a sentence."""
+        """The effect of the restore on reads and writes, as the beginning of a sentence."""
         if self.is_closed:
             return "Reads and writes are refused"
         return "Reads get the earlier data, and writes are refused"

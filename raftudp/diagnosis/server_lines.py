@@ -20,7 +20,7 @@ _SILENCES = {
 
 
 def explanation_of(evidence: Evidence, found: Finding) -> Explanation:
-    """The finding, and a line for each server."""
+    """Build an `Explanation` from the finding `found` and a one-line description of each server."""
     servers = tuple(
         ServerExplanation(evidence.names[report.server], report.server, _line(evidence, report))
         for report in evidence.reports

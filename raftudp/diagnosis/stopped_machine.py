@@ -26,12 +26,14 @@ class StoppedMachine(NamedTuple):
     """The log index of the command that raised MemoryError."""
 
     def figures(self) -> dict[str, int]:
-        """Encode the class name and the log index as figures of a diagnosis."""
+        """Encode the class name and the log index as named values for a `DiagnosisAnswer`."""
         name = (_CLASS + self.name).encode()[:STATUS_TEXT_BYTES_MAXIMUM].decode(errors="ignore")
         return {_INDEX: self.stopped_at, name: 1}
 
     def finding(self, servers: Iterable[str], site: Site | None = None) -> Finding:
-        """What happened on these replicas, and what to do. The command to skip needs a `site`."""
+        """Return the finding that the state machine has stopped on `servers`. If `site` is given,
+        the finding offers the `raftudp skip` command.
+        """
         found = MACHINE_STOPPED.found(servers=servers, machine=self.name, index=self.stopped_at)
         if site is None:
             return found

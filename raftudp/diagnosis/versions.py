@@ -65,8 +65,8 @@ def ignored_members(leader: StatusAnswer, unheard: Collection[StatusAnswer]) -> 
 
 
 def unusable_cluster(answers: Collection[StatusAnswer]) -> Finding | None:
-    """The finding if clients of this version can't use the cluster. A replica that fails to join
-    newer ones does not count, because they serve without it.
+    """Return a finding if the replicas are too old for clients of this version. An old replica that
+    fails to join newer replicas is ignored, because the cluster serves without it.
     """
     if any(map(_leads_without_old_ones, answers)):
         return None

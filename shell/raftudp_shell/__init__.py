@@ -1,4 +1,4 @@
-"""The interactive shell on a raftudp cluster: it knows the client library and nothing below it."""
+"""The interactive shell for a raftudp cluster, built on the client library."""
 
 import sys
 

@@ -643,7 +643,9 @@ class Shell(cmd.Cmd):
     # ---- from a line to its method
 
     def parseline(self, line: str) -> tuple[str | None, str | None, str]:
-        """The command's whole name, its arguments and the line: `sta ss-0` is for `do_status`."""
+        """Split a line into the command's full name, its arguments, and the line itself.
+        Abbreviations are expanded, so `sta ss-0` calls `do_status`.
+        """
         source = self._runner.line
         if not line.strip(" \t\r\n") or is_remark(line):
             return None, None, ""
@@ -670,7 +672,7 @@ class Shell(cmd.Cmd):
         return False
 
     def default(self, line: str) -> None:
-        """Say why the line is no command."""
+        """Report a usage error for a line that is not a known command."""
         self._runner.refuse(line)
 
     def completenames(self, text: str, *_ignored: Any) -> list[str]:
@@ -691,8 +693,8 @@ class Shell(cmd.Cmd):
         return [name for name in names if name not in self._tree.children]
 
     def _choices(self, line: str) -> list[str] | None:
-        """Return completions for the line editor, as `complete` does for `readline`. None means
-        that the grammar decides.
+        """Return the line editor's completions from the `complete*` methods, as `complete` does for
+        `readline`. Returns None if there is no such method, so that the command table is used.
         """
         from raftudp_shell.reading.line_completion import last_word
 
@@ -709,7 +711,9 @@ class Shell(cmd.Cmd):
     # ---- where the lines come from
 
     def cmdloop(self, intro: object = None) -> None:
-        """As in `cmd`, but a terminal gets raftudp's line editor in place of `readline`."""
+        """Read and run commands until the shell ends. Unlike in `cmd`, a terminal gets raftudp's
+        line editor in place of `readline`.
+        """
         self.preloop()
         if intro is not None:
             self.intro = intro
@@ -724,8 +728,8 @@ class Shell(cmd.Cmd):
     ) -> None:
         """Run the lines of a pipe or of `-c`, until `exit` or Ctrl-C.
 
-        `place`: the word for a line, which errors name with its number. An interrupted script has
-        failed. If a user types the lines (`is_typed`), Ctrl-C between them is a normal end.
+        Errors name a line by `place` and its number, such as `line 3`. An interrupted script counts
+        as failed. If a user types the lines (`is_typed`), Ctrl-C between them is a normal end.
         """
         # If one of these commands calls `run_all`, the lines of that call are a script.
         has_typed_input, self._has_typed_input = self._has_typed_input, False
@@ -758,7 +762,9 @@ class Shell(cmd.Cmd):
             self._runner.end_unfinished(f"{place} {number + 1}" if place else "")
 
     def _has_work(self, lines: Iterator[str | Words | Undecodable]) -> bool:
-        """Whether a command is among the lines that have arrived."""
+        """Whether the lines that can be read without waiting have a command other than `exit` or
+        `quit`. This consumes lines.
+        """
         with without_waiting(self.stdin):
             parsed = (self.parseline(script_line(line, "").text) for line in lines)
             return any(text and name not in ("exit", "quit") for name, _, text in parsed)
@@ -833,7 +839,9 @@ class Shell(cmd.Cmd):
 
 
 def with_docstrings(root: Node) -> Node:
-    """Give each command the docstring of its method. `submit read` gets that of `get`."""
+    """Copy the docstrings of the `do_*` methods into the command tree, and return its root. A
+    subcommand with an alias uses the alias's method, as `submit read` uses `do_get`.
+    """
     for name, first in (root.unlisted | root.children).items():
         for node in (first, *first.children.values()):
             short_names = node.command.other_names if node.command and node is not first else ()

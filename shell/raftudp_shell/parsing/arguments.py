@@ -29,7 +29,7 @@ class WrongUsage(Exception):
     def __init__(
         self, message: str, words: tuple[str, ...] = (), values: tuple[str, ...] = ()
     ) -> None:
-        """Create the error. `words` and `values`: the command and its arguments, if known."""
+        """Create the error. `words` name the command, and `values` are its arguments, if known."""
         super().__init__(message)
         self.words = words
         self.values = values
@@ -42,7 +42,7 @@ class WrongUsage(Exception):
 
 
 class ArgumentKind(Enum):
-    """What an argument is. Its help and completion depend on this."""
+    """The type of a command's argument, which determines its help and completion."""
 
     SERVER = "server"
     KEY = "key"
@@ -71,7 +71,7 @@ class Argument(NamedTuple):
 
     @property
     def usage(self) -> str:
-        """The argument in a usage line."""
+        """The argument as a usage line shows it, such as `[NAME...]`."""
         shown = f"{self.name}..." if self.repeated else self.name
         return f"[{shown}]" if self.optional else shown
 
@@ -104,7 +104,7 @@ class CommandOption(NamedTuple):
 
     @property
     def usage(self) -> str:
-        """The option in a usage line."""
+        """The option as a usage line shows it, such as `--file FILE`."""
         return self.name if self.value is None else f"{self.name} {self.value}"
 
 
@@ -213,7 +213,7 @@ class Node:
         return self.command is not None and self.command.is_added
 
     def commands(self) -> list[ShellCommand]:
-        """All commands below this node, in the order of the table."""
+        """Return the commands at and below this node, in the order of the command table."""
         here = [self.command] if self.command is not None else []
         return here + [command for child in self.children.values() for command in child.commands()]
 
@@ -235,7 +235,7 @@ class LinePosition(NamedTuple):
 
     @property
     def argument(self) -> Argument | None:
-        """The next argument, if there is one."""
+        """The positional argument that the next word would fill, or None if none is expected."""
         arguments = self.taken_arguments if self.pending is None else ()
         if len(self.values) < len(arguments):
             return arguments[len(self.values)]
@@ -279,7 +279,7 @@ class HelpWanted(NamedTuple):
 
 
 def tree_of(commands: Iterable[ShellCommand]) -> Node:
-    """Arrange a table of commands by their words."""
+    """Build the tree of command words for `commands`, and return its root."""
     root: Node = Node()
     for command in commands:
         node = root
@@ -291,15 +291,19 @@ def tree_of(commands: Iterable[ShellCommand]) -> Node:
 
 
 def candidates(names: Iterable[str], letters: str) -> list[str]:
-    """The names that `letters` may mean: the equal one, or else all that begin with it."""
+    """Return the names that `letters` may mean: an exact match, or else all names that begin with
+    `letters`.
+    """
     names = list(names)
     return [letters] if letters in names else [name for name in names if name.startswith(letters)]
 
 
 def locate(root: Node, texts: Sequence[str], *, has_more_words: bool = False) -> LinePosition:
-    """Follow words through the tree. Raises `WrongUsage` at an unknown word.
+    """Follow the words `texts` through the command tree, and return the position reached. Raises
+    `WrongUsage` at an unknown word.
 
-    `has_more_words`: another word follows these.
+    `has_more_words` says that the line continues after `texts`, which can resolve an ambiguous
+    abbreviation.
     """
     node = root
     _, texts = _without_common_options(texts)
@@ -364,8 +368,8 @@ def _refuse_unknown_option(command: ShellCommand, text: str, values: Sequence[st
 
 
 def _option(command: ShellCommand, text: str) -> CommandOption | None:
-    """The option with this name, or an abbreviation of it. Of several, the first one is meant, so
-    that a new option changes no abbreviation.
+    """Return the command's option that `text` names or abbreviates, or None. If several match, the
+    first is chosen, so that a new option changes no abbreviation.
     """
     if len(text) < len("--x") or not text.startswith("--"):
         return None
@@ -374,7 +378,9 @@ def _option(command: ShellCommand, text: str) -> CommandOption | None:
 
 
 def _child(root: Node, node: Node, letters: str, *, has_more_words: bool) -> Node:
-    """The word after `node` that `letters` mean."""
+    """Return the child of `node` that `letters` name or abbreviate. Raises `WrongUsage` if the word
+    is unknown or ambiguous.
+    """
     if letters in node.children:
         return node.children[letters]
     found = candidates(node.children, node.synonyms.get(letters.lower(), letters.lower()))
@@ -401,7 +407,8 @@ def _fitting(children: list[Node], *, has_more_words: bool) -> list[Node]:
 
 
 def first_word(root: Node, line: str) -> tuple[str | None, str]:
-    """The whole name of a line's command, or None, and the text of its arguments.
+    """Return the unabbreviated first word of a line's command (None if it is unknown), and the text
+    of its arguments.
 
     A line that asks for help, such as `stop ?`, is for the command `help`.
     """
@@ -458,8 +465,8 @@ def parse(root: Node, line: str | Words) -> CommandCall | HelpWanted | None:
 def _parsed(
     root: Node, line: Words, common: Collection[str], texts: Sequence[str]
 ) -> CommandCall | HelpWanted | None:
-    """Parse the words of a line. `common`: the names of the common options. `texts`: the other
-    words.
+    """Parse a line that is already split. `common` has the names of its `COMMON_OPTIONS`, and
+    `texts` has its other words.
     """
     words, problem = line
     wanted = _help_wanted(root, words)
@@ -480,7 +487,7 @@ def _parsed(
 
 
 def _without_common_options(texts: Sequence[str]) -> tuple[set[str], list[str]]:
-    """The names of the common options that are given, and the other words."""
+    """Split `texts` into the names of the `COMMON_OPTIONS` among them, and the other words."""
     end = texts.index(OPTIONS_END) if OPTIONS_END in texts else len(texts)
     names = {option.name for option in COMMON_OPTIONS}
     rest = [text for text in texts[:end] if text not in names]
@@ -488,8 +495,8 @@ def _without_common_options(texts: Sequence[str]) -> tuple[set[str], list[str]]:
 
 
 def _call(root: Node, texts: Sequence[str], *, has_options: bool = False) -> CommandCall:
-    """Build the call that the words name, and check its arguments. `has_options`: there were common
-    options too.
+    """Build the command call from the words `texts`, and check its arguments. `has_options` says
+    that the line also had some of the `COMMON_OPTIONS`.
     """
     position = locate(root, texts)
     command = position.node.command
@@ -527,7 +534,7 @@ def _with_escapes_read(call: CommandCall) -> CommandCall:
 
 
 def _understood(root: Node, texts: Sequence[str]) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """The command's words and arguments in a line that can't be parsed."""
+    """Return the command words and arguments that can be recognised in an invalid line."""
     try:
         position = locate(root, texts)
     except WrongUsage as error:
@@ -539,7 +546,7 @@ def _understood(root: Node, texts: Sequence[str]) -> tuple[tuple[str, ...], tupl
 def _wrong_arguments(
     command: ShellCommand, position: LinePosition, *, has_options: bool
 ) -> str | None:
-    """The text about a missing or unexpected argument, or None."""
+    """Return the error message for a missing or unexpected argument, or None if there is none."""
     if position.pending is not None:
         return f"{position.pending.value} is missing. Usage: {command.usage}"
     missing, taken = position.argument, len(position.taken_arguments)
@@ -591,12 +598,16 @@ def _help_wanted(root: Node, words: Sequence[Word]) -> HelpWanted | None:
 
 
 def typed_revision(text: str | None) -> int | None:
-    """The value of `--revision`, if it was given. Raises `WrongUsage`."""
+    """Parse the value of `--revision`. Returns None if the option was not given. Raises
+    `WrongUsage` unless the value is a positive integer.
+    """
     return typed_number("--revision", text)
 
 
 def typed_number(option: str, text: str | None) -> int | None:
-    """The positive integer after an option, if it was given. Raises `WrongUsage`."""
+    """Parse `text`, the value of `option`. Returns None if the option was not given. Raises
+    `WrongUsage` unless the value is a positive integer.
+    """
     if text is None:
         return None
     if text.isascii() and text.isdecimal() and len(text) < 19 and int(text):
@@ -605,7 +616,9 @@ def typed_number(option: str, text: str | None) -> int | None:
 
 
 def takes_value(command: ShellCommand) -> bool:
-    """Whether an argument is a value, which may look like an option."""
+    """Whether the command has an argument of the kind `VALUE`, whose text may look like an
+    option.
+    """
     return any(argument.kind is ArgumentKind.VALUE for argument in command.arguments)
 
 
@@ -626,7 +639,7 @@ def _no_such_word(root: Node, node: Node, text: str, found: Sequence[str]) -> st
 
 
 def _meant(root: Node, node: Node, text: str) -> list[str]:
-    """Commands that a misspelt or incomplete one may mean."""
+    """Return the commands to suggest for the unknown word `text` after `node`, each in quotes."""
     if not node.path:
         meant = [command.words for command in root.commands() if command.words[-1] == text]
         if meant:

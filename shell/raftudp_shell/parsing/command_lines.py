@@ -1,4 +1,4 @@
-"""A command as it was read. A value in quotes can have several lines, which are joined."""
+"""Assembles commands from input lines. A quoted value can span several lines."""
 
 from __future__ import annotations
 
@@ -66,7 +66,9 @@ class CommandLines:
 
     @property
     def are_too_long(self) -> bool:
-        """Whether to read no further, although a quote is open."""
+        """Whether the lines exceed `CHARACTERS_MAXIMUM`, so that reading must stop even if a quote
+        is still open.
+        """
         return self._length > CHARACTERS_MAXIMUM
 
     def add(self, line: str | Undecodable) -> None:
@@ -91,8 +93,8 @@ def is_remark(text: str) -> bool:
 
 
 def joined_lines(lines: Iterable[str | Undecodable]) -> Iterator[str | Undecodable]:
-    """Yield each command in place of its first line, and an empty text in place of its others, so
-    that the numbers of the lines after it stay right.
+    """Join the lines of each multi-line command, and yield the commands. An empty string follows
+    for each continuation line, so that later line numbers stay right.
     """
     remaining = iter(lines)
     for line in remaining:

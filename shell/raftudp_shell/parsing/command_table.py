@@ -1,6 +1,6 @@
-"""The grammar of all commands. Parsing, help, `?` and completion use it.
+"""The grammar of all commands, which parsing, help, `?` and completion use.
 
-shell/README.md has the steps for a new one.
+shell/README.md has the steps for adding a command.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ def _file(argument: str) -> CommandOption:
 
 
 def _detail(name: str, help_text: str, value: str | None = None) -> CommandOption:
-    """An option that only the help of its command shows."""
+    """Define an option that appears in its command's detailed help, but not in the usage line."""
     return CommandOption(name, help_text, value, is_in_usage=False)
 
 
@@ -468,7 +468,9 @@ def _names_of(command: ShellCommand) -> tuple[str, ...]:
 
 
 def command_tree(*, with_start: bool) -> Node:
-    """The tree of all commands. `with_start`: include those that need `raftudp up`."""
+    """Build the tree of all commands. With `with_start`, the tree includes the commands that work
+    only under `raftudp up`.
+    """
     rest = (command._replace(other_names=_names_of(command)[1:]) for command in _REST)
     aliases = (
         command._replace(

@@ -13,7 +13,9 @@ _IN_A_WORD = re.compile(r">>?|\|\|?|&&|;")
 
 
 def about_operator(root: Node, line: str, program: str) -> str | None:
-    """The error for a line that is not valid, if such an operator is the likely cause."""
+    """Return the error message for an invalid line if an operator such as `>`, `|` or `&&` is the
+    likely cause, or else None.
+    """
     words, problem = split(line)
     operators = ((number, _operator_in(word)) for number, word in enumerate(words))
     number, operator = next((each for each in operators if each[1]), (0, None))

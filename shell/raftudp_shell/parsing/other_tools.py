@@ -1,6 +1,6 @@
-"""Commands of Unix, `etcdctl`, `redis-cli` and `consul kv`, and ours for the same task.
+"""Maps commands of Unix, `etcdctl`, `redis-cli` and `consul kv` to their raftudp equivalents.
 
-They are only named in errors. None is run, because their details differ.
+An equivalent is only suggested in an error message. It is never run, because the details differ.
 """
 
 from __future__ import annotations
@@ -80,9 +80,10 @@ line's argument if it has exactly one.
 
 
 def about_other_tool(texts: Sequence[str], known: Container[str]) -> str | None:
-    """The error for words that are not a command here, if they are one of another tool.
+    """Return a "Did you mean" error message if the words `texts` are a command of another tool, or
+    else None.
 
-    `known`: the first words of our commands.
+    `known` has the first words of this shell's commands.
     """
     typed = [*dropwhile(_PROGRAMS.__contains__, texts)]
     # The options of Consul have one hyphen.

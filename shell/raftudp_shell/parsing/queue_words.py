@@ -30,12 +30,14 @@ class QueueRequest(NamedTuple):
     """The words other than the prefix and the action: IDs of jobs, or `all`."""
 
     def line(self, *words: bytes) -> str:
-        """A command for this queue, ready to copy."""
+        """Return the command line `queue PREFIX WORDS` for this queue, ready to copy."""
         return f"queue {typed_keys(*filter(None, [self.prefix]), *words)}".rstrip()
 
 
 def request_in(words: Sequence[str]) -> QueueRequest:
-    """Find the action and the prefix. A queue with the name of an action is typed with its `/`."""
+    """Parse the words after `queue` into the action, the prefix and the job IDs. A queue that is
+    named like an action is typed with its trailing `/`.
+    """
     rest = [*words]
     action = _taken_action(rest)
     if len(words) == 3 and words[0].lower() in _RETRY_WORDS and words[1] == ALL:
@@ -57,7 +59,9 @@ def _taken_action(words: list[str]) -> str | None:
 
 
 def check_request(request: QueueRequest, *, has_all: bool) -> None:
-    """Raise `WrongUsage` if a word is missing, or is too much. `has_all`: `--all` was given."""
+    """Raise `WrongUsage` if the request has a missing or unexpected argument. `has_all` says that
+    `--all` was given.
+    """
     if request.prefix == b"/" or (request.prefix is None and request.retries):
         raise WrongUsage(f"PREFIX is missing. {_USAGE}")
     if not request.retries:

@@ -12,10 +12,12 @@ _SHOWN_CHARACTERS_MAXIMUM: Final = 1_000
 
 
 def check_quotes(call: CommandCall, line: str, to_copy: Callable[[str], str] = str) -> str | None:
-    """Raise `WrongUsage` if quotes inside a word would be removed, as in `"say "hi""`. This is the
-    rule for all commands. `to_copy` converts the corrected line for the place where it is typed.
+    """Raise `WrongUsage` if parsing would remove quotes inside a word, as in `"say "hi""`. This
+    applies to all commands. `to_copy` adapts the suggested correction to the place where the user
+    types it.
 
-    Scripts join quoted parts to build JSON. If the result is valid, this only returns a warning.
+    If every affected value is a JSON object or array without those quotes, a warning is returned
+    instead, because scripts join quoted parts to build JSON.
     """
     has_parts = any(one.kind is ArgumentKind.PART for one in call.command.arguments)
     corrected, results = _with_quotes_kept(line, has_parts=has_parts)
@@ -33,9 +35,10 @@ def check_quotes(call: CommandCall, line: str, to_copy: Callable[[str], str] = s
 
 
 def advice_for_spaces(root: Node, error: WrongUsage, line: str | None) -> str:
-    """The end of the error for a value that has become several words. Empty for other errors.
+    """Return the quoting advice to append to `error` if a value was split into several words. The
+    result is empty for other errors.
 
-    `line` is None if the user's own shell has split it.
+    `line` is None if a shell such as bash has already split the command.
     """
     if not error.surplus:
         return ""
@@ -82,7 +85,9 @@ def _last_word(part: str) -> str:
 
 
 def _with_one_value(part: str) -> str:
-    """A part of a transaction in which all that follows the key is one word."""
+    """Quote everything after the key in a transaction part, such as `write KEY a b`, as one
+    word.
+    """
     words = split(part).words
     if len(words) <= 3:
         return part

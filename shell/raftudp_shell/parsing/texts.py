@@ -31,7 +31,7 @@ rejects them, but they occur in ordinary text.
 
 
 def bytes_of(typed: str) -> bytes:
-    """The bytes of a typed word: UTF-8. Invalid input bytes are kept."""
+    """Encode a typed word as UTF-8. Input bytes that were not valid UTF-8 are preserved."""
     return typed.encode("utf-8", "surrogateescape")
 
 
@@ -77,8 +77,8 @@ def typed_keys(*keys: bytes) -> str:
 
 
 def visible(text: str) -> str:
-    """The text with control characters, invisible ones and invalid ones as escape sequences, as
-    `unescaped` reads them.
+    """Replace control characters, invisible characters and invalid bytes by the escape sequences
+    that `unescaped` reads.
     """
     if text.isprintable():
         return text
@@ -101,7 +101,7 @@ def _visible_character(character: str) -> str:
 
 
 def visible_lines(text: str) -> str:
-    """As `visible`, but the ends of lines stay."""
+    """Escape unprintable characters as `visible` does, but keep line breaks."""
     return "\n".join(map(visible, text.split("\n")))
 
 
@@ -121,7 +121,7 @@ def shown_value(value: bytes) -> str:
 
 
 def beginning_of(value: bytes) -> str:
-    """A value as text, or its beginning and its size."""
+    """Return a value as printable text. A long value is truncated, and followed by its size."""
     text = shown_value(value[: 4 * VALUE_CHARACTERS_SHOWN])
     if len(text) <= VALUE_CHARACTERS_SHOWN:
         return text

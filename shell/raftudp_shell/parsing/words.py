@@ -57,7 +57,9 @@ def words_of(texts: Iterable[str]) -> Words:
 
 
 def split(line: str) -> Words:
-    """Split a line. Every text is accepted, and an unfinished last word is kept."""
+    """Split a line into words. An unclosed quote raises no error: the last word is kept, and
+    `problem` of the result is set.
+    """
     words: list[Word] = []
     start = _end_of(_SPACE, line, 0)
     while start < len(line):
@@ -73,8 +75,8 @@ def split(line: str) -> Words:
 
 
 def open_quote(line: str, quote: str = "") -> str:
-    """The quote that is not closed at the end of a line, or ''. Then the next line belongs to the
-    same word. `quote`: the one that is open at the beginning.
+    """Return the quote character that is still open at the end of `line`, or ''. An open quote
+    continues the word on the next line. `quote` is the quote that earlier lines left open.
     """
     end = 0
     if quote:
@@ -120,14 +122,18 @@ def _end_of_word(line: str, start: int) -> int:
 
 
 def _end_of(pattern: str, line: str, start: int) -> int:
-    """The end of a match of a pattern that always matches."""
+    """Return the index at which `pattern`, matched at `start`, ends. The pattern must always
+    match.
+    """
     match = re.compile(pattern).match(line, start)
     assert match is not None
     return match.end()
 
 
 def _meaning(raw: str) -> str:
-    """The text of a word. Regular expressions do this quickly for a value of a megabyte."""
+    """Remove the quoting and escaping from a typed word. Regular expressions keep this fast for a
+    value of a megabyte.
+    """
     if raw[0] in QUOTES:
         return re.sub(_QUOTED, _unquoted, raw)
     if raw.startswith(("\\'", '\\"')):
@@ -143,7 +149,7 @@ def _unquoted(match: re.Match[str]) -> str:
 
 
 def _unfinished(raw: str, quote: str, start: int) -> Word:
-    """Close the open quote of a last word."""
+    """Build the last `Word` of a line whose `quote` is still open, as if the quote were closed."""
     closed = raw
     if quote == '"':
         backslashes = len(raw) - len(raw.rstrip("\\"))

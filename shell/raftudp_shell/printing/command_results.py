@@ -32,7 +32,7 @@ class ExitStatus(IntEnum):
 
 
 class Unwrapped(str):
-    """A line with a value. Only the terminal wraps it, so that the value can be copied."""
+    """A line of output that the shell does not wrap, so that a value in it can be copied."""
 
     __slots__ = ()
 
@@ -110,7 +110,7 @@ class FailedCommand(NamedTuple):
         return UNKNOWN if self.status is ExitStatus.UNKNOWN else NOT_DONE
 
     def argument(self, number: int) -> str | None:
-        """An argument, counted from 0. None if it is missing."""
+        """Return the typed argument at index `number`, counted from 0, or None if it is missing."""
         return self.values[number] if number < len(self.values) else None
 
 
@@ -137,6 +137,8 @@ def server_action(operation: str, name: str, text: str) -> CommandResult:
 
 
 def failed_action(failed: FailedCommand) -> JsonObject:
-    """The fields of `server_action` after an error."""
+    """Return the JSON fields of a failed command on a server, which match those of
+    `server_action`.
+    """
     operation = " ".join(failed.words)
     return {"operation": operation, "name": failed.argument(0), "outcome": failed.outcome}

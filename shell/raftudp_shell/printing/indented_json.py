@@ -17,7 +17,9 @@ _TOKEN: Final = r'"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}\[\],:]|[^\s{}\[\]
 
 
 def indented_lines(value: bytes) -> list[str] | None:
-    """The lines of a JSON object or array. None for all other values."""
+    """Format a JSON object or array as indented lines. Returns None for any other value, and for
+    nesting deeper than `DEPTH_MAXIMUM`.
+    """
     text = text_of(value)
     try:
         # Only a check: to print the result would change numbers, escapes and duplicate keys.

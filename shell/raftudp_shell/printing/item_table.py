@@ -1,7 +1,7 @@
-"""Prints a table of any length: its beginning as soon as that is known, and then page by page.
+"""Formats a three-column table of any length page by page, so that printing can begin early.
 
-This table may have a million rows. The general table would hold all of them, and would take
-minutes, because it measures and formats each cell several times.
+The table may have a million rows. A table of `rich` would hold all of them, and would take minutes,
+because it measures and formats each cell several times.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ ItemRow: TypeAlias = tuple[str, str, str]
 
 
 def table_texts(head: ItemRow, rows: Iterable[ItemRow], layout: TableLayout) -> Iterator[str]:
-    """The lines of the table, with one text for each page."""
+    """Yield the formatted table, as one string for each page of up to `ROWS_PER_PAGE` rows."""
     rows = iter(rows)
     widths = [0, 0, 0]
     first = [head]
@@ -36,15 +36,15 @@ def table_texts(head: ItemRow, rows: Iterable[ItemRow], layout: TableLayout) -> 
 
 
 def _fitting(widths: Sequence[int], width: int) -> tuple[int, int, int]:
-    """The widths of the columns, so that they fit."""
+    """Return the three column widths, with the first two reduced if the table exceeds `width`."""
     one, other, numbers = widths
     room = max(2, width - numbers - 2 * len(_GAP))
     return (*((one, other) if one + other <= room else _shared(room, one, other)), numbers)
 
 
 def _shared(room: int, one: int, other: int) -> tuple[int, int]:
-    """The widths of two columns that don't fit. A column that needs less than half keeps its
-    width.
+    """Divide the width `room` between two columns that together need more. A column that needs at
+    most half keeps its width.
     """
     half = room // 2
     if one <= half:

@@ -1,4 +1,4 @@
-"""The contents of `status --live`, as lines of text, from what the servers tell."""
+"""Builds the lines of `status --live` from the servers' answers."""
 
 from __future__ import annotations
 
@@ -126,7 +126,9 @@ class LiveView:
                     self._note(text, ago_s)
 
     def _note(self, text: str, ago_s: float = 0.0) -> None:
-        """Add an event, or correct its time. A repeated event keeps its latest time."""
+        """Record an event that happened `ago_s` seconds ago. A repeated event keeps its latest
+        time, but differences below `SAME_TIME_S` are ignored.
+        """
         time_s = self._now_s - ago_s
         before_s = self._events.get(text, time_s)
         if abs(time_s - before_s) < SAME_TIME_S:
@@ -134,8 +136,8 @@ class LiveView:
         self._events[text] = max(time_s, before_s)
 
     def _latest(self) -> list[tuple[str, float]]:
-        """All events with their times, the latest one first. If the leader of a term does not tell
-        its election, the first server that followed it is shown.
+        """Return all events with their times, the latest first. If a leader does not report its own
+        election, the event of the first server that followed it is included instead.
         """
         found = dict(self._events)
         for (leader, term), follows in self._follows.items():

@@ -30,8 +30,9 @@ _LOCKS_NOTE: Final = (
 
 
 class KeyPages:
-    """The keys that begin with a prefix, without those of the system, at one revision. The first
-    page is read at once, and each other one when it is needed.
+    """Iterates over the keys that begin with a prefix, by default at one revision. System keys are
+    left out unless the prefix selects them. The first page is read at once, and later pages on
+    demand.
     """
 
     def __init__(
@@ -138,7 +139,9 @@ def item_texts(
 
 
 def with_items(before: JsonObject, items: Iterable[JsonObject], after: JsonObject) -> Iterator[str]:
-    """One JSON object, with the field `items` between other fields."""
+    """Yield the text of one JSON object in pieces: the fields of `before`, the array `items`, and
+    the fields of `after`.
+    """
     separator = f'{json.dumps(before)[:-1]}, "items": ['
     for text in joined(map(json.dumps, items), ", "):
         yield f"{separator}{text}"
@@ -148,12 +151,12 @@ def with_items(before: JsonObject, items: Iterable[JsonObject], after: JsonObjec
 
 
 def json_lines(objects: Iterable[JsonObject]) -> Iterator[str]:
-    """One line for each object."""
+    """Yield the objects as JSON, one on each line, with many lines in each string."""
     return joined(f"{json.dumps(each)}\n" for each in objects)
 
 
 def joined(texts: Iterator[str], separator: str = "") -> Iterator[str]:
-    """Join many short texts to fewer longer ones."""
+    """Join short strings with `separator` into chunks of about `CHARACTERS_JOINED` characters."""
     some: list[str] = []
     characters = 0
     for text in texts:

@@ -58,7 +58,9 @@ class _Stream:
         return console(self.file)
 
     def styled(self, text: str, style: str) -> str:
-        """The text in a style such as `bold`, at a terminal or if a variable asks for colours."""
+        """Return the text in a style such as `bold`. The text stays plain unless the stream is a
+        terminal, or FORCE_COLOR or TTY_COMPATIBLE is set.
+        """
         if not (self.is_terminal or "FORCE_COLOR" in os.environ or "TTY_COMPATIBLE" in os.environ):
             return text
         with self.console.capture() as captured:
@@ -79,7 +81,7 @@ class _Stream:
 
 
 class Output:
-    """Standard output and standard error, in the form that the options choose."""
+    """Prints results on standard output, as text or JSON, and messages on standard error."""
 
     def __init__(self, *, as_json: bool = False) -> None:
         self._as_json = as_json
@@ -125,7 +127,7 @@ class Output:
             self._release_terminal = None
 
     def whole_screen(self) -> AbstractContextManager[Screen]:
-        """Take over the terminal in a block."""
+        """Return a context manager that takes over the terminal for a full-screen view."""
         from raftudp_shell.printing.screen import whole_screen
 
         self.end_progress()
@@ -168,7 +170,9 @@ class Output:
             self.note(result.hint)
 
     def _print_json(self, fields: JsonObject) -> None:
-        """Print one line. It is ASCII, so that programs can read it in every locale."""
+        """Print `fields` as one line of JSON, in ASCII so that programs can read it in every
+        locale. If a long result was cut off, its line is closed with only `outcome` and `error`.
+        """
         import json
 
         line = json.dumps(fields)
@@ -240,7 +244,9 @@ class Output:
             self._errors.write(f"{self._errors.styled(head, 'bold red')}{text}\n")
 
     def ask(self, answers: IO[str], question: str) -> str:
-        """Read an answer without the line editor. Empty after Ctrl-C or Ctrl-D."""
+        """Print `question`, and read a line from `answers` without the line editor. Returns an
+        empty string after Ctrl-C or Ctrl-D.
+        """
         self.end_progress()
         stream = self._out if self.is_terminal else self._errors
         answer = ""
@@ -259,10 +265,10 @@ class Output:
     def progress(
         self, message: str, explain: Callable[[], str | None] = lambda: None
     ) -> Iterator[None]:
-        """Show a message at a terminal while this takes longer than a second.
+        """Show `message` with a spinner at a terminal if the `with` block takes over a second.
 
-        `explain` finds out the reason, which is then added. It runs in a thread and may be slow. It
-        begins earlier, so that the reason is usually known after that second.
+        `explain` returns the reason for the wait, which is added to the message. It runs in a
+        thread and may be slow, so it is started before the message appears.
         """
         if self._errors.is_terminal:
             self._waiting = _Spinner(self._errors, message, explain)
@@ -279,7 +285,7 @@ class Output:
 
 
 class _Spinner:
-    """The message of `Output.progress`."""
+    """The delayed spinner and message that `Output.progress` shows."""
 
     def __init__(self, stream: _Stream, message: str, explain: Callable[[], str | None]) -> None:
         self._status: Status | None = None

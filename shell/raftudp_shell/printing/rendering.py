@@ -1,5 +1,5 @@
-"""Tables and wrapped text, by `rich`. It takes long to load, so only commands with tables and
-messages at a terminal import this file.
+"""Renders tables and wrapped text with `rich`. That library is slow to load, so this module is
+imported only for tables, and for styled or terminal output.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def labelled(rows: Iterable[tuple[str, str]]) -> Table:
 
 
 def rendered(part: RenderableType, console: Console) -> str:
-    """The lines of a table, or of sentences."""
+    """Return a table or text as `console` would print it, without trailing spaces."""
     with console.capture() as captured:
         if isinstance(part, str):
             print_text(part, console)
@@ -75,10 +75,11 @@ def print_text(text: str, console: Console, head: str = "") -> None:
 
 
 def console(stream: IO[str]) -> Console:
-    """A console without markup. If it is no terminal, nothing is wrapped, unless COLUMNS is set.
+    """Create a `rich` console without markup. Output that does not go to a terminal is not wrapped,
+    unless COLUMNS is set.
 
-    A terminal has the size that it says itself. LINES and COLUMNS may have an older one: programs
-    with GNU readline export them, and they do not change when the window does.
+    The size that a terminal reports overrides LINES and COLUMNS, which may be stale: programs with
+    GNU readline export them, and they do not change when the window does.
     """
     is_terminal = stream.isatty()
     has_width = is_terminal or "COLUMNS" in os.environ

@@ -9,7 +9,9 @@ from raftudp.limits import LOCK_PREFIX, RESERVED_PREFIX, SYSTEM_PREFIX
 
 
 def is_hidden(key: bytes, prefix: bytes) -> bool:
-    """Whether lists leave out this key: it is a key of the system, such as a token's record."""
+    """Whether a listing of `prefix` omits `key`. System keys, such as the records of tokens, are
+    omitted unless `prefix` begins with `SYSTEM_PREFIX`.
+    """
     return key.startswith(SYSTEM_PREFIX) and not prefix.startswith(SYSTEM_PREFIX)
 
 
@@ -23,9 +25,10 @@ def check_printable(prefix: bytes) -> None:
 
 
 def is_protected(key: bytes, prefix: bytes) -> bool:
-    """Whether this key is neither copied nor deleted with others.
+    """Whether commands that copy or delete all keys with `prefix` skip `key`.
 
-    This applies to locks too: a copy would never expire, and a deleted one may get a second holder.
+    System keys and locks are skipped, unless `prefix` begins with their reserved prefix. A copied
+    lock would never expire, and a deleted lock might get a second holder.
     """
     if not key.startswith(RESERVED_PREFIX):
         return False

@@ -25,14 +25,14 @@ _KEY_BYTES: Final = 64
 
 
 class Screen:
-    """Shows lines, and reads keys."""
+    """A full-screen view that draws lines of text, and reads keystrokes."""
 
     @property
     def size(self) -> tuple[int, int]:
         """The usable columns and rows. A terminal that reports no size counts as 80 by 24.
 
-        The last column stays empty. After a character there, the cursor has not moved on, and the
-        rest of the line can't be erased without it.
+        The last column is not used. The cursor stays on a character printed there, so erasing the
+        rest of the line would erase that character too.
         """
         shown = console(sys.stdout)
         return shown.width - 1, shown.height
@@ -51,7 +51,9 @@ class Screen:
         sys.stdout.flush()
 
     def read_keys(self, timeout_s: float) -> str | None:
-        """The keys that are typed within this time. None if no more can come."""
+        """Wait up to `timeout_s` for keystrokes, and return them. Returns an empty string after the
+        timeout, and None at the end of input.
+        """
         if not select.select([sys.stdin], [], [], timeout_s)[0]:
             return ""
         return os.read(sys.stdin.fileno(), _KEY_BYTES).decode(errors="replace") or None
@@ -59,7 +61,9 @@ class Screen:
 
 @contextmanager
 def whole_screen() -> Iterator[Screen]:
-    """Take over the terminal in this block. Afterwards it is as it was, also after an error."""
+    """Switch the terminal to a full-screen view in the `with` block. Its settings and contents are
+    restored afterwards, also after an error.
+    """
     descriptor = sys.stdin.fileno()
     before = termios.tcgetattr(descriptor)
     try:

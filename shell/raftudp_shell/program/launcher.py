@@ -68,7 +68,7 @@ def launch(given: ProgramArguments, name: str) -> NoReturn:
 
 
 def _call_in(words: Sequence[str]) -> CommandCall | None:
-    """The command, if the words are a valid one."""
+    """Parse `words` as a command. Returns None if they are not a valid command."""
     try:
         parsed = parse(command_tree(with_start=False), words_of(words))
     except WrongUsage:
@@ -77,7 +77,9 @@ def _call_in(words: Sequence[str]) -> CommandCall | None:
 
 
 def _run_directly(given: ProgramArguments, name: str) -> ExitStatus | None:
-    """Run a single command. Returns None if nothing was run."""
+    """Run a single command without parsing the options by `click`, and return its exit status.
+    Returns None, with nothing run, if `shell_program` must handle the arguments.
+    """
     options = dict(given.options)
     if given.words and options.keys() <= {*CONNECTION_OPTIONS, JSON.name}:
         call = _call_in(given.words)
@@ -107,7 +109,9 @@ def _run_directly(given: ProgramArguments, name: str) -> ExitStatus | None:
 
 
 def connection_in(given: ProgramArguments) -> ConnectionSettings:
-    """The cluster that these options mean. Raises ConfigurationError."""
+    """Return the connection settings for the given --servers, --key-file and --marker, or their
+    defaults. Raises ConfigurationError if the settings are invalid.
+    """
     options = dict(given.options)
     return find_connection(
         options.get("--servers"), options.get("--key-file"), options.get("--marker")
@@ -115,7 +119,9 @@ def connection_in(given: ProgramArguments) -> ConnectionSettings:
 
 
 def _answer_without_cluster(words: Sequence[str], name: str) -> ExitStatus | None:
-    """Print help, or why the words are no command. Returns None for any other command."""
+    """Print the output of `help`, or the usage error if `words` are invalid, and return the exit
+    status. Returns None for any other command.
+    """
     root, output = command_tree(with_start=False), Output()
     try:
         call = parse(root, words_of(words))

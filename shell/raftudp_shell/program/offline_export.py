@@ -1,4 +1,4 @@
-"""Runs `raftudp export --from FILE`, the only command that needs no servers and no key."""
+"""Runs `raftudp export --from FILE`, which needs no servers and no key."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ JSON_HELP = (
 
 
 class WrongSettings(click.ClickException):
-    """A setting is wrong. Only its text is printed, and the exit status is 2."""
+    """The error for an invalid setting. Only its message is printed, and the exit status is 2."""
 
     exit_code = ExitStatus.WRONG_USAGE
 
@@ -55,9 +55,10 @@ reading_options = together(
 
 
 def client_addresses(text: str) -> dict[str, str | None]:
-    """Read `HOST:PORT,...` or `NAME=HOST:PORT,...`. Returns names by address; None: no name given.
+    """Parse `HOST:PORT,...` or `NAME=HOST:PORT,...` into a map from each address to its server's
+    name, which is None if no name was given.
 
-    Raises `ConfigurationError`.
+    Raises `ConfigurationError` if the text is invalid.
     """
     if "=" in text:
         return {address: name for name, address in parse_named_servers(text)}

@@ -31,8 +31,8 @@ class ProgramArguments(NamedTuple):
 def separate(
     arguments: Iterable[str], behind: Container[str] = CONNECTION_OPTIONS
 ) -> ProgramArguments:
-    """Separate the program's options from the command. `behind`: the options that belong to the
-    program also after the command's first word.
+    """Separate the program's options from the command. The options in `behind` belong to the
+    program even if they follow the command's first word.
     """
     found = ProgramArguments([], [])
     remaining = iter(arguments)

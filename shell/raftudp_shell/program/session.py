@@ -84,11 +84,11 @@ def run_shell(
     places: Places = NOWHERE,
     timeout_s: float = TIMEOUT_S,
 ) -> ExitStatus:
-    """Run the commands, or those from standard input. Returns the exit status.
+    """Run `commands`, or else the commands from standard input. Returns the exit status.
 
-    `named`: the addresses of servers whose names are known. `encoding`: the encoding of standard
-    input, if it is not UTF-8, or UTF-16 with a byte-order mark. `processes` and `controls`: add the
-    commands of `raftudp up`. `places` and `program`: for recommended commands.
+    `named` maps known server names to addresses. `encoding` is the encoding of standard input, and
+    is not needed for UTF-8, or UTF-16 with a byte-order mark. `processes` and `controls` enable the
+    commands of `raftudp up`. `places` and `program` determine how advised commands are written.
     """
     start_collecting()
     if processes is not None:

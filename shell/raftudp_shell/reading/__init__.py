@@ -1,1 +1,1 @@
-"""Gets lines from the prompt, a pipe or the options, and completes them."""
+"""Reads lines at the interactive prompt, and completes unfinished lines."""

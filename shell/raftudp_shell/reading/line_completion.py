@@ -32,7 +32,9 @@ def complete(
 
 
 def last_word(line: str) -> tuple[list[str], Word]:
-    """The finished words, and the one that is being typed. After a space, that one is empty."""
+    """Split a line into its finished words and the word that is being typed, which is empty if the
+    line ends with a space.
+    """
     words = split(line).words
     word = words[-1] if words and line.endswith(words[-1].raw) else Word("", "", len(line))
     return [other.text for other in words if other.start < word.start], word
@@ -90,7 +92,9 @@ def next_words(
 
 
 def as_typed(text: str, raw: str) -> str:
-    """Quote `text` in the same way as `raw`, and add a space."""
+    """Quote the completion `text` in the style of the typed word `raw`. A space is appended, except
+    after a folder or an unfinished part of a transaction.
+    """
     if isinstance(text, submit_transaction.Unfinished):
         return in_double_quotes(text)[:-1]
     end = "" if text.endswith("/") else " "  # in a folder, a name is still to be added

@@ -1,4 +1,4 @@
-"""What every command gets to work with."""
+"""The `CommandContext` that every command receives, and the confirmation of risky commands."""
 
 from __future__ import annotations
 
@@ -94,7 +94,9 @@ class CommandContext(NamedTuple):
         )
 
     def in_terminal(self) -> str:
-        """`raftudp` and its options, as they reach this cluster from another terminal."""
+        """Return the `raftudp` invocation, with options, that reaches this cluster from another
+        terminal.
+        """
         from raftudp.diagnosis.commands import kubectl_command
 
         places = self.places
@@ -115,9 +117,11 @@ class CommandContext(NamedTuple):
         return shlex.join([*self.program, *(word.text for word in split(line).words)])
 
     def confirm(self, warning: str, command: str | None, *, is_given: bool) -> None:
-        """Ask the user whether to run `command` in spite of the warning. Raises an error if not.
+        """Show `warning`, and raise an error unless the user confirms.
 
-        `is_given`: the user gave --yes, as scripts do. Without `command`, the error says to add it.
+        Nothing is shown or asked if `is_given` says that the user gave --yes. If no question can be
+        asked, the error offers `command` with --yes or, if `command` is None, says to add that
+        option.
         """
         if not is_given:
             require_confirmation(warning, self.say, self.ask, command and self.to_copy(command))
@@ -126,7 +130,9 @@ class CommandContext(NamedTuple):
 def context_of(
     client: Client, output: Output, servers: Servers | None = None, *, with_start: bool = False
 ) -> CommandContext:
-    """The context for a client, without a terminal. `with_start`: under `raftudp up`."""
+    """Create a non-interactive `CommandContext` for a client. `with_start` adds the commands of
+    `raftudp up`.
+    """
     servers = servers or Servers(client, {}, None)
     return CommandContext(
         command_tree(with_start=with_start),

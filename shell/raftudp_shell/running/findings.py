@@ -27,8 +27,8 @@ PAUSE_S = 0.1
 def evidence_of(
     context: CommandContext, reports: Sequence[ServerReport] | None = None, *, votes: bool = False
 ) -> Evidence:
-    """Query the servers once, and return the evidence. `reports`: the status, if it was asked
-    already. See `gather`.
+    """Query the servers once, and return the evidence for a diagnosis. `reports` are status reports
+    that the caller already has, if any. `votes` is passed to `gather`.
     """
     reports = context.servers.ask() if reports is None else reports
     processes = context.processes
@@ -78,7 +78,9 @@ def urgent_advice(
 
 
 def _with_marker(places: Places, reports: Sequence[ServerReport]) -> Places:
-    """If the user named no marker file, look in the working directory and beside the key file."""
+    """Return `places` with a marker file that matches the servers, if the user named none. The file
+    is looked for in the working directory and beside the key file.
+    """
     for path in markers_nearby(places.key_file):
         if places.marker is None and _is_marker_of(path, reports):
             return places._replace(marker=str(path))

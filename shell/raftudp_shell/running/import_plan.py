@@ -76,7 +76,9 @@ class ImportPlan:
         """
 
     def compare(self, *, has_system: bool, dry_run: bool, yes: bool) -> None:
-        """Count the changes. Unless this is a dry run, also note them in the staged keys."""
+        """Compare the file's keys with the cluster, and count the changes. Unless this is a dry
+        run, also record the writes in `StagedKeys`.
+        """
         for batch in self._batches(has_system=has_system):
             # A key that changes is written anyway. Its time to live matters only to a user who has
             # yet to confirm the import.
@@ -146,7 +148,9 @@ class ImportPlan:
 
 
 class _PresentItems:
-    """Reads the cluster's items for keys that come sorted. Pages between them are skipped."""
+    """Looks up the cluster's current items page by page, for keys that are requested in sorted
+    order. Ranges between the requested keys are skipped.
+    """
 
     def __init__(self, client: Client) -> None:
         self._client = client

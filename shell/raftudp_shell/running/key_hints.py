@@ -38,8 +38,8 @@ def prefix_hint(context: CommandContext, absent: bytes, purpose: str, command: s
 
 
 def star_hint(context: CommandContext, prefix: bytes, purpose: str, command: str) -> str | None:
-    """Like `prefix_hint`, for a command that takes a prefix, if no key begins with `app/*`
-    itself.
+    """Return a hint that `*` is not a wildcard, or None. The hint is given for a prefix such as
+    `app/*` if no key begins with it literally, but keys exist below `app/`.
     """
     if not prefix.endswith(b"*"):
         return None

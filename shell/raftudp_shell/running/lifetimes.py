@@ -1,4 +1,4 @@
-"""How long keys, locks and leases stay, if nobody renews them."""
+"""Formats the remaining times of keys, locks and leases, and gives hints about their expiry."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ It is short because it delays the write; after a timeout, no warning is shown.
 
 
 def time_left_text(seconds: float) -> str:
-    """The time in at most two units, as `--ttl` reads them: `45s`, `1h12m`. It is rounded up."""
+    """Format a duration, rounded up to at most two units, as `--ttl` reads it: `45s`, `1h12m`."""
     smallest_s = 3_600 if seconds > 86_400 else 60 if seconds > 3_600 else 1
     rest = ceil(seconds / smallest_s) * smallest_s
     text = ""
@@ -45,7 +45,9 @@ def time_left_text(seconds: float) -> str:
 
 
 def expiry_text(context: CommandContext, item: Item, left_s: float) -> str:
-    """When a key expires, and why. The time of a lease is in whole seconds, as in `etcdctl`."""
+    """Describe when a key expires, and name its lease if it has one. The time of a lease is rounded
+    down to whole seconds, as in `etcdctl`.
+    """
     if item.lease:
         return f"expires in {time_left_text(int(left_s))}, with its lease {lease_text(item.lease)}"
     note = "" if _is_counter(context.client, item.key) else f"; {MARGIN_NOTE}"
@@ -76,7 +78,7 @@ def expiry_hint(context: CommandContext, *keys: bytes) -> str | None:
 
 
 def typed_lease(text: str) -> int:
-    """The ID of a lease, as the user has typed it. Raises `WrongUsage`."""
+    """Parse a lease ID that the user typed. Raises `WrongUsage` if it is invalid."""
     try:
         return parse_lease(text)
     except ValueError as error:

@@ -81,7 +81,9 @@ class Runner:
 
     @contextmanager
     def reading(self, line: InputLine) -> Iterator[None]:
-        """In this block, error messages give the position of this line, such as `line 3`."""
+        """Make `line` the current input line in the `with` block, so that errors give its position,
+        such as `line 3`.
+        """
         before, self.line = self.line, line
         try:
             yield
@@ -126,12 +128,12 @@ class Runner:
         return parsed is not None and self._finish(parsed, code)
 
     def follow_client(self) -> None:
-        """Continue with the client that the shell names now."""
+        """Switch to the current `Shell.client` if a program has replaced that attribute."""
         if (client := self.wanted_client()) is not None and client is not self.context.client:
             self.context, self._epoch = self.context.with_client(client), None
 
     def refuse(self, line: str) -> None:
-        """Print why a line is no command."""
+        """Report a usage error that says why `line` can't be run."""
         parsed = self._parsed(line)
         if not isinstance(parsed, FailedCommand):
             parsed = FailedCommand("this command is not available here", ExitStatus.WRONG_USAGE)
@@ -169,7 +171,9 @@ class Runner:
         return result.ends_shell
 
     def _follow_restart(self, call: CommandCall) -> FailedCommand | None:
-        """Follow a restarted `raftudp up`. Returns an error if it has ended."""
+        """Reconnect before a command if `raftudp up` was restarted. Returns a failure if the
+        command can't run: `up` has ended or runs another cluster, or the shell has no client.
+        """
         if call.command.full_words in (("help",), ("exit",)):
             return None
         if self.wanted_client() is None:
@@ -183,8 +187,8 @@ class Runner:
         return None
 
     def _error(self, failed: FailedCommand, code: CommandCode) -> CommandResult:
-        """The result for an error. A failed command has the JSON fields of a successful one,
-        and `error`.
+        """Convert a failure to a printable result. Its JSON has the field `error`, and the fields
+        from `failed_fields` if the command's module has that function.
         """
         fields: JsonObject = {}
         if failed.words and code:
@@ -198,7 +202,7 @@ class Runner:
         return CommandResult(None, [fields], failed.status, failed.message)
 
     def _tell_replacement(self, result: CommandResult | FailedCommand) -> None:
-        """Say if another cluster replaced this one. The shell continues with it."""
+        """If another cluster has replaced the shell's cluster, tell the user and switch to it."""
         message = replacement(self.context.client, result)
         if message is not None:
             self.output.note(message)
@@ -210,7 +214,7 @@ class Runner:
             self._epoch = None
 
     def _tell_recovery(self) -> None:
-        """Say once that the cluster was recovered."""
+        """Print a note if the cluster's recovery epoch has risen since the last check."""
         epoch = self.context.client.epoch
         if epoch is not None and self._epoch is not None and epoch > self._epoch:
             self.output.note(
@@ -220,7 +224,9 @@ class Runner:
         self._epoch = epoch if epoch is not None else self._epoch
 
     def _parsed(self, typed: str) -> CommandCall | HelpWanted | FailedCommand | None:
-        """What the line means, or why it can't be run. None for an empty line."""
+        """Parse a line into a command, a request for help, or a usage error. Returns None for an
+        empty line.
+        """
         root, place = self.context.command_tree, self.line.place
         line = self.line.words if self.line.words and typed == self.line.text else typed
         if self.line.problem:

@@ -1,4 +1,6 @@
-"""Gets names and keys from the cluster for completion. It is quick and never raises an error."""
+"""Looks up server names, keys and leases for completion, with a short timeout. Errors are
+ignored.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +24,9 @@ KEYS_MAXIMUM = 50
 
 
 class Lookups:
-    """Names and keys for completion and help. Late answers are left out."""
+    """Fetches server names, keys and lease IDs for completion and help. A lookup that fails or
+    times out returns an empty list.
+    """
 
     def __init__(self, client: Client, servers: Servers, timeout_s: float = TIMEOUT_S) -> None:
         self._client = client

@@ -18,7 +18,7 @@ TELL_CHANGES: Final = 20_000
 
 
 def summary(head: str, changes: Iterable[ConditionalChange]) -> str:
-    """How many keys are added, changed and deleted, with examples."""
+    """Return `head`, followed by the numbers of added, changed and deleted keys, with examples."""
     return summary_of_counts(head, *count_changes(changes))
 
 

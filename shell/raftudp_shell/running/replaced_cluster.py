@@ -42,10 +42,11 @@ def places_after_restart(client: Client, places: Places) -> Places:
 
 
 def replacement(client: Client, result: CommandResult | FailedCommand) -> str | None:
-    """The text for the user if all servers that answer belong to another cluster, else None. The
-    client then continues with that cluster.
+    """Switch the client to another cluster if that has replaced its own, and return a message for
+    the user. Returns None if there was no replacement.
 
-    This is known from the result, or from the status of the servers after a command failed.
+    A cluster counts as replaced if all non-empty servers that answer have a different cluster ID.
+    Their reports come from `result`, or are requested after a failed command.
     """
     ours = client.cluster_id
     if ours is None:

@@ -53,7 +53,7 @@ def named_error(report: ServerReport) -> str:
 
 
 def is_kubernetes(address: str) -> bool:
-    """Whether this runs in a pod, or the address is the DNS name of a service."""
+    """Whether this process runs in a pod, or `address` is a DNS name inside Kubernetes."""
     from raftudp.system.kubernetes.api import HOST_VARIABLE
 
     host = address.rpartition(":")[0]
@@ -94,7 +94,9 @@ def _name_of_leader(reports: tuple[ServerReport, ...]) -> str:
 
 
 def member_name(typed: str, reports: tuple[ServerReport, ...]) -> str:
-    """The server that a full name or `leader` means. A removed server with this name counts too."""
+    """Return the leader's name if `typed` is `leader`, and otherwise `typed` unchanged. A server
+    that is itself named `leader` takes precedence, even if it was removed.
+    """
     names = {report.name for report in reports}
     for answer in filter(None, (report.answer for report in reports)):
         names |= {*answer.membership.dismissed, *(one.name for one in answer.membership.members)}
@@ -204,8 +206,9 @@ class Servers:
         return {name: self._addresses[name] for name in names}
 
     def resolve(self, letters: str) -> str:
-        """The server whose name is or begins with `letters`. Raises `UnknownServer` with the known
-        names. If no name begins with it, `leader` is the current leader.
+        """Return the full name of the server whose name is or begins with `letters`. The word
+        `leader` means the current leader, unless a name begins with it. Raises `UnknownServer` if
+        no server or several servers match.
 
         The servers are asked unless `letters` are a complete known name, because others may have
         joined.
@@ -233,13 +236,15 @@ class Servers:
         return bool(candidates(self.known(), letters))
 
     def full_name(self, letters: str) -> str:
-        """The full name for `letters`, if it is known without asking a server."""
+        """Expand an abbreviated server name without asking the servers. Returns `letters` unchanged
+        unless exactly one known name matches.
+        """
         found = candidates(self._addresses, letters)
         return found[0] if len(found) == 1 else letters
 
     def require_answer(self, name: str) -> StatusAnswer:
-        """The status of a server that `resolve` returned. Raises `ClientError` soon if it does not
-        answer.
+        """Ask the server `name`, as returned by `resolve`, for its status. Raises NotDone if it is
+        stopped, or does not answer within `STATUS_TIMEOUT_S`.
         """
         if self._is_stopped(name):
             raise NotDone(self._why_stopped(name))

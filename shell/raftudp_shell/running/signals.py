@@ -90,11 +90,13 @@ def _end() -> NoReturn:
 
 @cache
 def _wake_main_thread_after_signals() -> None:
-    """Make sure that the handler of each signal runs soon, until the process ends.
+    """Start a thread that makes the handlers of SIGINT, SIGTERM and SIGHUP run promptly, until the
+    process ends.
 
     Python runs handlers in the main thread, between instructions. A signal that comes just before a
-    system call, or goes to another thread, does not interrupt that call. A prompt would notice it
-    only after the next line. So a thread interrupts the main one until that has run its handlers.
+    system call, or goes to another thread, does not interrupt that call. A prompt would notice the
+    signal only after the next line. So the new thread interrupts the main thread until the handlers
+    have run.
     """
     main, is_pending = threading.get_ident(), False
 

@@ -1,7 +1,7 @@
-"""Keeps the keys of an import, and the changes that they need, outside of the memory.
+"""Keeps the keys of an import, and the planned writes, in a temporary SQLite database.
 
-They are in a temporary database of SQLite, which sorts them. It creates its file only when its
-cache is full. The file has no name, so nobody else can read it and no crash leaves it behind.
+The database saves memory and sorts the keys. SQLite creates its file only when its cache is full.
+The file has no name, so other users can't open it and no crash leaves it behind.
 """
 
 from __future__ import annotations
@@ -29,8 +29,8 @@ _TABLES: Final = """
 
 
 class StagedKeys:
-    """The keys of an import, in a temporary database. All methods raise `sqlite3.Error` if the file
-    can't be written.
+    """The keys of an import, in a temporary database. Methods can raise `sqlite3.Error` if the
+    database file can't be written.
     """
 
     def __init__(self, database: sqlite3.Connection, prefix: bytes) -> None:
@@ -49,7 +49,7 @@ class StagedKeys:
         database.executescript(_TABLES)
 
     def get(self, key: bytes, /) -> bytes | None:
-        """The value that the file has for a key."""
+        """Return the value that the imported file has given `key` so far, or None."""
         bit = hash(key) % (8 * _FILTER_BYTES)
         if not self._seen[bit >> 3] & 1 << (bit & 7):
             return None
@@ -86,7 +86,9 @@ class StagedKeys:
         replace_rows(self._database, "changes", changes)
 
     def changes(self, *, is_growing: bool | None) -> Iterator[ConditionalChange]:
-        """The writes in order: those that add bytes to the store, the others, or all (None)."""
+        """Return the planned writes in order. `is_growing` selects those that add bytes to the
+        store (True), the others (False), or all (None).
+        """
         rows = self._database.execute(
             "SELECT key, present, value FROM changes JOIN wanted ON wanted.rowid = number"
             " WHERE coalesce((growth > 0) = ?, 1) ORDER BY changes.rowid",
@@ -102,7 +104,9 @@ class StagedKeys:
 
 @contextmanager
 def staged_keys(prefix: bytes) -> Iterator[StagedKeys]:
-    """An empty database. It stays in memory if no temporary directory can be written."""
+    """Provide an empty `StagedKeys` for the `with` block. Its database stays in memory if no
+    temporary directory can be written.
+    """
     try:
         tempfile.gettempdir()
     except FileNotFoundError:

@@ -30,7 +30,7 @@ before the line editor changed them.
 
 
 def input_once() -> ReadInput:
-    """Return a function for standard input. It raises an error when it is called again."""
+    """Return a function that returns binary standard input once, and raises NotDone after that."""
     is_read = False
 
     def read() -> BinaryIO:
@@ -46,9 +46,10 @@ def input_once() -> ReadInput:
 def read_chunks(
     name: str, read_input: ReadInput | None, size: int, release_terminal: ReleaseTerminal
 ) -> Iterator[bytes]:
-    """Up to `size` bytes of a file or of standard input, in pieces. Raises `NotDone`.
+    """Yield up to `size` bytes of the file `name` (`-` for standard input) in chunks. Raises
+    `NotDone` if the file can't be read.
 
-    `read_input` is None if standard input has the commands.
+    `read_input` is None if the shell reads its commands from standard input.
     """
     from pathlib import Path
 
@@ -79,8 +80,9 @@ def read_value(
     *,
     is_exact: bool = False,
 ) -> bytes:
-    """The value in a file. `say` gets a message if it differs from the file's bytes, or is
-    empty, as after a failed command in a pipe.
+    """Read a value from a file or standard input. Unless `is_exact` is set, text with a byte-order
+    mark is converted to plain UTF-8. `say` gets a note about such a conversion, and a warning about
+    an empty file, as after a failed command in a pipe.
     """
     data = b"".join(read_chunks(name, read_input, _READ_BYTES, release_terminal))
     value = data if is_exact else as_utf8(data)
@@ -113,7 +115,7 @@ def as_utf8(data: bytes) -> bytes:
 
 
 def paths_beginning(letters: str) -> list[str]:
-    """Some files and directories whose path begins with `letters`."""
+    """Return up to `FILES_SHOWN_MAXIMUM` paths that begin with `letters`, for completion."""
     from pathlib import Path
 
     directory, slash, start = letters.rpartition("/")

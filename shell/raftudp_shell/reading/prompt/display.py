@@ -135,8 +135,10 @@ class PromptDisplay:
         return f"{_SAVE_CURSOR}{move}{self._styled(selected, _REVERSE)}{_RESTORE_CURSOR}"
 
     def _visible_part(self, view: PromptView) -> tuple[str, str]:
-        """The texts before and after the cursor. New text at the end scrolls. For other changes of
-        a line that is larger than the screen, only the part around the cursor is shown.
+        """Return the texts to show before and after the cursor.
+
+        Text that is appended to the line usually scrolls the screen. After other edits of a line
+        that is larger than the screen, only the part around the cursor is shown.
         """
         text, cursor = view.document.text, view.document.cursor_position
         if cursor == len(text) and (cursor <= _ECHO_MAXIMUM or not self._fits(self._shown)):
@@ -153,7 +155,9 @@ class PromptDisplay:
             radius = radius * 3 // 4
 
     def _change_to(self, prompt: str, line: str) -> str:
-        """The output that shows `line` alone, with the cursor at its end."""
+        """Return the terminal output that replaces the displayed line, hint and menu by `line`, and
+        leaves the cursor at its end.
+        """
         shown, was_decorated, self._is_decorated = self._shown, self._is_decorated, False
         self._columns = self._columns or self._terminal.size.columns
         if line.startswith(shown) and self._cursor == len(shown) and not was_decorated:
@@ -179,13 +183,15 @@ class PromptDisplay:
         return erase + line[len(kept) :]
 
     def _fits(self, line: str) -> bool:
-        """Whether the cursor can reach all of the line."""
+        """Whether `line` fits on the screen (in one row on a dumb terminal), so that the cursor can
+        reach all of it.
+        """
         columns, rows = self._terminal.size
         rows = 1 if self._terminal.is_dumb else rows
         return len(line) < columns * rows and self._position(line)[0] < rows
 
     def _position(self, text: str) -> tuple[int, int]:
-        """The row and column after a text that the terminal wraps."""
+        """Return the cursor's row and column after the terminal has printed and wrapped `text`."""
         row, column, columns = 0, 0, self._terminal.size.columns
         for character in re.sub(r"\x1b\[[0-9;]*m", "", text):  # a user's prompt may have colours
             width = get_cwidth(character)

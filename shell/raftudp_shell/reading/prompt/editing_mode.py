@@ -1,4 +1,4 @@
-"""Finds out whether the user has chosen the keys of vi, for GNU readline or for libedit."""
+"""Detects whether the user has configured vi key bindings for GNU readline or libedit."""
 
 from __future__ import annotations
 
@@ -39,7 +39,9 @@ def editing_mode() -> EditingMode:
 
 
 def _holds(condition: str, mode: str) -> bool:
-    """Evaluate an `$if`. For readline, each Python program has the name `python`."""
+    """Evaluate the condition of an `$if` line in an inputrc file. For readline, each Python program
+    has the name `python`.
+    """
     term = os.environ.get("TERM", "").lower()
     terms = (f"term={term}", f"term={term.partition('-')[0]}")
     is_true = condition in ("python", "raftudp", f"mode={mode}", *terms)

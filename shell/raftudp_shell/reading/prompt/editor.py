@@ -63,7 +63,9 @@ class LineCancelled(KeyboardInterrupt):
 
 
 class LineEditor:
-    """Reads commands. Without `history` and `suggestions`, it reads answers of one line."""
+    """The line editor for commands. Without `history` and `suggestions`, it reads one-line answers
+    to questions.
+    """
 
     def __init__(
         self,
@@ -94,11 +96,13 @@ class LineEditor:
         self._is_accepted = False
 
     def close(self) -> None:
-        """Close the library's event loop."""
+        """Close the event loop in which prompt_toolkit runs."""
         self._runner.close()
 
     def read(self, prompt: str) -> str:
-        """Read a command. Raises `LineCancelled` for Ctrl-C, `EOFError` for Ctrl-D, and `Ended`."""
+        """Show `prompt`, and read a command. Raises `LineCancelled` for Ctrl-C, `EOFError` for
+        Ctrl-D, and `Ended` if the terminal is closed or a signal ends the shell.
+        """
         self._prompt, self._is_accepted, self._shows_hints = prompt, False, False
         try:
             self._in_application(self._reset)
@@ -162,7 +166,9 @@ class LineEditor:
             self._buffer.exit_selection()
 
     def _in_application(self, function: Callable[[], None]) -> None:
-        """Run a function that uses the library, and the tasks that it starts."""
+        """Run `function` inside the prompt_toolkit application, and give the tasks that it starts
+        one iteration of the event loop.
+        """
 
         async def run() -> None:
             with set_app(self._application):
@@ -188,7 +194,7 @@ class LineEditor:
         return PromptView(self._prompt, document, hint, self._buffer.complete_state, self._page)
 
     def _bindings(self) -> KeyBindings:
-        """The keys that differ from the library's. Most do what they do with readline."""
+        """Return the key bindings that override prompt_toolkit's. Most imitate readline."""
         keys, buffer = KeyBindings(), self._buffer
         is_line_empty = Condition(lambda: buffer.text[-1:] in ("", "\n"))
         is_at_end = Condition(lambda: buffer.document.is_cursor_at_the_end)
@@ -232,13 +238,17 @@ class LineEditor:
             self._is_accepted = True
 
     def _end_input(self, _event: KeyPressEvent) -> None:
-        """Handle Ctrl-D. Ctrl-D in an open quote ends only this command."""
+        """Handle Ctrl-D: raise EOFError on an empty line. In an open quote, end only the
+        command.
+        """
         if not self._buffer.text:
             raise EOFError
         self._is_accepted = True
 
     def _paste(self, event: KeyPressEvent) -> None:
-        """Insert the text up to the first line end outside of quotes, which is the Enter key."""
+        """Insert pasted text up to the first line break outside quotes, which acts as Enter. The
+        rest is kept for the next prompt.
+        """
         first, *others = event.data.split("\n")
         command, count = CommandLines(self._buffer.document.text_before_cursor + first), 0
         while self._suggestions and count < len(others) and not command.are_complete:
@@ -266,7 +276,7 @@ class LineEditor:
         event.app.vi_state.input_mode = InputMode.INSERT
 
     def _send(self, number: signal.Signals) -> None:
-        """Send the signal that the terminal would send for this key."""
+        """Send signal `number` to the process group, as a terminal does for keys such as Ctrl-Z."""
         self._display.finish(self._prompt, self._buffer.text)
         with self._terminal.released():
             handler = signal.signal(number, signal.SIG_DFL)
@@ -274,7 +284,9 @@ class LineEditor:
             signal.signal(number, handler)
 
     def _tab(self, _event: KeyPressEvent) -> None:
-        """Complete a word. A tab in a value is text, because not all terminals mark pastes."""
+        """Handle Tab by completing a word. Inside a quoted value, insert a tab character instead,
+        because not all terminals mark pastes.
+        """
         buffer, suggestions = self._buffer, self._suggestions
         if suggestions is None:
             return
@@ -315,7 +327,9 @@ class LineEditor:
         return found
 
     def _offer(self, choices: list[Completion], line: str) -> None:
-        """Insert what all choices begin with. If that adds nothing, show them."""
+        """Insert the common prefix of the completions. If that adds nothing, show them in a
+        menu.
+        """
         typed = line[len(line) + choices[0].start_position :]
         texts = [choice.text for choice in choices]
         common = texts[0]

@@ -34,7 +34,9 @@ _LIBEDIT_ESCAPE = re.compile(rb"\\(?:([0-3][0-7]{2})|(M-|M\^|\^)(.)|\\)")
 
 
 class SharedHistory(History):
-    """Saves each command when it is entered. The shell works also if that fails."""
+    """The command history, which saves each command to a shared file when it is entered. The shell
+    keeps working if the file can't be written.
+    """
 
     def __init__(self, warn: Callable[[str], None]) -> None:
         """Create the history. `warn` is called once if a file that the user chose can't
@@ -58,7 +60,9 @@ class SharedHistory(History):
         return reversed(entries[-ENTRIES_MAXIMUM:])
 
     def append_string(self, string: str) -> None:
-        """Ignore the line editor's call, which comes before the line has ended on the screen."""
+        """Do nothing. prompt_toolkit calls this before the line has ended on the screen, so the
+        shell calls `add` later instead.
+        """
 
     def add(self, command: str) -> None:
         """Add a command, unless it is empty, begins with a space or repeats the previous one."""
@@ -96,7 +100,9 @@ def _history_file() -> Path | None:
 
 @contextmanager
 def _locked(path: Path) -> Iterator[BinaryIO]:
-    """Open the file for one shell at a time. Others must not read it, because it has values."""
+    """Open the history file with an exclusive lock. Only its owner may read the file, because
+    commands contain stored values.
+    """
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     with os.fdopen(os.open(path, os.O_RDWR | os.O_CREAT, 0o600), "r+b") as file:
         os.fchmod(file.fileno(), 0o600)
@@ -125,7 +131,9 @@ def _append(file: BinaryIO, entry: str) -> None:
 
 
 def _rewrite(file: BinaryIO) -> None:
-    """Keep the latest entries. The file is not replaced, so that links and locks stay valid."""
+    """Trim the history file to its latest `ENTRIES_MAXIMUM` entries. The file is rewritten in
+    place, so that links and locks stay valid.
+    """
     file.seek(0)
     entries = _decoded(file.read())[-ENTRIES_MAXIMUM:]
     file.seek(0)

@@ -34,7 +34,7 @@ class HistorySearch:
         return f"({failed}{reverse}i-search)`{visible(self._state.text)}': "
 
     def begin(self, event: KeyPressEvent) -> None:
-        """Start a search. Until it ends, `press` must get the keys."""
+        """Start a search. While it is active, the caller must pass each keystroke to `press`."""
         key = event.key_sequence[0].key
         self.is_active, self._enter_runs = True, key not in ("/", "?")
         self._previous_text = self._state.text or self._previous_text
@@ -46,7 +46,9 @@ class HistorySearch:
         self._find_next(self._state if event.data == "n" else ~self._state)
 
     def press(self, key: KeyPress) -> bool:
-        """Handle a key. Returns False if it ends the search and then has its usual effect."""
+        """Handle a keystroke during a search. Returns False if the key ended the search and the
+        editor must still process it.
+        """
         state = self._state
         if key.key in (Keys.ControlR, Keys.ControlS):
             state.text, state.direction = state.text or self._previous_text, _direction(key.key)

@@ -1,4 +1,4 @@
-"""Reads keys and pastes from the terminal. A paste is one key, however long it is."""
+"""Reads keystrokes and pastes from the terminal. A paste of any length is a single `KeyPress`."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ _TOKEN = re.compile(
 
 
 class Keyboard:
-    """The keys that were typed and not yet used. Each kind of line end is the Enter key."""
+    """The queue of keystrokes that are not processed yet. CR, LF and CRLF each count as Enter."""
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
@@ -65,7 +65,9 @@ class Keyboard:
         return not self._keys and not self.is_readable(0)
 
     def next_key(self) -> KeyPress | None:
-        """Wait for input. None if it is not a whole key. Raises `Ended` at a closed terminal."""
+        """Wait for the next keystroke, and return it. Returns None if the input is not a complete
+        keystroke yet. Raises `Ended` if the terminal is closed.
+        """
         if not self._keys:
             is_escape = self._unfinished and not self._unfinished.startswith(_PASTE_START)
             if self.is_readable(_ESCAPE_PAUSE_S if is_escape else None):
@@ -83,8 +85,9 @@ class Keyboard:
         return "".join(texts) + ("\n" if len(texts) < len(self._keys) else "")
 
     def take_ctrl_c(self) -> bool:
-        """Whether Ctrl-C alone is waiting. Directly after Enter it arrives as a key, and would not
-        interrupt the command.
+        """Consume a Ctrl-C if it is the only waiting input, and return whether it was. Directly
+        after Enter, Ctrl-C arrives as a keystroke instead of a signal, and would not interrupt the
+        command.
         """
         with suppress(OSError):
             waiting = fcntl.ioctl(self._descriptor, termios.FIONREAD, bytes(4))
@@ -101,12 +104,12 @@ class Keyboard:
             self._keys.appendleft(KeyPress(Keys.BracketedPaste, pasted))
 
     def discard(self) -> None:
-        """Forget the input that was read, as the kernel does with its own at Ctrl-C."""
+        """Discard the queued input, as the kernel discards its input buffer at Ctrl-C."""
         self._keys.clear()
         self._unfinished = ""
 
     def is_readable(self, timeout_s: float | None) -> bool:
-        """Whether new input arrives in this time."""
+        """Wait up to `timeout_s` (forever if None), and return whether new input is available."""
         return bool(select.select([self._descriptor], [], [], timeout_s)[0])
 
     def _read(self) -> str:

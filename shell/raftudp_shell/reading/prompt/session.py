@@ -27,7 +27,9 @@ _AFTER_LOSS = "The keys were only in memory. Next time, --data-directory DIR kee
 
 
 class TerminalSession:
-    """The terminal of standard input and standard output, while the shell's loop runs."""
+    """An interactive session, which reads commands and answers from the terminal while the shell's
+    loop runs.
+    """
 
     def __init__(self, runner: Runner, choices: WordChoices) -> None:
         context = runner.context
@@ -48,7 +50,9 @@ class TerminalSession:
 
     @contextmanager
     def opened(self) -> Iterator[None]:
-        """In this block, commands can ask questions, and use a pager or the whole screen."""
+        """Take over the terminal for the `with` block, so that commands can ask questions, and use
+        a pager or the whole screen.
+        """
         context = self._runner.context
         places = context.places
         if context.processes is None:
@@ -100,7 +104,10 @@ class TerminalSession:
                 return InputLine(text)
 
     def interrupt(self) -> bool:
-        """Called for Ctrl-C outside of the editor and of commands. True ends the session."""
+        """Handle Ctrl-C outside the editor and commands: discard queued input, and start a new
+        line. Returns True if the session must end, because Ctrl-C also cancelled the last empty
+        prompt.
+        """
         self._keyboard.discard()
         self._output.new_line()
         return self._is_leaving

@@ -41,8 +41,8 @@ class Suggestions:
         *,
         loses_keys: bool = False,
     ) -> None:
-        """Create the suggestions for a tree of commands. `loses_keys`: the data of the cluster ends
-        with this shell.
+        """Create the suggestions for a tree of commands. `loses_keys` says that the cluster's data
+        is lost when this shell exits.
         """
         self._loses_keys = loses_keys
         self._root = root
@@ -50,7 +50,9 @@ class Suggestions:
         self._choices = choices
 
     def hint(self, line: str) -> str:
-        """The words that can still follow. It does not ask the cluster."""
+        """Return a hint with the subcommands, arguments and options that can still follow `line`.
+        The cluster is not queried.
+        """
         if len(line) > _HINTED_CHARACTERS_MAXIMUM:
             return ""
         words, problem = split(line)
@@ -84,7 +86,9 @@ class Suggestions:
         return kind is ArgumentKind.VALUE
 
     def completions(self, line: str) -> list[Completion]:
-        """The choices for the last word, with their help. It may wait a second for the cluster."""
+        """Return the completions of the last word, with their help texts. This may wait a second
+        for the cluster.
+        """
         lookups = self.lookups
         before, word = last_word(line)
         if (choices := self._choices(line)) is None:

@@ -57,7 +57,9 @@ class PromptTerminal:
 
     @contextmanager
     def taken(self) -> Iterator[None]:
-        """In this block, keys arrive at once and without an echo, and pastes are marked."""
+        """Configure the terminal for the `with` block: no line buffering, no echo, and bracketed
+        paste.
+        """
         on_stop = signal.signal(signal.SIGTSTP, self._suspend)
         on_continue = signal.signal(signal.SIGCONT, self._resume)
         try:
@@ -80,8 +82,8 @@ class PromptTerminal:
                 self._take()
 
     def set_mode(self, *, has_signals: bool) -> None:
-        """Set the terminal's mode. `has_signals`: the kernel handles Ctrl-C, Ctrl-Z and Ctrl-S.
-        Otherwise they are read.
+        """Turn off the terminal's echo and line buffering. With `has_signals`, the kernel handles
+        Ctrl-C, Ctrl-Z and Ctrl-S; otherwise they arrive as keystrokes.
         """
         settings = [*self._original[: tty.CC], list(self._original[tty.CC])]
         settings[tty.LFLAG] &= ~(termios.ECHO | termios.ICANON | termios.IEXTEN)
@@ -116,7 +118,7 @@ class PromptTerminal:
             signal.signal(signal.SIGTSTP, self._suspend)
 
     def _resume(self, _number: int, _frame: FrameType | None) -> None:
-        """Set the terminal's mode again."""
+        """Handle SIGCONT by applying the session's terminal settings again."""
         # The user's own shell may have changed the settings while this process was stopped.
         if self._is_taken:
             self._take()

@@ -18,7 +18,7 @@ def call(
     exact: str = "",
     raw: str = "",
 ) -> CommandResult:
-    """`call COMMAND|--file FILE [--raw]`."""
+    """Run `call COMMAND|--file FILE [--raw]`, which sends a command to the user's state machine."""
     reply = context.client.call(given_value(context, command, file, exact))
     return _result("call", reply, f"done: {shown_value(reply)}" if reply else "done", raw)
 
@@ -32,7 +32,7 @@ def ask(
     raw: str = "",
     stale: str = "",
 ) -> CommandResult:
-    """`ask QUERY|--file FILE [--raw] [--stale]`."""
+    """Run `ask QUERY|--file FILE [--raw] [--stale]`, which queries the user's state machine."""
     reply = context.client.ask(given_value(context, query, file, exact), stale=bool(stale))
     return _result("ask", reply, shown_value(reply), raw)
 
@@ -48,5 +48,5 @@ def command_to_check(_call: CommandCall) -> str:
 
 
 def failed_fields(failed: FailedCommand) -> JsonObject:
-    """The JSON fields after an error."""
+    """Return the JSON fields for a failed `call` or `ask`."""
     return {"operation": failed.words[0], "result": None, "outcome": failed.outcome}

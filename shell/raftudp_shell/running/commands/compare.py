@@ -25,12 +25,12 @@ def run(context: CommandContext) -> CommandResult:
 
 
 def failed_fields(_failed: FailedCommand) -> JsonObject:
-    """The JSON fields after an error."""
+    """Return the JSON fields for a failed `compare`."""
     return dict.fromkeys(Comparison._fields)
 
 
 def _text(comparison: Comparison, remedy: str | None) -> str:
-    """The result, a line for each server, and what to do."""
+    """Format a comparison: a summary, a line for each server, and the advice `remedy`."""
     equal, index, different, servers = comparison
     if len(different) == len(servers):
         lines = [f"All servers hold different data at index {index}."]

@@ -1,4 +1,4 @@
-"""`du`: which prefixes have the keys and the bytes."""
+"""The command `du`, which shows the prefixes whose keys use the most space."""
 
 from __future__ import annotations
 
@@ -63,7 +63,9 @@ def run(
     separators: str | None = None,
     length: str | None = None,
 ) -> CommandResult:
-    """`du [PREFIX] [--count N] [--separators CHARACTERS|--length N]`."""
+    """Run `du [PREFIX] [--count N] [--separators CHARACTERS|--length N]`, which groups the keys by
+    prefix and shows the largest groups.
+    """
     start, total = bytes_of(prefix), Usage()
     shown = typed_number("--count", count) or GROUPS_SHOWN
     pattern = _group_pattern(start, separators, typed_number("--length", length))
@@ -87,7 +89,7 @@ def run(
 
 
 def _group_pattern(prefix: bytes, separators: str | None, length: int | None) -> re.Pattern[bytes]:
-    """Matches the prefix under which a key is counted."""
+    """Return the pattern that matches the beginning of a key by which `du` groups it."""
     if length is not None:
         if separators is not None:
             raise WrongUsage("give only one of --separators and --length")
@@ -139,6 +141,6 @@ def _table(rows: Iterable[tuple[str, Usage]]) -> Table:
 
 
 def failed_fields(failed: FailedCommand) -> JsonObject:
-    """The JSON fields after an error."""
+    """Return the JSON fields for a failed `du`."""
     prefix = text_or_base64(bytes_of(failed.argument(0) or ""))
     return {"prefix": prefix, **dict.fromkeys([*Usage().fields(), "prefixes", "others"])}

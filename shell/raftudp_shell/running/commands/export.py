@@ -42,7 +42,9 @@ class Streams(NamedTuple):
 
 
 def run(context: CommandContext, prefix: str = "", **options: str) -> CommandResult:
-    """`export [PREFIX] [--from FILE] [--format FORMAT] [--file FILE] [--revision N] ...`."""
+    """Run `export [PREFIX] [--from FILE] [--format FORMAT] [--file FILE] [--revision N] ...`, which
+    writes the keys of the cluster or of a backup to a file or to standard output.
+    """
     streams = Streams(context.say, context.ask, context.read_input, context.show)
     export = Export(streams, prefix, **options)
     return export.from_backup() if "from" in options else export.from_cluster(context)
@@ -83,7 +85,9 @@ class Export:
         return self._with_notes(result, pages.revision, hint)
 
     def from_backup(self) -> CommandResult:
-        """Export the keys of a backup. All of it is checked before the first key is written."""
+        """Export the keys of a backup. The whole backup is checked before the first key is
+        written.
+        """
         from raftudp.operations.administration.backup_file import items_of
         from raftudp.operations.administration.backup_formats import open_backup
         from raftudp.operations.administration.backup_places import source_at
@@ -207,5 +211,5 @@ def _save(path: Path, texts: Iterable[str]) -> None:
 
 
 def failed_fields(_failed: FailedCommand) -> JsonObject:
-    """The JSON fields after an error."""
+    """Return the JSON fields for a failed `export` command."""
     return {"file": None, "keys": None, "revision": None}

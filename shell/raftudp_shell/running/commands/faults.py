@@ -15,7 +15,7 @@ failed_fields = failed_action
 
 
 def kill(context: CommandContext, *letters: str, yes: str = "") -> CommandResult:
-    """`kill NAME... [--yes]`."""
+    """Run `kill NAME... [--yes]`, which ends the servers' processes at once, as in a crash."""
     assert context.processes is not None
     names = _running(context, letters)
     confirm_stop(context, names, () if context.processes.has_disks else names, is_given=bool(yes))
@@ -24,7 +24,7 @@ def kill(context: CommandContext, *letters: str, yes: str = "") -> CommandResult
 
 
 def pause(context: CommandContext, *letters: str) -> CommandResult:
-    """`pause NAME...`."""
+    """Run `pause NAME...`, which suspends the servers' processes."""
     names = _running(context, letters)
     _controls(context).run("pause", names)
     undo = f"'resume {' '.join(names)}' lets {names:it|them} continue"
@@ -32,14 +32,16 @@ def pause(context: CommandContext, *letters: str) -> CommandResult:
 
 
 def resume(context: CommandContext, *letters: str) -> CommandResult:
-    """`resume [NAME...]`."""
+    """Run `resume [NAME...]`, which lets the named servers, or else all paused servers,
+    continue.
+    """
     names = _with_fault(context, letters, _controls(context).faults().paused, "paused")
     _controls(context).run("resume", names)
     return _done(context, names, f"{names:runs|run} again")
 
 
 def cut(context: CommandContext, *letters: str) -> CommandResult:
-    """`cut NAME...`."""
+    """Run `cut NAME...`, which cuts each named server off from the other servers."""
     names = _resolved(context, letters)
     _controls(context).run("cut_off", names)
     undo = f"'heal {' '.join(names)}' connects {names:it|them} again"
@@ -47,7 +49,7 @@ def cut(context: CommandContext, *letters: str) -> CommandResult:
 
 
 def heal(context: CommandContext, *letters: str) -> CommandResult:
-    """`heal [NAME...]`."""
+    """Run `heal [NAME...]`, which reconnects the named servers, or else all that are cut off."""
     names = _with_fault(context, letters, _controls(context).faults().cut_off, "cut off")
     _controls(context).run("heal", names)
     return _done(context, names, f"{names:is|are} connected again")
@@ -72,7 +74,9 @@ def _running(context: CommandContext, letters: Sequence[str]) -> Names:
 def _with_fault(
     context: CommandContext, letters: Sequence[str], faulty: Sequence[str], fault: str
 ) -> Names:
-    """The named servers, or else all that have the fault."""
+    """Return the servers that the user named, or else all in `faulty`. Raises NotDone if there are
+    none, or if a named server does not have the fault.
+    """
     names = _resolved(context, letters or faulty)
     if not names:
         raise NotDone(f"no server is {fault}")

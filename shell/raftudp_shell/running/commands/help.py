@@ -36,7 +36,7 @@ _HINTS = ("At the prompt, words can be shortened, Tab completes, and '?' explain
 
 
 def run(context: CommandContext, *words: str) -> CommandResult:
-    """`help [WORD...]`."""
+    """Run `help [WORD...]`, which explains a command, or lists all commands."""
     return about(locate(context.command_tree, words).node, context.width())
 
 
@@ -61,8 +61,8 @@ def about(node: Node, width: int) -> CommandResult:
 
 
 def _overview(root: Node, width: int) -> CommandResult:
-    """List all commands. The list fits a terminal of 24 lines and 80 columns. JSON has all
-    commands.
+    """Return the overview of commands that `help` prints. The text fits a terminal of 24 lines and
+    80 columns, and so omits some commands; the JSON describes all.
     """
     commands = [command for command in root.commands() if not command.alias_of]
     rows = [_overview_row(command) for command in commands if command.is_in_overview]

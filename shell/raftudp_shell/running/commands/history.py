@@ -65,7 +65,7 @@ class KeyHistory(NamedTuple):
 
 
 def run(context: CommandContext, key: str) -> CommandResult:
-    """`history KEY`."""
+    """Run `history KEY`, which shows the changes of a key that the replicas still have."""
     history = _read(context.client, bytes_of(key))
     rows = (
         ("delete", "", str(each.revision))
@@ -87,7 +87,9 @@ def run(context: CommandContext, key: str) -> CommandResult:
 
 
 def revert(context: CommandContext, key: str, revision: str) -> CommandResult:
-    """`revert KEY REVISION`. It is a new write, so it can be reverted too."""
+    """Run `revert KEY REVISION`, which gives a key its state at that revision again. This is a new
+    change, so it can be reverted too.
+    """
     if not re.fullmatch("[0-9]{1,19}", revision):
         raise WrongUsage(f"REVISION is a number that 'history' shows, not '{revision}'")
     name = bytes_of(key)
@@ -116,7 +118,9 @@ def revert(context: CommandContext, key: str, revision: str) -> CommandResult:
 
 
 def _read(client: Client, key: bytes) -> KeyHistory:
-    """The history up to a linearizable read, from the replica that reaches back furthest."""
+    """Read a key's history up to the revision of a linearizable read, from as far back as the
+    replicas keep changes.
+    """
     check_printable(key)
     page = client.read_page(key, limit=1)
     after, margin, changes = 0, 0, []
@@ -148,7 +152,7 @@ def command_to_check(call: CommandCall) -> str:
 
 
 def failed_fields(failed: FailedCommand) -> JsonObject:
-    """The JSON fields after an error."""
+    """Return the JSON fields for a failed `history` or `revert` command."""
     key = bytes_of(failed.values[0]) if failed.values else None
     if failed.words == ("revert",):
         return submit_fields("revert", key, None, None, failed.outcome)

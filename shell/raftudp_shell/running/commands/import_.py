@@ -52,7 +52,9 @@ def run(
     encoding: str | None = None,
     system: str = "",
 ) -> CommandResult:
-    """`import FILE [--yes] [--dry-run] ...`."""
+    """Run `import FILE [--yes] [--dry-run] ...`, which previews the changes, asks for confirmation,
+    and writes the file's keys.
+    """
     check_format(format)
     if encoding is not None and not is_encoding(encoding):
         raise WrongUsage(f"--encoding: '{encoding}' is unknown; write for example cp1252")
@@ -134,7 +136,9 @@ def _import(
 def _read(
     context: CommandContext, file: str, encoding: str | None, name: str | None, staged: StagedKeys
 ) -> KeyFile:
-    """Check all of the file, and put its keys into `staged`."""
+    """Parse and validate the whole file, and put its keys into `staged`. `name` is the file's
+    format, or None to detect it.
+    """
     try:
         check = partial(_check_sizes, staged.prefix)
         found = read_keys(_texts(context, file, encoding), staged, name, check)
@@ -191,7 +195,9 @@ def _check_sizes(prefix: bytes, key: bytes, value: bytes) -> None:
 def _check_values_exist(
     context: CommandContext, source: str, found: KeyFile, plan: ImportPlan
 ) -> None:
-    """If the file has no values, warn, or refuse it if it would empty keys."""
+    """Warn about an etcd file that has keys but no values. Raises NotDone instead if importing the
+    file would empty existing values.
+    """
     # A warning alone would come too late for a script with --yes.
     if not found.lacks_values:
         return
@@ -253,7 +259,7 @@ def command_to_check(call: CommandCall) -> str:
 
 
 def failed_fields(failed: FailedCommand) -> JsonObject:
-    """The JSON fields after an error."""
+    """Return the JSON fields for a failed `import` command."""
     return {
         "operation": "import",
         "file": failed.argument(0),

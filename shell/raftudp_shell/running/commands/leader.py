@@ -36,7 +36,7 @@ def run(context: CommandContext) -> CommandResult:
 
 
 def transfer(context: CommandContext, letters: str) -> CommandResult:
-    """`leader transfer NAME`."""
+    """Run `leader transfer NAME`, which requests a handover and waits until NAME leads."""
     name = context.servers.resolve(letters)
     reports = require_answers(context.servers.ask())
     before = leader_of(reports)
@@ -62,5 +62,5 @@ def transfer(context: CommandContext, letters: str) -> CommandResult:
 
 
 def failed_fields(failed: FailedCommand) -> JsonObject:
-    """The JSON fields after an error."""
+    """Return the JSON fields for a failed `leader` or `leader transfer` command."""
     return failed_action(failed) if failed.words[1:] else dict.fromkeys(CurrentLeader._fields)

@@ -42,7 +42,7 @@ The lease may still exist, because a change of leader extends it.
 
 
 def run(context: CommandContext) -> CommandResult:
-    """`lease list`, and `lease` alone."""
+    """Run `lease list` or `lease`, which lists the IDs of all leases."""
     ids = [*map(lease_text, context.client.leases())]
 
     def texts(layout: TableLayout) -> Iterable[str]:
@@ -54,7 +54,7 @@ def run(context: CommandContext) -> CommandResult:
 
 
 def grant(context: CommandContext, duration: str, *, raw: str = "") -> CommandResult:
-    """`lease grant TIME [--raw]`."""
+    """Run `lease grant TIME [--raw]`, which creates a lease."""
     try:
         ttl_s = lease_seconds(parse_duration(duration), duration)
     except ValueError as error:
@@ -75,13 +75,15 @@ def run_program(context: CommandContext, *command: str, ttl: str | None = None) 
 
 
 def renew(context: CommandContext, lease: str) -> CommandResult:
-    """`lease renew ID`."""
+    """Run `lease renew ID`, which restarts the lease's timer."""
     with naming_lease(context, lease):
         return _done("renew", context.client.renew_lease(typed_lease(lease)))
 
 
 def keep_alive(context: CommandContext, lease: str) -> CommandResult:
-    """`lease keep-alive ID`."""
+    """Run `lease keep-alive ID`, which renews a lease until the command is interrupted or the lease
+    is lost.
+    """
     from raftudp.client.keys.leases import confirmed_until_us
 
     parent, client = os.getppid(), context.client
@@ -124,7 +126,9 @@ def _done(verb: str, lease: LeaseInfo, text: str | None = None) -> CommandResult
 
 
 def revoke(context: CommandContext, lease: str, *, yes: str = "") -> CommandResult:
-    """`lease revoke ID [--yes]`. Like `del --prefix`, it asks only at a terminal."""
+    """Run `lease revoke ID [--yes]`, which ends a lease and deletes its keys. Like `del --prefix`,
+    it asks for confirmation only at a terminal.
+    """
     lease_id = typed_lease(lease)
     with naming_lease(context, lease):
         if context.ask is not None and not yes:
@@ -144,7 +148,7 @@ def _confirm(context: CommandContext, lease: LeaseInfo) -> None:
 
 
 def show(context: CommandContext, lease: str) -> CommandResult:
-    """`lease show ID`."""
+    """Run `lease show ID`, which shows a lease's remaining time and its keys."""
     with naming_lease(context, lease):
         info = context.client.lease_info(typed_lease(lease), keys=True)
     head = (
@@ -163,7 +167,7 @@ def command_to_check(call: CommandCall) -> str:
 
 
 def failed_fields(failed: FailedCommand) -> JsonObject:
-    """The JSON fields after an error."""
+    """Return the JSON fields for a failed `lease` command."""
     verb = failed.words[1] if failed.words[1:] else "list"
     lease = {"lease": None if verb in ("grant", "list") else failed.argument(0)}
     times = dict.fromkeys(("ttl_s", "left_s"))

@@ -38,7 +38,7 @@ def run(context: CommandContext) -> CommandResult:
 
 
 def raise_level(context: CommandContext, *, yes: str = "") -> CommandResult:
-    """`level raise [--yes]`."""
+    """Run `level raise [--yes]`, which raises the cluster to the newest feature level."""
     found = _read(context)
     level = max(found.level or 0, found.newest)
     fields = [{"operation": "level raise", "level": level, "outcome": DONE}]
@@ -70,7 +70,9 @@ def _left_behind(context: CommandContext, level: int) -> list[str]:
 
 
 def _obstacles(found: FeatureLevel) -> list[str]:
-    """What must be done before the level can be raised."""
+    """Return sentences that name the servers that must be upgraded, or must answer, before the
+    feature level can be raised.
+    """
     return [
         f"Before the level can be raised, {listed(names, 'and')} must {what}."
         for what, names in (("get a newer version", found.outdated), ("answer", found.unknown))
@@ -84,7 +86,7 @@ def command_to_check(_call: CommandCall) -> str:
 
 
 def failed_fields(failed: FailedCommand) -> JsonObject:
-    """The JSON fields after an error."""
+    """Return the JSON fields for a failed `level` or `level raise` command."""
     if failed.words[1:]:
         return {"operation": "level raise", "level": None, "outcome": failed.outcome}
     return dict.fromkeys(FeatureLevel._fields)

@@ -81,7 +81,7 @@ def _with_times(
 
 
 def unlock(context: CommandContext, name: str, *, yes: str = "") -> CommandResult:
-    """`unlock NAME [--yes]`."""
+    """Run `unlock NAME [--yes]`, which releases another client's lock after confirmation."""
     item = context.client.get(key_of(name))
     holder = holder_of(item)
     to_see = f"To see the locks, run: {context.to_copy('locks')}"
@@ -128,7 +128,7 @@ def command_to_check(_call: CommandCall) -> str:
 
 
 def failed_fields(failed: FailedCommand) -> JsonObject:
-    """The JSON fields after an error."""
+    """Return the JSON fields for a failed `locks` or `unlock` command."""
     if failed.words == ("unlock",):
         name = bytes_of(failed.values[0]) if failed.values else None
         return _unlock_fields(name, None, None, failed.outcome)

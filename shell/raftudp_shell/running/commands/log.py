@@ -51,7 +51,9 @@ class _Row(NamedTuple):
 def run(
     context: CommandContext, letters: str | None = None, *, count: str = str(ENTRIES_SHOWN)
 ) -> CommandResult:
-    """`log [NAME] [--count N]`."""
+    """Run `log [NAME] [--count N]`, which shows the latest log entries of NAME or the leader beside
+    those of the other servers.
+    """
     if not (count.isascii() and count.isdecimal() and 0 < int(count) <= LOG_ENTRIES_MAXIMUM):
         raise WrongUsage(f"--count needs a whole number from 1 to {LOG_ENTRIES_MAXIMUM}")
     wanted = int(count)
@@ -125,7 +127,9 @@ def _folded(rows: Iterable[_Row]) -> list[_Row]:
 
 
 def _rows(known: Sequence[HistoryAnswer], first_index: int) -> Iterator[_Row]:
-    """A row for each index. The other logs are compared with the first one."""
+    """Yield a table row for each log index from `first_index` on. A term is marked if it differs
+    from the term in the first log of `known`.
+    """
     last = max(log.first_index + len(log.entries) - 1 for log in known)
     for index in range(max(1, first_index), last + 1):
         cells = [_entry_at(log, index) for log in known]
@@ -196,5 +200,5 @@ def _fields(report: ServerReport, log: HistoryAnswer | None) -> JsonObject:
 
 
 def failed_fields(failed: FailedCommand) -> JsonObject:
-    """The JSON fields after an error."""
+    """Return the JSON fields for a failed `log` command."""
     return {"name": failed.argument(0), "commit_index": None, "entries": None}

@@ -36,7 +36,9 @@ def run(
     revision: str | None = None,
     details: str = "",
 ) -> CommandResult:
-    """`submit list [PREFIX] [--keys|--values|--count|--details] [--revision N]`."""
+    """Run `submit list [PREFIX] [--keys|--values|--count|--details] [--revision N]`, which lists
+    the keys with a prefix.
+    """
     if sum(map(bool, (keys, values, count, details))) > 1:
         raise WrongUsage("give only one of --keys, --values, --count and --details")
     start, at = bytes_of(prefix), typed_revision(revision)
@@ -65,6 +67,6 @@ def run(
 
 
 def failed_fields(failed: FailedCommand) -> JsonObject:
-    """The JSON fields after an error."""
+    """Return the JSON fields for a failed `ls` command."""
     prefix = bytes_of(failed.argument(0) or "")
     return {**submit_fields("list", prefix, None, None, failed.outcome), "items": None}

@@ -96,8 +96,9 @@ def _of_member(member: Member, answer: StatusAnswer | None, *, runs_twice: bool)
 
 
 def _is_learner(answer: StatusAnswer, best: StatusAnswer) -> bool:
-    """Whether this is a member's new instance, a server that is not added yet, or one above the
-    limit of voters.
+    """Whether the server that sent `answer` is a learner, according to the membership in `best`. A
+    learner is a member's new instance, a server that is not added yet, or a server beyond the limit
+    of voters.
     """
     member = best.membership.member(answer.name)
     return (
@@ -116,8 +117,8 @@ def _best_informed(reports: tuple[ServerReport, ...]) -> StatusAnswer:
 
 
 def _learners_of_leader(leader: StatusAnswer, shown: Container[str]) -> list[MemberEntry]:
-    """Learners that the shell can't ask because it has no address for them. The leader reports
-    their progress.
+    """Return entries for the leader's followers that are not in `shown`. They are learners that the
+    shell can't ask, because it has no address for them.
     """
     return [
         MemberEntry(follower.name, None, voter=False, address=None, state=LEARNER)
@@ -127,7 +128,9 @@ def _learners_of_leader(leader: StatusAnswer, shown: Container[str]) -> list[Mem
 
 
 def remove(context: CommandContext, name: str, *, yes: str = "") -> CommandResult:
-    """`member remove NAME [--yes]`. It needs the full name, because the server may be unknown."""
+    """Run `member remove NAME [--yes]`, which removes a server from the cluster. NAME can't be
+    abbreviated, because the shell may not know the server.
+    """
     reports = require_answers(context.servers.ask())
     name = member_name(name, reports)
     best = _best_informed(reports)
@@ -162,7 +165,7 @@ def _tolerated(voters: int) -> str:
 
 
 def add(context: CommandContext, name: str) -> CommandResult:
-    """`member add NAME`. It needs the full name."""
+    """Run `member add NAME`, which lets a removed server join again. NAME can't be abbreviated."""
     reports = require_answers(context.servers.ask())
     name = member_name(name, reports)
     best = _best_informed(reports)
@@ -182,7 +185,7 @@ def add(context: CommandContext, name: str) -> CommandResult:
 
 
 def _start_advice(context: CommandContext, best: StatusAnswer, name: str) -> str:
-    """How to start a server that is not running."""
+    """Return advice on how to start the stopped server `name`, to append to a message."""
     known = context.servers.known()
     if context.processes is None and name in known:
         if is_started_by_up(context.places, known.values()):
@@ -254,7 +257,7 @@ def _fields(member: MemberEntry) -> JsonObject:
 
 
 def failed_fields(failed: FailedCommand) -> JsonObject:
-    """The JSON fields after an error."""
+    """Return the JSON fields for a failed `members` or `member` command."""
     if failed.words == ("members",):
         return dict.fromkeys(("name", "incarnation", "voter", "address"))
     return failed_action(failed)

@@ -1,4 +1,4 @@
-"""`queue`: the numbers of jobs, why jobs have failed, and their retry."""
+"""The command `queue`, which counts jobs, shows why jobs have failed, and retries them."""
 
 from __future__ import annotations
 
@@ -47,7 +47,9 @@ _COUNTS: Final = ("waiting", "running", "failed")
 def run(
     context: CommandContext, *words: str, count: str | None = None, **flags: str
 ) -> CommandResult:
-    """`queue [PREFIX] [--count N|--all]`, and `queue PREFIX retry ID...|all`."""
+    """Run `queue [PREFIX] [--count N|--all]`, which lists all queues or shows one queue, or `queue
+    PREFIX retry ID...|all`, which retries failed jobs.
+    """
     request, has_all = _without_folder(request_in(words)), "all" in flags
     check_request(request, has_all=has_all)
     has_all = has_all or ALL in request.jobs
@@ -79,8 +81,8 @@ def _jobs(number: int) -> str:
 
 
 def _unused_hint(context: CommandContext, prefix: bytes) -> str | None:
-    """Return a hint if no key begins with the queue's prefix. The store does not know an empty
-    queue, so a wrong prefix is no error.
+    """Return a hint if no key begins with the queue's prefix. This is not an error, because an
+    empty queue can't be told from a wrong prefix.
     """
     if context.client.list_names(prefix, limit=1):
         return None
@@ -234,7 +236,9 @@ def _retry(
 
 
 def _failed_keys(context: CommandContext, request: QueueRequest, folder: bytes) -> list[bytes]:
-    """The keys for the IDs. A worker logs the whole key, so that is accepted too."""
+    """Return the keys of the failed jobs that the request names. A job may be given by ID or by its
+    whole key, which workers log. Raises NotDone if a job is not in `folder`.
+    """
     keys = [folder + bytes_of(job).removeprefix(folder) for job in request.jobs]
     for key, job in zip(keys, request.jobs, strict=True):
         if context.client.get(key) is None:
@@ -248,7 +252,9 @@ def _failed_keys(context: CommandContext, request: QueueRequest, folder: bytes) 
 def _retries(
     queue: JobQueue[bytes], folder: bytes, keys: Sequence[bytes]
 ) -> Iterator[tuple[bytes, bool]]:
-    """Retry several jobs at a time, so that they share the syncs of the disks."""
+    """Retry the failed jobs, and yield each key with whether its job was retried. Several retries
+    run at a time, so that they share disk syncs.
+    """
     pool = ThreadPoolExecutor(RETRIES_AT_A_TIME)
     started: deque[tuple[bytes, Future[bool]]] = deque()
     try:
@@ -287,7 +293,7 @@ def command_to_check(call: CommandCall) -> str | None:
 
 
 def failed_fields(failed: FailedCommand) -> JsonObject:
-    """The JSON fields after an error."""
+    """Return the JSON fields for a failed `queue` command."""
     request = _without_folder(request_in(failed.values))
     if request.retries:
         return _retry_fields(request.prefix, None, failed.outcome)

@@ -32,7 +32,7 @@ _INIT: Final = ("cluster_id", "epoch", "is_new")
 
 
 def forget(context: CommandContext, *letters: str, yes: str = "") -> CommandResult:
-    """`forget NAME [NAME...] [--yes]`."""
+    """Run `forget NAME [NAME...] [--yes]`, which wipes servers and restarts them empty."""
     names = Names(dict.fromkeys(context.servers.resolve(each) for each in letters))
     assert context.processes is not None, "only a shell that manages processes has this command"
     where = "in memory and on disk" if context.processes.has_disks else "in memory"
@@ -51,7 +51,9 @@ def forget(context: CommandContext, *letters: str, yes: str = "") -> CommandResu
 def recover(
     context: CommandContext, letters: str, *, gone: str | None = None, yes: str | None = None
 ) -> CommandResult:
-    """`recover NAME [--gone NAME...] [--yes CLUSTER-ID]`."""
+    """Run `recover NAME [--gone NAME...] [--yes CLUSTER-ID]`, which continues the cluster with the
+    data of NAME after a loss of quorum.
+    """
     name = context.servers.resolve(letters)
     lost = [context.servers.resolve(each) for each in split_list(gone or "")]
     assert context.processes is not None, "only a shell that manages processes has this command"
@@ -82,7 +84,9 @@ def recover(
 
 
 def _after_recovery(context: CommandContext, survivor: str) -> str:
-    """How to start the servers that are stopped."""
+    """Return advice on how to start the servers that are still stopped after a recovery, or an
+    empty string if all run.
+    """
     stopped = stopped_servers(context)
     if not stopped:
         return ""
@@ -92,7 +96,7 @@ def _after_recovery(context: CommandContext, survivor: str) -> str:
 
 
 def init(context: CommandContext, *, yes: str = "") -> CommandResult:
-    """`init [--yes]`."""
+    """Run `init [--yes]`, which creates a new, empty cluster after a total loss."""
     assert context.processes is not None, "only a shell that manages processes has this command"
     stopped = stopped_servers(context)
     if stopped:
@@ -111,5 +115,5 @@ def init(context: CommandContext, *, yes: str = "") -> CommandResult:
 
 
 def failed_fields(failed: FailedCommand) -> JsonObject:
-    """The JSON fields after an error."""
+    """Return the JSON fields for a failed `forget`, `recover` or `init` command."""
     return dict.fromkeys(_INIT) if failed.words == ("init",) else failed_action(failed)

@@ -15,7 +15,7 @@ failed_fields = failed_action
 
 
 def run(context: CommandContext, *letters: str) -> CommandResult:
-    """`start [NAME...]`. Without a name, it starts all stopped servers."""
+    """Run `start [NAME...]`, which starts the named servers, or else all stopped servers."""
     assert context.processes is not None
     names = tuple(dict.fromkeys(context.servers.resolve(each) for each in letters))
     if not names:

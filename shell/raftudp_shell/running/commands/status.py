@@ -43,7 +43,7 @@ _ROLE_STYLES = {"leader": "bold green", "candidate": "yellow", "blank": "yellow"
 
 
 def run(context: CommandContext, letters: str | None = None, *, live: str = "") -> CommandResult:
-    """`status [NAME]`, or `status --live`."""
+    """Run `status [NAME]` or `status --live`, which shows the state of all servers or of one."""
     if live and letters is not None:
         raise WrongUsage("--live shows all servers: leave out the name")
     if live:
@@ -86,7 +86,7 @@ def run(context: CommandContext, letters: str | None = None, *, live: str = "") 
 
 
 def failed_fields(failed: FailedCommand) -> JsonObject:
-    """The JSON fields after an error."""
+    """Return the JSON fields for a failed `status` command."""
     return {"name": failed.argument(0)}
 
 
@@ -116,7 +116,9 @@ def _with_known_state(report: ServerReport, evidence: Evidence, found: Finding) 
 
 
 def _overview(evidence: Evidence, found: Finding, width: int) -> RenderableType:
-    """One line for each server, then explanations."""
+    """Return the table of `status`, with a row for each server, followed by notes on their
+    states.
+    """
     leader = evidence.leader
     by_term = sorted(evidence.answers.values(), key=lambda answer: answer.term)
     lags = {(a.cluster, each.name): str(each.lag_entries) for a in by_term for each in a.followers}
@@ -169,7 +171,9 @@ def _commit_and_applied(answer: StatusAnswer) -> tuple[str, str]:
 def _detail(
     address: str, answer: StatusAnswer, diagnosis: DiagnosisAnswer | None, found: Finding
 ) -> list[TextPart]:
-    """All details of one server."""
+    """Return the output of `status NAME`: the details of one server, its membership and
+    followers.
+    """
     grid = labelled(_facts(address, answer))
     if (use := data_use(diagnosis)) is not None:
         grid.add_row("data", _data_use(use))

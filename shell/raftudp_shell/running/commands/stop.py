@@ -1,4 +1,4 @@
-"""`stop`: end servers, after a question if data would be lost."""
+"""The command `stop`, which ends servers, and asks for confirmation if data would be lost."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ failed_fields = failed_action
 
 
 def run(context: CommandContext, *letters: str, yes: str = "") -> CommandResult:
-    """`stop NAME [NAME...] [--yes]`."""
+    """Run `stop NAME [NAME...] [--yes]`, which shuts servers down gracefully."""
     names = tuple(dict.fromkeys(context.servers.resolve(each) for each in letters))
     in_memory = [
         name
@@ -48,7 +48,10 @@ def _is_restarted_by_kubernetes(context: CommandContext, name: str) -> bool:
 def confirm_stop(
     context: CommandContext, names: Sequence[str], in_memory: Sequence[str], *, is_given: bool
 ) -> None:
-    """Ask first if data would be lost, or if only these servers have it."""
+    """Ask for confirmation if stopping the servers in `names` would lose the quorum or all data, or
+    would stop the cluster's only member. `in_memory` names those whose data is lost when they stop,
+    and `is_given` says that --yes was given.
+    """
     command = " ".join((*context.words, *names))
     if in_memory:
         risk = judge(evidence_of(context), Wipe(in_memory))
@@ -61,7 +64,7 @@ def confirm_stop(
 
 
 def _stop(context: CommandContext, name: str) -> str:
-    """Stop a server. Returns what was done."""
+    """Stop a server, and return the message for the user."""
     context.client.stop(context.servers.address(name))
     if context.processes is None:
         after = (
@@ -80,8 +83,8 @@ def _stop(context: CommandContext, name: str) -> str:
 
 
 def _only_member(context: CommandContext) -> str | None:
-    """The only member, if there are other servers: the cluster was recovered from it, and the
-    others have not started again.
+    """Return the name of the cluster's only member if other servers are known too, or else None.
+    This happens after a recovery, until the other servers start again.
     """
     reports = context.servers.ask()
     members = [*Evidence(reports).members]
@@ -89,7 +92,9 @@ def _only_member(context: CommandContext) -> str | None:
 
 
 def after_stop(context: CommandContext, names: Sequence[str]) -> str:
-    """What the stop means for the cluster, and what to do."""
+    """Return the text to append after servers were stopped: urgent advice if there is any, or else
+    the command that starts them again.
+    """
     if advice := urgent_advice(context):
         return f".\n{advice}"
     return f"; '{start_command(names)}' starts {'it' if len(names) == 1 else 'them'} again"

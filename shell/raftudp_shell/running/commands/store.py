@@ -35,7 +35,9 @@ _UNKNOWN: Final = dict.fromkeys(("applied_index", "revision", "items"))
 
 
 def run(context: CommandContext, letters: str | None = None, prefix: str = "") -> CommandResult:
-    """`store [NAME] [PREFIX]`, or `store dump [NAME]`."""
+    """Run `store [NAME] [PREFIX]` or `store dump [NAME]`, which lists the keys that each server, or
+    only NAME, holds locally.
+    """
     if letters == _DUMP and not context.servers.has_name(letters):
         letters, prefix = prefix or None, ""
     check_printable(bytes_of(prefix))
@@ -71,7 +73,9 @@ def run(context: CommandContext, letters: str | None = None, prefix: str = "") -
 
 
 def _store(context: CommandContext, name: str, prefix: bytes, status: StatusAnswer) -> LongResult:
-    """The store of a server. Only the first page is read here."""
+    """Return the listing of one server's keys with `prefix`. The first page is read now, and the
+    others while the listing is printed.
+    """
     if status.cluster is None:
         raise NotDone(f"{name} is empty; 'status' shows more")
     address = context.servers.address(name)
@@ -84,5 +88,5 @@ def _store(context: CommandContext, name: str, prefix: bytes, status: StatusAnsw
 
 
 def failed_fields(failed: FailedCommand) -> JsonObject:
-    """The JSON fields after an error."""
+    """Return the JSON fields for a failed `store` command."""
     return {"name": failed.argument(0), **_UNKNOWN}

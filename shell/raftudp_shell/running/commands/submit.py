@@ -42,7 +42,9 @@ def read(
     revision: str | None = None,
     details: str = "",
 ) -> CommandResult:
-    """`submit read KEY [--raw] [--ttl] [--revision N] [--details]`."""
+    """Run `submit read KEY [--raw] [--ttl] [--revision N] [--details]`, which shows a key's
+    value.
+    """
     at = typed_revision(revision)
     if at and ttl:
         raise WrongUsage("give only one of --ttl and --revision: earlier times are not known")
@@ -75,7 +77,9 @@ def read(
 
 
 def _value_lines(context: CommandContext, key: str, value: bytes) -> list[str]:
-    """The value in one line. At a terminal, JSON that does not fit beside its key is indented."""
+    """Format a value for `get`, normally as one line. At a terminal, JSON that does not fit beside
+    its key is indented over several lines.
+    """
     shown = shown_value(value)
     is_json_possible = context.is_terminal and value.lstrip().startswith((b"{", b"["))
     if is_json_possible and len(f"{key} = {shown}") > context.width():
@@ -98,7 +102,7 @@ def write(
     lease: str | None = None,
     keep_lease: str = "",
 ) -> CommandResult:
-    """`submit write KEY VALUE [--new] [--ttl S]`, or with `--file FILE` in place of VALUE."""
+    """Run `submit write KEY VALUE|--file FILE [--new] [--ttl TIME]`, which writes a key."""
     expiry = _expiry(ttl, lease, keep_lease)
     if new and must_exist:
         raise WrongUsage("give only one of --new and --must-exist")
@@ -142,7 +146,7 @@ def _expiry(ttl: str | None, lease: str | None, keep_lease: str) -> dict[str, An
 
 
 def given_value(context: CommandContext, typed: str, file: str | None, exact: str) -> bytes:
-    """The typed value, or that of `--file`."""
+    """Return the contents of `file` if `--file` was given, or else the typed value as bytes."""
     if file is not None:
         return read_value(
             file, context.read_input, context.say, context.release_terminal, is_exact=bool(exact)
@@ -170,7 +174,9 @@ def compare(
     lease: str | None = None,
     keep_lease: str = "",
 ) -> CommandResult:
-    """`submit compare KEY OLD NEW [--lease ID] [--keep-lease]`."""
+    """Run `submit compare KEY OLD NEW [--lease ID] [--keep-lease]`, which writes NEW if the key's
+    value is OLD.
+    """
     name, expiry = bytes_of(key), _expiry(None, lease, keep_lease)
     hint = None if expiry else expiry_hint(context, name)
     with naming_lease(context, lease):
@@ -184,7 +190,7 @@ def compare(
 def increment(
     context: CommandContext, key: str, by: str = "1", *, ttl: str | None = None, raw: str = ""
 ) -> CommandResult:
-    """`increment KEY [BY] [--ttl TIME] [--raw]`."""
+    """Run `increment KEY [BY] [--ttl TIME] [--raw]`, which adds BY to a counter."""
     if not re.fullmatch(r"[-+]?[0-9]{1,4000}", by):
         raise WrongUsage(f"BY is a whole number such as 5 or -1, not '{visible(by)}'")
     name, ttl_s = bytes_of(key), None if ttl is None else _seconds(ttl)
@@ -221,7 +227,9 @@ def _not_done(operation: str, key: str, value: bytes, reason: str) -> CommandRes
 
 
 def delete(context: CommandContext, key: str, *, prefix: str = "", yes: str = "") -> CommandResult:
-    """`submit delete KEY [--prefix] [--yes]`."""
+    """Run `submit delete KEY [--prefix] [--yes]`, which deletes a key, or all keys with a
+    prefix.
+    """
     if prefix:
         from raftudp_shell.running.commands.del_prefix import delete_prefix
 
@@ -251,7 +259,7 @@ def command_to_check(call: CommandCall) -> str:
 
 
 def failed_fields(failed: FailedCommand) -> JsonObject:
-    """The JSON fields after an error."""
+    """Return the JSON fields for a failed command on one key, such as `get` or `put`."""
     operation = None if failed.words in ((), ("submit",)) else failed.words[-1]
     typed = {"write": failed.argument(1), "compare": failed.argument(2)}.get(operation or "")
     key, value = (None if text is None else bytes_of(text) for text in (failed.argument(0), typed))

@@ -1,4 +1,4 @@
-"""`submit transaction`. Each of its parts is one word of the line."""
+"""The command `submit transaction`. Each condition or change (a part) is one quoted argument."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class TransactionParts(NamedTuple):
 
 
 def run(context: CommandContext, *texts: str) -> CommandResult:
-    """`submit transaction PART...`."""
+    """Run `submit transaction PART...`, which makes all changes if all conditions hold."""
     parts = parse(texts)
     hint = expiry_hint(context, *parts.put)
     transacted = context.client.transact(parts.expect, parts.put, parts.delete)
@@ -62,7 +62,7 @@ def command_to_check(call: CommandCall) -> str:
 
 
 def failed_fields(failed: FailedCommand) -> JsonObject:
-    """The JSON fields after an error."""
+    """Return the JSON fields for a failed `submit transaction` command."""
     return _fields(None, failed.outcome)
 
 
@@ -71,7 +71,9 @@ def _fields(revision: int | None, outcome: str) -> JsonObject:
 
 
 def parse(texts: Iterable[str]) -> TransactionParts:
-    """Read the parts, in any order. Raises `WrongUsage`."""
+    """Parse the conditions and changes of a transaction, in any order. Raises `WrongUsage` if a
+    part is invalid, or if a key has two conditions or two changes.
+    """
     parts = TransactionParts({}, {}, [])
     for text in texts:
         words, problem = split(text)
@@ -104,7 +106,7 @@ class Unfinished(str):
 
 
 def complete(text: str, keys: Callable[[str], Iterable[str]]) -> list[str]:
-    """What an unfinished part can become: its first word, or its key."""
+    """Return the completions for the keyword or the key of an unfinished transaction part."""
     words = split(text).words
     if len(words) <= 1 and not text.endswith(" "):
         return [Unfinished(f"{word} ") for word in WORDS if word.startswith(text)]

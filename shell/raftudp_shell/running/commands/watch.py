@@ -1,4 +1,4 @@
-"""`watch`: keys, and then each change of them."""
+"""The command `watch`, which prints the keys with a prefix, and then each change to them."""
 
 from __future__ import annotations
 
@@ -23,7 +23,9 @@ from raftudp_shell.running.key_hints import star_hint
 def run(
     context: CommandContext, prefix: str = "", *, count: str | None = None, changes: str = ""
 ) -> CommandResult:
-    """`watch [PREFIX] [--count N] [--changes]`."""
+    """Run `watch [PREFIX] [--count N] [--changes]`, which prints the current keys (except with
+    --changes), and then each change.
+    """
     if count is not None and not (count.isascii() and count.isdecimal() and int(count)):
         raise WrongUsage(f"--count needs an integer of at least 1, not '{count}'")
     left = None if count is None else int(count)
@@ -98,7 +100,7 @@ def _result(changes: Sequence[Change]) -> LongResult:
 
 
 def failed_fields(_failed: FailedCommand) -> JsonObject:
-    """The JSON fields after an error."""
+    """Return the JSON fields for a failed `watch` command."""
     return dict.fromkeys(
         ("key", "value", "revision", "more", "create_revision", "version", "lease")
     )

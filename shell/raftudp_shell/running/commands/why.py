@@ -34,7 +34,9 @@ the reason is known when the progress message appears after a second.
 
 
 def run(context: CommandContext, *, check: str = "") -> CommandResult:
-    """`why`. Without `--check` no cause makes it fail, because scripts read its answer."""
+    """Run `why`, which diagnoses the cluster. A diagnosed problem fails the command only with
+    `--check`, because scripts read the answer.
+    """
     try:
         evidence, found = investigate(lambda: evidence_of(context, votes=True))
     except NotDone:
@@ -76,12 +78,14 @@ def _for_application(context: CommandContext) -> CommandResult:
 
 
 def failed_fields(_failed: FailedCommand) -> JsonObject:
-    """The JSON fields after an error."""
+    """Return the JSON fields for a failed `why` command."""
     return dict.fromkeys(Explanation._fields)
 
 
 def reason_to_wait(context: CommandContext) -> str | None:
-    """Why a command may have to wait, if the servers show a reason. For the progress line."""
+    """Diagnose the cluster, and return the problem that may be delaying a command, for the progress
+    message. Returns None if no such problem is found.
+    """
     try:
         evidence = evidence_of(context, context.client.status(timeout=STATUS_TIMEOUT_S))
     except RaftudpError:
@@ -91,7 +95,9 @@ def reason_to_wait(context: CommandContext) -> str | None:
 
 
 def error_text(context: CommandContext, error: RaftudpError) -> str:
-    """An error with advice that can be typed here. A shell that started the servers knows more."""
+    """Return an error's message, with advice that can be typed in this shell. Under `raftudp up`,
+    the advice also takes the state of the servers' processes into account.
+    """
     stopped = stopped_servers(context)
     if error.finding is not None:
         advice = urgent_advice(context, is_brief=True) if context.processes else None

@@ -1,1 +1,1 @@
-"""The files of `export` and `import`: text in, keys and warnings out, and the other way round."""
+"""Readers and writers for the file formats of `import` and `export`."""

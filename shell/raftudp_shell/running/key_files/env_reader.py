@@ -76,7 +76,9 @@ def read_env(
     was_added: Callable[[bytes], bool],
     warnings: FileWarnings,
 ) -> None:
-    """Call `add` with each key and value. Raises ValueError with the line."""
+    """Parse a `.env` file, and call `add` with each key and value. Raises ValueError, with the line
+    number, for an invalid entry.
+    """
     has_keys = False
     alone: dict[str, int] = {}
     """Maps each name that has appeared only without `=` and a value to its first line number."""
@@ -111,7 +113,7 @@ def read_env(
 
 
 def _has_entry(window: TextWindow) -> bool:
-    """Go to the next line that is not empty and no comment, if there is one."""
+    """Advance to the next line that is neither empty nor a comment. Returns False at the end."""
     while not (entry := _NEXT_ENTRY.search(window.text, window.position)):
         if window.has_end:
             return False
@@ -142,7 +144,9 @@ def _name_of(word: str) -> str:
 
 
 def _value_at(text: str, start: int) -> tuple[str, int, str]:
-    """A value, where it ends, and a warning ('' if there is none)."""
+    """Parse the value at index `start`. Returns the value, the index of its end, and a warning (''
+    if there is none).
+    """
     if value := _SIMPLE_VALUE.match(text, start):
         return value[0].strip(" \t"), value.end(), ""
     # The exact text comes first, so that 'C:\temp\' ends at its second quote, as in a shell.
@@ -168,8 +172,10 @@ def _value_at(text: str, start: int) -> tuple[str, int, str]:
 
 
 def _plain_value_at(text: str, start: int) -> tuple[str, int, str]:
-    """A value without quotes. Shells and systemd continue it after a backslash at the end of the
-    line. python-dotenv and Node don't, so `DIR=C:\\temp\\` is usual in their files.
+    """Parse an unquoted value. Returns the value, the index of its end, and a warning or ''.
+
+    Shells and systemd continue a value after a backslash at the end of the line. python-dotenv and
+    Node don't, so `DIR=C:\\temp\\` is usual in their files.
     """
     parts: list[str] = []
     problem = ""
@@ -200,7 +206,9 @@ def _in_double_quotes(inner: str) -> str:
 
 
 def _double_quotes_problem(inner: str) -> str:
-    """The warning if the writer may have meant the text exactly as it is."""
+    """Return a warning if a double-quoted value looks like a path or pattern whose backslashes are
+    read as escapes, or has a variable that is not replaced. Otherwise return ''.
+    """
     escaped = {*_BACKSLASH_AND_NEXT.findall(inner)}
     has_unknown = bool(escaped - {*"nrtxuU\"'\\$`\n"})
     if escaped & {*"nrt"} and (has_unknown or _WINDOWS_PATH.match(inner)):

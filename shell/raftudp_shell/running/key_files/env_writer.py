@@ -43,7 +43,9 @@ in the middle of a line stops that.
 
 
 def line_of(key: bytes, value: bytes, warnings: FileWarnings) -> str:
-    """`NAME=VALUE` with its line end. A value with line ends takes several lines."""
+    """Format a key and value as a `NAME=VALUE` entry that ends with a newline. A value with line
+    breaks takes several lines.
+    """
     name = text_of(key)
     if not _VARIABLE_NAME.fullmatch(name):
         warnings.add(_NO_NAME, name)

@@ -22,8 +22,8 @@ class FileWarnings:
         self._places: dict[str, list[str]] = {}
 
     def add(self, reason: str, name: str | None = None) -> None:
-        """Add a warning. `name`: the key or field that it is about. None if it is about the whole
-        file.
+        """Add a warning about the key or field `name`, or about the whole file if `name` is
+        None.
         """
         places = self._places.setdefault(reason, [])
         if name is not None:

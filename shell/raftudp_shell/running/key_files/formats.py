@@ -30,7 +30,7 @@ _TWICE: Final = "the file has different values for the key. The last one counts.
 
 
 class Values(Protocol):
-    """Where the keys of a file are put, like in a dictionary."""
+    """A dictionary-like destination for the keys and values that are read from a file."""
 
     def get(self, key: bytes, /) -> bytes | None:
         """The value of a key."""
@@ -49,13 +49,15 @@ class KeyFile(NamedTuple):
 
 
 def check_format(name: str | None) -> None:
-    """Raise `WrongUsage` if this is no value of `--format`."""
+    """Raise `WrongUsage` if `name` is given and is not a valid value of `--format`."""
     if name is not None and name not in FORMATS:
         raise WrongUsage(f"--format is one of {', '.join(FORMATS)}, not '{name}'")
 
 
 def format_for(file: str, warnings: FileWarnings) -> str:
-    """The format that a file's name asks for: `keys.json`, `.env`, `.env.local`."""
+    """Return the format that a file name such as `keys.json` or `.env.local` implies. The default
+    is `jsonl`.
+    """
     parts = PurePath(file).name.lower().split(".")
     if parts[-1] in _NOT_WRITTEN:
         warnings.add(f"the file has JSON lines. --format is one of {', '.join(FORMATS)}.", file)
@@ -66,7 +68,9 @@ def format_for(file: str, warnings: FileWarnings) -> str:
 def lines_in(
     name: str, items: Iterable[Item], warnings: FileWarnings | None = None, revision: int = 0
 ) -> Iterator[str]:
-    """The lines of a file in the format `name`, with their ends. Only `etcd` has the revision."""
+    """Format the items as newline-terminated lines in the format `name`. Only the format `etcd`
+    includes `revision`.
+    """
     dumps = json.dumps
     match name:
         case "env":

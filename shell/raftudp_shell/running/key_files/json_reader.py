@@ -62,9 +62,11 @@ def read_json(
     add: Callable[[bytes, bytes], None],
     warnings: FileWarnings,
 ) -> bool:
-    """Call `add` with each key and value. Without a `name`, the beginning shows the format.
+    """Parse a file in the JSON format `name`, and call `add` with each key and value. If `name` is
+    None, the format is detected from the beginning of the file.
 
-    Returns True for a file of etcd that has keys but no values. Raises ValueError with the line.
+    Returns True for a file of etcd that has keys but no values. Raises ValueError, usually with the
+    line number, if the file is invalid.
     """
     count, has_values = 0, False
     fields: dict[str, None] = {}
@@ -96,7 +98,9 @@ def read_json(
 
 
 def _first_document(text: str) -> tuple[object, bool]:
-    """As much of the first document as shows the format, and whether another one follows."""
+    """Parse enough of the first JSON document to detect the file's format. Returns that part, and
+    whether a second document was seen.
+    """
     window = TextWindow.of_whole(text)
     fields: dict[str, object] = {}
     is_list = has_document(window) and next_character(window) == "["
@@ -169,7 +173,7 @@ def _format_of(text: str) -> str:
 def _entries(
     name: str, window: TextWindow, warnings: FileWarnings, *, is_guessed: bool
 ) -> Iterator[tuple[int, Any]]:
-    """The line and the JSON of each key in the file."""
+    """Yield the line number and the decoded JSON of each entry of a file in the format `name`."""
     for number, first in enumerate(documents(window)):
         if name == "json":
             if number and is_guessed and _ENTRY_START.match(window.text, window.position):
@@ -278,7 +282,9 @@ def _json_text(value: object) -> str:
 
 
 def _warn_of_unused(name: str, entry: Any, warnings: FileWarnings) -> None:
-    """Name a key that has flags in Consul, or a lease in etcd. Revisions mean nothing here."""
+    """Add a warning if an entry has Consul flags or an etcd lease, which are not imported.
+    Revisions are dropped without a warning.
+    """
     fields, reason = (("flags", "Flags"), _FLAGS) if name == "consul" else (("lease",), _LEASE)
     for field in fields:
         if entry.get(field, "0") != "0":
@@ -296,7 +302,7 @@ def _reason(error: ValueError) -> str:
 
 
 def _place(line: int, name: str, entry: Any) -> str:
-    """The line of an entry, and its key if it has one."""
+    """Describe an entry's position for an error: its line number, and its key if it has one."""
     key = _key_of(name, entry)
     return f"line {line}" if key is None else f"line {line}, key {shown_name(key)}"
 

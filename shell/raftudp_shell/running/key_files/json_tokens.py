@@ -1,4 +1,6 @@
-"""Walks through JSON of any size: outer objects and lists member by member, the rest at once."""
+"""Parses JSON of any size incrementally. Outer objects and lists are read member by member, and
+each inner value is decoded whole.
+"""
 
 from __future__ import annotations
 
@@ -34,12 +36,14 @@ _DECODER: Final = json.JSONDecoder(parse_int=Number, parse_float=Number)
 
 
 def has_document(window: TextWindow) -> bool:
-    """Go to the next JSON value of the file, if there is one."""
+    """Advance to the next top-level JSON value. Returns False at the end of the file."""
     return bool(next_character(window, _BETWEEN_DOCUMENTS))
 
 
 def documents(window: TextWindow) -> Iterator[str]:
-    """Stop at each JSON value of the file, with its first character. The caller reads it."""
+    """Advance to each top-level JSON value, and yield its first character. The caller must read the
+    value before it continues.
+    """
     first = next_character(window, _BETWEEN_DOCUMENTS)
     while first:
         yield first
@@ -61,7 +65,9 @@ def next_character(window: TextWindow, space: re.Pattern[str] = _SPACE) -> str:
 
 
 def read_value(window: TextWindow) -> Any:
-    """The whole value that begins here. Raises ValueError with the line, or RecursionError."""
+    """Decode the JSON value at the window's position, and advance past it. Raises ValueError with
+    the line number if it is invalid, and RecursionError if it is nested too deeply.
+    """
     try:
         value, window.position = _DECODER.raw_decode(window.text, window.position)
     except json.JSONDecodeError as error:
@@ -73,7 +79,9 @@ def read_value(window: TextWindow) -> Any:
 
 
 def elements(window: TextWindow, closing: str = "]") -> Iterator[None]:
-    """Stop at each element of the list that begins here. The caller reads it."""
+    """Advance to each element of the list at the window's position, and yield there. The caller
+    must read the element before it continues.
+    """
     window.position += 1
     has_more = next_character(window) != closing
     while has_more:
@@ -88,7 +96,9 @@ def elements(window: TextWindow, closing: str = "]") -> Iterator[None]:
 
 
 def field_names(window: TextWindow) -> Iterator[str]:
-    """Stop at each value of the object that begins here, with its name. The caller reads it."""
+    """Yield each field name of the object at the window's position. The caller must read the
+    field's value before it continues.
+    """
     for _ in elements(window, "}"):
         if plain := _PLAIN_NAME.match(window.text, window.position):
             name, window.position = plain[1], plain.end()

@@ -33,7 +33,9 @@ first expression that matches the unreadable line chooses the message.
 
 
 def other_format(line: str) -> str | None:
-    """The text of an error for a file with this line, or None if the format is not known."""
+    """Return an error message that names the unsupported format that `line` suggests, such as YAML.
+    Returns None if no format is recognised.
+    """
     start = line[:_LINE_CHARACTERS_READ]
     return next((advice for pattern, advice in _FORMATS if re.match(pattern, start)), None)
 

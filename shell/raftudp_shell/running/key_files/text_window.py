@@ -1,4 +1,4 @@
-"""The part of a long text that a reader needs now, so that a file is never in memory as a whole."""
+"""A sliding window over a text, so that a large file need not be in memory as a whole."""
 
 from __future__ import annotations
 
@@ -41,11 +41,15 @@ class TextWindow:
 
     @property
     def is_filled(self) -> bool:
-        """Whether an entry at `position` is in `text` completely, unless it is too long."""
+        """Whether `text` holds enough for an entry of the maximum length at `position`, or reaches
+        the end of the file.
+        """
         return self.position < self._filled_until
 
     def fill(self) -> None:
-        """Read more if that is needed for `is_filled`. This moves `position`."""
+        """Read more text unless `is_filled` is true. Reading drops the text before `position`, and
+        resets `position` to 0.
+        """
         if self.position < self._filled_until:
             return
         self._line, self._dropped_columns = self.line(), self.column() - 1
