@@ -1,1 +1,1 @@
-"""An etcd gateway. It translates each call into a request of the client."""
+"""The etcd gateway, which translates calls of etcd's API into requests to a raftudp cluster."""

@@ -199,7 +199,7 @@ class EtcdApi(Application):
         return error_response(failure)
 
     async def _wait_for_cluster(self) -> None:
-        """Log why the cluster does not answer, until it does."""
+        """Enable etcd's API in the cluster, and retry until that succeeds. Logs each new error."""
         told = ""
         while True:
             try:
@@ -214,7 +214,9 @@ class EtcdApi(Application):
                 return
 
     def start_tasks(self) -> None:
-        """Start the work in the background."""
+        """Start the background tasks that enable etcd's API and track the leader, the member URLs
+        and the metrics.
+        """
         self.gateway.keep_running(self._wait_for_cluster)
         self.gateway.keep_running(self.shared.streams.follow_leader)
         self.gateway.keep_running(self.shared.member_urls.follow)

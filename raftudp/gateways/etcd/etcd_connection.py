@@ -50,9 +50,7 @@ class EtcdConnections(Connections):
 
 
 class _EtcdConnection(Connection):
-    """A connection with HTTP/1.1 or HTTP/2. It has the limits of all connections, also with
-    gRPC.
-    """
+    """A connection that uses HTTP/1.1 or HTTP/2. The limits of `Connection` apply to gRPC too."""
 
     def __init__(self, connections: EtcdConnections) -> None:
         super().__init__(connections)

@@ -1,4 +1,4 @@
-"""Those of etcd's metrics that usual alerts read, and that mean the same in raftudp."""
+"""The etcd metrics that common alert rules use, and that have the same meaning in raftudp."""
 
 from __future__ import annotations
 
@@ -17,7 +17,9 @@ INTERVAL_S: Final = 1.0
 
 
 class EtcdMetrics(Collector):
-    """What a gateway knows about the cluster. A scrape sends nothing to the replicas."""
+    """Collects etcd's metrics of the leader and the data size from cached values. A scrape sends
+    nothing to the replicas.
+    """
 
     def __init__(self, gateway: Gateway) -> None:
         self._gateway = gateway

@@ -67,7 +67,9 @@ class EtcdSettings:
 def parse_etcd_settings(
     anonymous_token: str | None, advertise_urls: str, answer_bytes_maximum: str | None = None
 ) -> EtcdSettings:
-    """Read the options. Raises ConfigurationError."""
+    """Parse the etcd gateway's command-line options. Raises ConfigurationError if an option is
+    invalid.
+    """
     if anonymous_token and (name_in(anonymous_token) or not NAME.fullmatch(anonymous_token)):
         raise ConfigurationError(
             "--anonymous-token is not valid: give the name of a token, not the token itself."

@@ -15,7 +15,9 @@ if TYPE_CHECKING:
 
 
 def etcd_api(settings: EtcdSettings) -> Api:
-    """The API of the etcd gateway. Raises ConfigurationError."""
+    """Import the etcd gateway, and return the factory of its connection handler. Raises
+    ConfigurationError if required packages are missing.
+    """
     try:
         from raftudp.gateways.etcd.etcd_connection import EtcdConnections  # noqa: PLC0415  # see above
     except ModuleNotFoundError as error:

@@ -36,7 +36,7 @@ ROUTES: Final = [
 
 
 class GatewayApi(Application):
-    """The requests below `/v1`."""
+    """The ASGI application that serves the HTTP API below `/v1`, and any additional routes."""
 
     def __init__(self, shared: HttpState, more_routes: Iterable[Route]) -> None:
         self.shared = shared

@@ -51,7 +51,7 @@ class PageWanted(NamedTuple):
 
 
 class ConditionFailed(HttpError):
-    """A key was not as the request expected."""
+    """The error (status 412) for a conditional request whose condition on a key is not met."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -60,7 +60,9 @@ class ConditionFailed(HttpError):
 
 
 class Caller(KnownCaller):
-    """The cluster as one token sees it. Methods raise HttpError or ClientError."""
+    """Runs the cluster operations of one HTTP request, limited to its token's rights. Methods raise
+    HttpError or ClientError.
+    """
 
     def __init__(
         self,
@@ -156,14 +158,16 @@ class Caller(KnownCaller):
         return await self._gateway.client.lifetime(key)
 
     async def list_keys(self, wanted: PageWanted) -> VersionedPage:
-        """The next keys that the token may read."""
+        """Read one page of a key listing, with only the keys that the token may read."""
         prefix, after, limit, revision = wanted
         return await self._page(self._visible(self._rights.read, prefix), after, limit, revision)
 
     async def _page(
         self, keys: KeySet, after: bytes | None, limit: int, revision: int | None
     ) -> VersionedPage:
-        """Read a page. Only a few long ones are read at a time, and a short one does not wait."""
+        """Read a page of up to `limit` keys. Only a few large pages are read at a time. A page with
+        fewer than `SHORT_READ_KEYS` keys does not queue for that limit.
+        """
         long_lists = self._shared.long_lists
         if limit < SHORT_READ_KEYS:
             return await self._read_page(keys, after, limit, revision)
@@ -197,7 +201,9 @@ class Caller(KnownCaller):
     async def put_if(
         self, key: bytes, expected: Expectation, value: bytes, lifetime: Lifetime
     ) -> Position:
-        """Write a key, or raise ConditionFailed."""
+        """Write a key if it matches `expected`, and return its new version. Otherwise raises
+        ConditionFailed.
+        """
         await self._permit(read=[key], write=[key])
         within = self._rights.write.prefixes
         async with self.audited("put", key, size_bytes=len(key) + len(value)):
@@ -213,7 +219,9 @@ class Caller(KnownCaller):
         return deleted.revision, deleted.found if key in self._rights.read else None
 
     async def delete_if(self, key: bytes, expected: Expectation) -> tuple[int, bool]:
-        """As `delete`, or raise ConditionFailed."""
+        """Delete a key if it matches `expected`, and return the revision and whether the key
+        existed. Otherwise raises ConditionFailed.
+        """
         await self._permit(read=[key], write=[key])
         async with self.audited("delete", key):
             version = _met(await self._keys.transact({key: expected}, {}, [key]))
@@ -286,7 +294,9 @@ class Caller(KnownCaller):
             return await self._gateway.keyspace.revoke(lease, within=within)
 
     async def _permit_leases(self) -> Prefixes:
-        """The prefixes that must cover all keys of a lease that the token changes."""
+        """Return the token's writable prefixes, which must cover all keys of a lease that it
+        changes. Raises HttpError if the token may write no keys or is no longer valid.
+        """
         if not self._rights.write.prefixes:
             raise self._refusal("write", None)
         await self.confirm()
@@ -315,14 +325,16 @@ class Caller(KnownCaller):
         return info, more
 
     async def list_leases(self, after: int | None) -> tuple[LeaseList, bool]:
-        """The next IDs of leases, and whether more follow."""
+        """Return one page of the lease IDs that follow `after`, and whether there are more."""
         async with self._shared.list_slots:
             found, more = await self._gateway.keyspace.leases_page(after)
             await self._connection.share.take(len(found.leases))
         return found, more
 
     async def require_same_leases(self, since: int | None) -> None:
-        """Refuse to continue a list of leases after the data was replaced."""
+        """Raise HttpError (410) if the cluster was restored or recovered after revision `since`, at
+        which the previous page of a listing was read.
+        """
         # Leases have no history. So a page is checked against the revision of the previous one.
         if since and await self._gateway.keyspace.was_replaced(since):
             text = "the cluster was restored or recovered during the list"
@@ -344,7 +356,9 @@ class Caller(KnownCaller):
     # -- locks ------------------------------------------------------------------------------------
 
     async def list_locks(self, wanted: PageWanted) -> VersionedPage:
-        """The keys of the next locks whose names the token may read or write."""
+        """Read one page of the keys of locks, with only the locks whose names the token may read or
+        write.
+        """
         prefix, after, limit, revision = wanted
         read, write = self._rights.read, self._rights.write
         names = self._visible(KeySet(read.prefixes + write.prefixes, read.excluded), prefix)

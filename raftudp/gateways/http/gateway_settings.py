@@ -1,4 +1,6 @@
-"""The addresses of a gateway. This module works without the extra `http`."""
+"""The HTTP gateway's default port and the form of its sign-in link. This module works without the
+extra `http`.
+"""
 
 from __future__ import annotations
 

@@ -37,7 +37,7 @@ _KEPT_HEADERS: Final = ("content-type", "etag")
 
 
 class RequestArrival(NamedTuple):
-    """One arrival of a request at a gateway."""
+    """One attempt of a request with an `Idempotency-Key`: its first arrival or a repetition."""
 
     key: bytes
     """The key of the request's idempotency record in the store."""
@@ -52,8 +52,9 @@ class RequestArrival(NamedTuple):
 
 
 def new_attempt(token_name: str, idempotency_key: bytes, *request: bytes) -> RequestArrival:
-    """Identify an arrival of a request. Each token has its own keys. `request` has the method, the
-    URL and so on.
+    """Create the identity of a new attempt of a request. Idempotency keys are separate for each
+    token name. `request` has the parts that must be equal in a repetition, such as the method, URL
+    and body.
     """
     key = REQUEST_RECORD_PREFIX + f"{token_name}/{_digest(idempotency_key)}".encode()
     digest = _digest(*request)
@@ -130,7 +131,9 @@ class RequestRecords:
         return bool(swapped)
 
     async def _wait_for_answer(self, attempt: RequestArrival) -> Response | None:
-        """Wait for the answer of another attempt; None if that was withdrawn."""
+        """Wait for the response that another attempt stores in the idempotency record. Returns None
+        if the record is gone. Raises HttpError if it belongs to a different request.
+        """
         while item := await self._client.get(attempt.key):
             record = json.loads(item.value)
             if record["request"] != attempt.request:
@@ -146,7 +149,9 @@ class RequestRecords:
         return None
 
     async def finish(self, attempt: RequestArrival, answer: Response) -> None:
-        """Keep the answer for later attempts. If that fails, they get 504."""
+        """Store the response in the idempotency record, for later attempts. If that fails, they get
+        status 504.
+        """
         record = {
             "request": attempt.request,
             "status": answer.status_code,
@@ -159,8 +164,8 @@ class RequestRecords:
         await asyncio.wait([replacing], timeout=SETTLE_S)
 
     async def withdraw(self, attempt: RequestArrival) -> None:
-        """Called when the attempt has changed nothing, and never will. Let the next one execute the
-        request.
+        """Delete the attempt's idempotency record, so that the next attempt executes the request.
+        Call this only if the attempt has changed nothing, and never will.
         """
         await asyncio.wait([self._start_task(self._replace(attempt, None))], timeout=SETTLE_S)
 

@@ -21,7 +21,9 @@ MoreRoutes: TypeAlias = "Callable[[HttpState], Iterable[Route]]"
 def gateway_api(
     more_routes: MoreRoutes | None = None, waiting_locks_per_token: TokenLimits = NO_LIMITS
 ) -> Api:
-    """The API of the HTTP gateway. Raises ConfigurationError."""
+    """Return the factory of the HTTP gateway's connection handler. Raises ConfigurationError if
+    required packages are missing.
+    """
     require_extra()
 
     def load(gateway: Gateway) -> Connections:

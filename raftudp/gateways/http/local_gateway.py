@@ -29,7 +29,9 @@ class LocalGateway(GatewayThread):
     def __init__(
         self, cluster: LocalCluster, *, port: int = PORT, more_routes: MoreRoutes | None = None
     ) -> None:
-        """Uses a free port if `port` is 0 or taken. Raises ConfigurationError or OSError."""
+        """Listen on `port`, or on a free port if `port` is 0 or taken. Raises ConfigurationError or
+        OSError.
+        """
 
         def on_load(shared: HttpState) -> Iterable[Route]:
             self._sign_in = shared.sign_in

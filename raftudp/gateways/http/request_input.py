@@ -46,7 +46,7 @@ class Query:
             self._values = {name: value.encode("latin-1") for name, value in pairs.items()}
 
     def get(self, name: str) -> bytes | None:
-        """The value as it is; None if it is not given."""
+        """The bytes of the parameter `name`, or None if it is absent."""
         return self._values.get(name)
 
     def text(self, name: str) -> str | None:
@@ -54,7 +54,9 @@ class Query:
         return None if value is None else value.decode(errors="replace")
 
     def integer(self, name: str, maximum: int) -> int | None:
-        """An integer from 1 to `maximum`."""
+        """The parameter `name` as an integer from 1 to `maximum`, or None if it is absent. Raises
+        HttpError if it is invalid.
+        """
         value = self.get(name)
         if value is None:
             return None
@@ -63,7 +65,9 @@ class Query:
         return int(value)
 
     def seconds(self, name: str, minimum_s: int, maximum_s: int) -> float | None:
-        """A duration, such as `30` or `10m`."""
+        """The parameter `name`, a duration such as `30` or `10m`, in seconds. None if it is absent.
+        Raises HttpError if it is invalid or out of range.
+        """
         text = self.text(name)
         if text is None:
             return None
@@ -79,22 +83,26 @@ class Query:
         return self.seconds("ttl", TTL_MS_MINIMUM // 1_000, TTL_MS_MAXIMUM // 1_000)
 
     def limit(self) -> int:
-        """How many items a list may have. An empty parameter means the default."""
+        """The parameter `limit`: the maximum number of items on a page. `LIST_ITEMS_MAXIMUM` if it
+        is absent or empty.
+        """
         if self.get("limit") == b"":
             return LIST_ITEMS_MAXIMUM
         return self.integer("limit", LIST_ITEMS_MAXIMUM) or LIST_ITEMS_MAXIMUM
 
     def revision(self) -> int | None:
-        """The revision at which to read."""
+        """The parameter `revision`, at which to read. None if it is absent."""
         return self.integer("revision", INTEGER_MAXIMUM)
 
     def lease(self, name: str) -> int | None:
-        """The ID of a lease."""
+        """The parameter `name` as a lease ID, or None if it is absent."""
         text = self.text(name)
         return None if text is None else lease_in(text)
 
     def flag(self, name: str) -> bool:
-        """`true`, `false`, or the name alone, which means true."""
+        """The boolean parameter `name`: True for `true` or no value, False for `false` or if it is
+        absent. Raises HttpError for other values.
+        """
         value = self._values.get(name, b"false")
         if value not in (b"", b"true", b"false"):
             raise HttpError(400, f"{name} is true or false, not {quoted(value)}")
@@ -102,7 +110,7 @@ class Query:
 
 
 def lease_in(text: str) -> int:
-    """The ID of a lease."""
+    """Parse a lease ID. Raises HttpError if `text` is not a valid ID."""
     try:
         return parse_lease(text)
     except ValueError as error:
@@ -110,7 +118,9 @@ def lease_in(text: str) -> int:
 
 
 async def query_without_body(request: Request, *known: str) -> Query:
-    """The parameters of a request. A body is refused, so that a `ttl` in it is not ignored."""
+    """Parse a request's query parameters. A body other than `{}` is refused, so that a `ttl` in it
+    is not ignored.
+    """
     if await read_body(request, HTTP_SMALL_BYTES) not in (b"", b"{}"):
         advice = f"put {', '.join(known)} into the URL" if known else "leave it out"
         raise HttpError(400, f"this request has no body: {advice}")
@@ -118,7 +128,9 @@ async def query_without_body(request: Request, *known: str) -> Query:
 
 
 def require_known(given: Iterable[str], known: tuple[str, ...], kind: str) -> None:
-    """Refuse parameters or fields that the request does not have."""
+    """Raise HttpError if a name in `given` is not in `known`. `kind` is the word for such a name in
+    the message, such as `parameter` or `field`.
+    """
     for name in given:
         if name not in known:
             advice = f"use {', '.join(known)}" if known else "leave it out"
@@ -126,7 +138,7 @@ def require_known(given: Iterable[str], known: tuple[str, ...], kind: str) -> No
 
 
 def path_after(request: Request, start: bytes) -> bytes:
-    """The rest of the path, with each `%XX` as one byte."""
+    """The percent-decoded part of the request's path that follows the prefix `start`."""
     path: bytes = request.scope["raw_path"]
     return (unquote_to_bytes(path) if b"%" in path else path)[len(start) :]
 

@@ -36,8 +36,9 @@ It is sent as part of the first event, because some libraries mishandle an event
 
 
 def http_error(error: ClientError, *, with_reason: bool) -> HttpError:
-    """Translate an error of the client. `with_reason`: the caller may learn what is wrong with the
-    cluster. Those texts name servers and addresses, except that of a restore.
+    """Convert a ClientError to an HttpError. Messages about the cluster's state name servers and
+    addresses, so they are passed on only if `with_reason` is set. The message about a running
+    restore is always passed on.
     """
     reason = str(error) if with_reason or isinstance(error, RestoreInProgress) else ""
     match error:
@@ -69,7 +70,7 @@ def http_error(error: ClientError, *, with_reason: bool) -> HttpError:
 
 
 def value_response(value: bytes, headers: Headers = ()) -> Response:
-    """Bytes as they are, with a type that no browser runs."""
+    """A response whose body is `value`, with a content type that browsers don't execute."""
     is_text = isinstance(text_or_base64(value), str)
     content_type = b"text/plain; charset=utf-8" if is_text else b"application/octet-stream"
     return BytesResponse(value, content_type, 200, headers)
@@ -83,10 +84,12 @@ def encode_event(name: str | None, fields: object, position: str | None = None) 
 
 
 def error_event(error: HttpError) -> bytes:
-    """The last event of a watch."""
+    """Encode the server-sent event that ends a watch: `unavailable` for a temporary error,
+    otherwise `refused`.
+    """
     return encode_event("unavailable" if error.status in TEMPORARY else "refused", error.fields)
 
 
 def quoted(key: bytes) -> str:
-    """A key or name for a message."""
+    """Format a key or a name in quotation marks, for an error message."""
     return repr(key.decode(errors="backslashreplace"))

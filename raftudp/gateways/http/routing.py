@@ -49,7 +49,9 @@ class RunsOnce:
 
 
 class _Rest(PathConvertor):
-    """The rest of a path. Unlike `path`, it can contain line ends."""
+    """A route parameter that matches the rest of the path. Unlike starlette's `path` convertor, it
+    also matches newlines.
+    """
 
     regex = r"[\s\S]*"
 
@@ -101,7 +103,7 @@ def caller_of(request: Request, identity: ValidToken) -> Caller:
 
 
 def cookie_name(request: Request) -> str:
-    """The name of the cookie.
+    """The name of this gateway's session cookie.
 
     Browsers share cookies between the ports and paths of a host. So the name has the port, and
     differs between gateways that don't accept each other's cookies.

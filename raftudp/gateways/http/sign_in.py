@@ -43,7 +43,7 @@ _CODE_INVALID: Final = (
 
 
 class _Issued(NamedTuple):
-    """A code that this gateway made."""
+    """A one-time sign-in code that this gateway has issued."""
 
     name: str
     expires_s: float
@@ -54,7 +54,9 @@ class _Issued(NamedTuple):
 
 
 class SignIn:
-    """Makes and checks codes and cookies. Both are valid only as long as their token is."""
+    """Issues and checks one-time sign-in codes and session cookies. Both become invalid with the
+    token or password for which they were issued.
+    """
 
     def __init__(self, client: AsyncClient, authenticator: Authenticator) -> None:
         self._client = client
@@ -69,7 +71,10 @@ class SignIn:
         """
 
     async def new_code(self, identity: ValidToken) -> str:
-        """A code for all gateways. Without a quorum, it works only at this one."""
+        """Issue a one-time sign-in code, and store it in the cluster for the other gateways. If
+        storing fails, the returned code works only at this gateway. Raises HttpError if the caller
+        has too many unused codes.
+        """
         now_s = time.time()
         self._issued = {key: one for key, one in self._issued.items() if one.expires_s > now_s}
         if sum(one.name == identity.name for one in self._issued.values()) >= HTTP_CODES_MAXIMUM:
@@ -89,20 +94,26 @@ class SignIn:
         return code
 
     def accept_code(self, code: str, identity: ValidToken, valid_s: int) -> None:
-        """Let this code work once, at this gateway."""
+        """Register `code` as a one-time sign-in for `identity`, valid for `valid_s` at this gateway
+        only.
+        """
         key = _key_of(code)
         signed = self._sign(identity, key.decode(), valid_s)
         self._issued[key] = _Issued(identity.name, time.time() + valid_s, signed)
 
     async def redeem(self, code: str) -> ValidToken:
-        """Use a code up. Raises HttpError."""
+        """Consume a sign-in code, and return the identity that it signs in. Raises HttpError if the
+        code is invalid or can't be checked.
+        """
         key = _key_of(code)
         issued = self._issued.pop(key, None)
         signed = issued.signed if issued and issued.signed else await self._take_stored(key)
         return await self._verify(signed, key.decode(), _CODE_INVALID)
 
     async def _take_stored(self, key: bytes) -> str:
-        """Use up a code that is in the store."""
+        """Delete a sign-in code from the store, and return its signed text, or '' if the code is
+        absent.
+        """
         # Of several requests with one code, only one deletes its key. The others get ''.
         try:
             item = await self._client.get(key, timeout=STORE_TIMEOUT_S)
@@ -141,7 +152,9 @@ class SignIn:
         return hmac.digest(key, b"name of the cookie", "sha256").hex()[:8]
 
     async def identify(self, cookie: str) -> ValidToken:
-        """Check the value of a cookie. Raises HttpError."""
+        """Return the identity that a session cookie proves. Raises HttpError if the cookie is
+        invalid, expired or signed out.
+        """
         identity = await self._verify(cookie, _COOKIE, SESSION_ENDED)
         identity = identity._replace(session=_session_of(cookie))
         await self._authenticator.login_records.refresh(identity.name, SIGN_OUT_AGE_S)
@@ -149,7 +162,9 @@ class SignIn:
         return identity
 
     async def sign_out(self, cookie: str) -> bool:
-        """End the session of a cookie at all gateways. False if the cookie can't be checked."""
+        """End a cookie's session at this gateway, and at the others once the cluster has stored the
+        sign-out. Returns False if the cookie can't be checked.
+        """
         try:
             name, matches = self._claim(cookie, _COOKIE, SESSION_ENDED)
             await asyncio.wait_for(self._authenticator.find_to_end(name, matches), STORE_TIMEOUT_S)
@@ -166,7 +181,9 @@ class SignIn:
         return self._signed(identity.name, identity.sha256, purpose, int(time.time()) + valid_s)
 
     def _signed(self, name: str, sha256: bytes, purpose: str, expires_s: int) -> str:
-        """Sign a text."""
+        """Return the text `NAME:EXPIRY:SIGNATURE` for a code or a cookie. The signature also covers
+        `purpose` and the credential's hash, `sha256`.
+        """
         # The key is not in the cluster, so the hashes in a backup are not enough to sign.
         key = self._authenticator.administrator.sha256
         message = f"{purpose}:{name}:{expires_s}:{sha256.hex()}".encode()

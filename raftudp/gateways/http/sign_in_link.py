@@ -13,7 +13,9 @@ from raftudp.limits import HTTP_SMALL_BYTES, HTTP_TRANSFER_TIMEOUT_S
 
 
 def request_link(url: str, token: str) -> str:
-    """A link that works once. Raises RaftudpError. The token goes to no proxy or other address."""
+    """Ask the gateway at `url` for a one-time sign-in link. Raises RaftudpError. Proxy settings and
+    redirects are ignored, so the token is sent only to `url`.
+    """
     try:
         parts = urlsplit(url)
         is_valid = parts.hostname and parts.port != 0  # `port` raises ValueError above 65,535

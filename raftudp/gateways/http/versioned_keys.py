@@ -46,7 +46,7 @@ class Versioned(NamedTuple):
 
 
 class VersionedPage(NamedTuple):
-    """A part of a list."""
+    """One page of a key listing, with the position at which it was read."""
 
     items: list[Item]
     more: bool
@@ -63,19 +63,23 @@ class Lifetime(NamedTuple):
 
     @property
     def uses_lease(self) -> bool:
-        """Whether the key gets a lease, or keeps what it has."""
+        """Whether the write attaches the key to a lease, or keeps its current lease or time to
+        live.
+        """
         return self.lease is not None or self.keep_lease
 
 
 class VersionedKeys:
-    """The keys of the cluster. This class checks no rights."""
+    """Reads and writes the cluster's keys together with their versions. This class checks no
+    rights.
+    """
 
     def __init__(self, client: AsyncClient) -> None:
         self._client = client
         self._reads: SharedReads[_Read, Versioned | None] = SharedReads(self._read)
 
     async def now(self) -> Position:
-        """A position after all writes that have ended."""
+        """Read the cluster's current position, which includes all completed writes."""
         listing = await self._client.read_page(_LAST_KEY)
         assert listing.cluster is not None, "only a member of a cluster answers"
         return Position(listing.cluster, listing.applied_index)
@@ -208,7 +212,9 @@ class VersionedKeys:
         put: Mapping[bytes, bytes],
         delete: Sequence[bytes],
     ) -> Position | None:
-        """Make all changes at once. None if a key is not as expected."""
+        """Apply the puts and deletes atomically, and return the new version. Returns None and
+        changes nothing if a key does not match `expect`.
+        """
         cluster = await self._cluster_of(expect.values())
         if cluster is None:
             return None
@@ -220,7 +226,8 @@ class VersionedKeys:
         return self._client.cluster or (await self.now()).cluster
 
     async def _cluster_of(self, expected: Iterable[Expectation]) -> Cluster | None:
-        """The present cluster; None if a version is of another one or of another epoch.
+        """Return the current cluster and recovery epoch, or None if a version in `expected` belongs
+        to a different cluster or epoch.
 
         Submit the write without an `await` in between. From then on, the client itself refuses to
         send a revision to another epoch.

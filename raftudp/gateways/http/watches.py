@@ -207,8 +207,9 @@ class SharedWatches:
     async def stream(
         self, keys: KeySet, position: Position | None, send: SendEvents, token_name: str = ""
     ) -> None:
-        """Send events until this is cancelled or fails. Without a position, begin with the
-        contents.
+        """Send the changes of `keys` after `position` as events, until cancelled or an error
+        occurs. If `position` is None, or changes are lost, the current keys and values are sent
+        first.
         """
         while True:
             if position is None:
@@ -253,7 +254,9 @@ class SharedWatches:
         return b"".join((*events, position_event("ready", position))), position
 
     async def _read_contents(self, keys: KeySet) -> tuple[dict[bytes, KeyChange], Position]:
-        """The keys at one position. Only the permitted prefixes are read, page by page."""
+        """Read all keys in the set `keys` at a single revision, page by page. Returns them as
+        changes by key, and the position of the read.
+        """
         contents: dict[bytes, KeyChange] = {}
         positions: list[Position] = []
         async for items, read_at in VersionedKeys(self._client).pages(keys):

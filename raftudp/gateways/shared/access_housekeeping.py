@@ -1,4 +1,6 @@
-"""The background task that stores which rights and logins have ended."""
+"""Background tasks that record ended logins, and the names that have had rights of their own, in
+the cluster.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,7 @@ FULL_PAUSE_S: Final = 30.0
 
 
 def start_housekeeping(gateway: Gateway, *, is_etcd: bool) -> None:
-    """Start the background task for tokens and logins. Call this before the first request.
+    """Start the background tasks for tokens and logins. Call this before the first request.
 
     Only etcd's API has default rights, so only it needs to record which names had rights of their
     own (see `LimitedNames`).

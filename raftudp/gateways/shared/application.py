@@ -1,4 +1,6 @@
-"""What happens around every request in HTTP/1.1: its origin, headers, errors and metrics."""
+"""The ASGI application for HTTP/1.1 requests: origin checks, routing, default headers, error
+responses and metrics.
+"""
 
 from __future__ import annotations
 
@@ -114,7 +116,9 @@ class Application:
     def count(
         self, state: Mapping[str, Any], method: str, status_code: int, began_s: float
     ) -> None:
-        """Count an answer. `state` has the `route` and the `token_name` of its request."""
+        """Record an answer in the metrics and the debug log. `state` has the `route` and the
+        `token_name` of its request.
+        """
         route, duration_s = state["route"], time.monotonic() - began_s
         method = method if method in _METHODS else "other"
         self._health.answers.count(route, method, status_code, duration_s)
@@ -127,7 +131,9 @@ class Application:
             )
 
     def log_refusal(self, state: Mapping[str, Any], address: str, error: HttpError) -> None:
-        """Log a refused request."""
+        """Log a refused request, unless `LINES_PER_SECOND` refusals were already logged in this
+        second.
+        """
         # Anybody can cause these lines, so their rate is limited. The metrics count them all.
         second = int(time.monotonic())
         self._lines_in_second = self._lines_in_second + 1 if second == self._second else 1

@@ -1,4 +1,4 @@
-"""Finds out who a caller is, by token, password or certificate, and whether that still holds."""
+"""Identifies callers by token, password or certificate, and rechecks their rights later."""
 
 from __future__ import annotations
 
@@ -122,7 +122,7 @@ class Authenticator:
     def __init__(
         self, client: AsyncClient, settings: GatewaySettings, start_task: StartTask
     ) -> None:
-        """The administrator has no token before `read_token_file`."""
+        """Load the users file. The administrator has no token until `read_token_file` is called."""
         self._client = client
         self._token_file = settings.token_file
         self._timeout_s = settings.timeout_s
@@ -156,11 +156,13 @@ class Authenticator:
 
     @property
     def administrator(self) -> ValidToken:
-        """The first token of the token file."""
+        """The administrator's identity, with the hash of the first token in the token file."""
         return ValidToken(ADMINISTRATOR, ALL_RIGHTS, self._administrator.hashes[0].sha256)
 
     async def identify(self, token: str) -> ValidToken:
-        """Check the text of a token, or one that `login_of` has returned. Raises HttpError."""
+        """Identify a caller by an access token, or by a login token from `login_of`. Raises
+        HttpError if the token is invalid or can't be checked.
+        """
         sha256 = hash_of(token)
         if (accepted := self._accepted.get(sha256)) and self._still_holds(accepted):
             return accepted.identity
@@ -196,7 +198,9 @@ class Authenticator:
         )
 
     async def log_in(self, name: str, password: str, source: AttemptSource) -> ValidToken:
-        """Check the password of a user, or a token with its name. Raises HttpError."""
+        """Identify a caller by name and password. If no user has this name, `password` may be the
+        text of the token called `name`. Raises HttpError.
+        """
         user = self.users.by_name.get(name)
         # The log gets this text. An unknown name may be a password in the wrong field.
         refusal = HttpError(401, "the user or the password is wrong")
@@ -306,7 +310,9 @@ class Authenticator:
         return found
 
     async def _is_known(self, common_name: str) -> bool:
-        """Whether a certificate has or had rights of its own. Then it gets no default rights."""
+        """Whether a certificate's common name has or had rights of its own, as a user or a token.
+        Such a name gets no default rights.
+        """
         if common_name == ADMINISTRATOR or self.limited.was_user(common_name):
             return True
         if not NAME.fullmatch(common_name):
@@ -323,7 +329,9 @@ class Authenticator:
             self._latest.popitem(last=False)
 
     async def confirm(self, identity: ValidToken) -> ValidToken:
-        """The caller with its present rights. Raises HttpError if it has lost any."""
+        """Check an identified caller again, and return its identity with its current rights. Raises
+        HttpError if its credentials are no longer valid or it has lost a right.
+        """
         if identity.session:
             self.require_session(identity)
         if identity.names is None:
@@ -341,7 +349,9 @@ class Authenticator:
             raise HttpError(401, SESSION_ENDED)
 
     async def find(self, name: str, matches: Callable[[bytes], bool]) -> ValidToken:
-        """The valid token of this name whose hash `matches`. Raises HttpError."""
+        """Return the identity of the user or token `name`, if `matches` accepts the user's password
+        fingerprint or the token's hash. Otherwise raises HttpError.
+        """
         if name in self.users.by_name:
             return await self._find_user(name, matches)
         if (identity := await self._find_token(name, matches)) is None:
@@ -367,7 +377,8 @@ class Authenticator:
         return identity
 
     async def _recent(self, name: str, since_us: int) -> _Read:
-        """A read that began after `since_us`. Requests share reads, so this waits for up to two.
+        """Return a read of the token record of `name` that began at or after `since_us`, from the
+        cache if possible. Requests share reads, so this waits for up to two reads.
 
         A read that was already running may have had little time left. If it fails, the request
         waits for the next one until its own timeout.

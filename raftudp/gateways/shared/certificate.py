@@ -33,7 +33,7 @@ _AUTHORITIES_ADVICE: Final = "give the certificates of authorities in PEM format
 
 
 class Expiry(NamedTuple):
-    """When a certificate ends. Times are in seconds since 1970."""
+    """The expiry time of a certificate, and when to warn of it. Times are in seconds since 1970."""
 
     expires_s: float
     warning_s: float
@@ -45,7 +45,7 @@ class Expiry(NamedTuple):
 
 
 class _Context(ssl.SSLContext):
-    """A TLS context with the contents of the files at one time."""
+    """A TLS context that holds one loaded version of the certificate, key and authority files."""
 
     authorities: frozenset[bytes] = frozenset()
     """The certificates of the trusted authorities, in DER."""
@@ -80,7 +80,9 @@ class Certificate:
         """
 
     def load(self) -> None:
-        """Read the files. After a ConfigurationError, the last ones stay in use."""
+        """Load the certificate, its key and the client authorities into a new TLS context. If this
+        raises ConfigurationError, the previous context stays in use.
+        """
         context = self._new_context()
         found = {"certificate": _expiries(self._load_pair(context), self._certificate_file)}
         if (path := self._settings.tls_client_ca_file) is not None:
@@ -122,7 +124,9 @@ class Certificate:
         return self.check_open(connection)
 
     def check_open(self, connection: ssl.SSLObject) -> TlsRefusal | None:
-        """Refuse a caller whose certificate is revoked, or whose authority may be gone."""
+        """Recheck the client certificate of an open connection. Returns the reason to refuse it if
+        it may be revoked or its authority may have been removed, otherwise None.
+        """
         context, authorities = connection.context, self.context.authorities
         assert isinstance(context, _Context), "only those are used"
         if (certificate := connection.getpeercert(binary_form=True)) is None:
@@ -187,7 +191,9 @@ class Certificate:
 
 
 def _fault_of_key(key: bytes, certificate: bytes) -> str | None:
-    """Why OpenSSL refuses a key. The module `ssl` loses the reason if it reads a pipe."""
+    """Explain why OpenSSL has refused a private key, or return None if no fault is found. The
+    module `ssl` loses the reason if it reads from a pipe.
+    """
     try:
         public_key = load_der_private_key(key, None).public_key()
         if any(each.public_key() != public_key for each in _parsed([certificate])):
@@ -198,7 +204,9 @@ def _fault_of_key(key: bytes, certificate: bytes) -> str | None:
 
 
 def _ask_for_certificates(context: _Context, authorities: list[pem.PemBlock]) -> None:
-    """Let callers show a certificate of these authorities. Raises OSError."""
+    """Make `context` ask for an optional client certificate, and verify it against `authorities`.
+    Raises OSError.
+    """
     context.verify_mode = ssl.CERT_OPTIONAL
     # As in etcd, an intermediate authority in the file does not need its root.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
@@ -236,7 +244,9 @@ def _parsed(certificates: Iterable[bytes]) -> list[x509.Certificate]:
 
 
 def _expiries(certificates: Iterable[bytes], path: Path) -> list[Expiry]:
-    """The expiries of all certificates in the file, the earliest first."""
+    """The expiries of the DER `certificates` that were read from `path`, the earliest first.
+    Certificates that can't be parsed are left out.
+    """
     found = []
     for each in _parsed(certificates):
         end = each.not_valid_after_utc

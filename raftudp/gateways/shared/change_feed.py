@@ -43,7 +43,7 @@ T = TypeVar("T")
 
 
 class FeedSource(Protocol):
-    """A watch at the replicas."""
+    """The source from which a `ChangeFeed` reads changes: a watch that the replicas serve."""
 
     async def read(self, *, wait: bool = True) -> Changes:
         """The next changes. Raises ClientError."""
@@ -86,7 +86,7 @@ class Batch:
 
     @classmethod
     def of(cls, read: Changes) -> Batch:
-        """All changes of an answer."""
+        """Create a batch with all changes in a replica's answer to a watch."""
         batch = cls(read.revision, Reading(read.more))
         for change in read.changes:
             batch.add(change, {}, bytes_of(change))
@@ -104,7 +104,9 @@ class Batch:
         return asyncio.Lock()
 
     async def encoded(self, form: Hashable, encode: Callable[[], Awaitable[T]]) -> T:
-        """The changes as they are sent. Only the first reader that wants a form encodes them."""
+        """Return the batch's changes in the output format `form`. The result of `encode` is cached,
+        so only the first reader that wants a format encodes the changes.
+        """
         if form not in self._encoded:
             async with self._encoding:
                 if form not in self._encoded:
@@ -134,15 +136,19 @@ class FeedReader(ABC):
 
     @abstractmethod
     def has_room_for(self, batch: Batch) -> bool:
-        """Whether the caller reads fast enough for this batch too."""
+        """Whether `batch` can be queued for the caller, in addition to what the caller has not read
+        yet.
+        """
 
     @abstractmethod
     def post(self, batch: Batch, after: int) -> None:
-        """Queue the changes of a batch that are after a revision."""
+        """Queue for the caller the changes of `batch` whose revision is above `after`."""
 
     @abstractmethod
     def catch_up(self) -> None:
-        """Read changes for `take_own` after the reader has left the feed, until it joins again."""
+        """Start reading changes independently after leaving the feed. Each batch is passed to
+        `take_own`, until the reader joins the feed again.
+        """
 
     @property
     def is_current(self) -> bool:
@@ -150,14 +156,17 @@ class FeedReader(ABC):
         return self.is_in_feed and self.revision <= self.feed.revision
 
     def join(self, current: int | None) -> bool:
-        """Join the feed, unless the feed is ahead of this reader. `current` is a recent revision of
-        the cluster. Without one, a feed does not start.
+        """Try to join the feed, and return whether the reader joined. A reader can't join a feed
+        that is ahead of it. `current` is a recent revision of the cluster; if it is None, a stopped
+        feed is not started.
         """
         self.is_in_feed = self.feed.add(self, current)
         return self.is_in_feed
 
     def take_own(self, batch: Batch) -> None:
-        """Post the changes after `revision` that were read without the feed, and try to join it."""
+        """Queue the new changes of a batch that this reader has read independently, and then try to
+        join the feed.
+        """
         if not self.is_stopped:
             self._advance(batch)
             self.join(None if batch.reading.has_more else batch.revision)
@@ -170,7 +179,9 @@ class FeedReader(ABC):
             self.fall_behind()
 
     def fall_behind(self) -> None:
-        """Go on without the feed."""
+        """Leave the feed, and start reading changes independently. Does nothing outside
+        the feed.
+        """
         if self.is_in_feed:
             self._leave()
             self.catch_up()
@@ -193,7 +204,9 @@ class FeedReader(ABC):
 
 
 class ChangeFeed:
-    """One watch at the replicas for many readers. It runs while it has readers."""
+    """Reads changes from the replicas with a single watch, and distributes them to many readers. It
+    runs while it has readers.
+    """
 
     def __init__(
         self,

@@ -16,8 +16,8 @@ CloseReason: TypeAlias = Literal["protocol", "flood", "stalled", "memory", "conn
 
 
 class ClosedConnections(Collector):
-    """Counts and logs the connections that the gateway closes. Anybody can cause these lines, so
-    each reason gets one per second. The metric counts all.
+    """Counts and logs the connections that the gateway closes. Any caller can cause this, so at
+    most one line per second is logged for each reason. The metric counts every connection.
     """
 
     def __init__(self, log: GatewayLog) -> None:
@@ -26,7 +26,9 @@ class ClosedConnections(Collector):
         self._next_line_s: dict[CloseReason, float] = {}
 
     def report(self, reason: CloseReason, address: str, error: str) -> None:
-        """Count a closed connection, and log it."""
+        """Count a closed connection, and log it unless the same reason was logged in the last
+        second.
+        """
         self._counts[reason] += 1
         now_s = asyncio.get_running_loop().time()
         if now_s >= self._next_line_s.get(reason, now_s):

@@ -107,7 +107,9 @@ class Connections:
             gateway.log.info("authority_removed", message=message, closed=count)
 
     def make_room(self, new: Connection) -> bool:
-        """At the limit, close the connection that has been idle longest. False if none is idle."""
+        """If `new` exceeds the connection limit, close the connection that has been idle longest.
+        Returns False if the limit is exceeded and no other connection is idle.
+        """
         if len(self.open) <= HTTP_CONNECTIONS_MAXIMUM:
             return True
         idle = [each for each in self.open if each.is_idle and each is not new]
@@ -172,7 +174,9 @@ class Connection(asyncio.Protocol):
     # -- called by asyncio ------------------------------------------------------------------------
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Wait for the first request."""
+        """Register the new connection, and start its idle timer. The connection is refused if the
+        gateway is stopping, or is at its limit and has no idle connection to close.
+        """
         self.transport = cast("asyncio.Transport", transport)
         self.common_scope: dict[str, Any] = {
             "type": "http",
@@ -223,7 +227,9 @@ class Connection(asyncio.Protocol):
             self.abort("flood", "the caller goes on sending a request that was refused")
 
     def pause_writing(self) -> None:
-        """Close the connection if the caller does not go on reading."""
+        """Pause answers, because the write buffer is full. Starts the timeout that closes the
+        connection if the caller reads nothing, and enforces the memory limit for unread answers.
+        """
         self.writable.clear()
         self.last_read_s = self._loop.time()
         self._check_later()
@@ -231,7 +237,7 @@ class Connection(asyncio.Protocol):
             self._connections.limit_unread_answers()
 
     def resume_writing(self) -> None:
-        """Called when the caller has read what was waiting."""
+        """Let answers continue, because the write buffer has room again."""
         self.writable.set()
 
     # -- parsing ----------------------------------------------------------------------------------
@@ -280,16 +286,16 @@ class Connection(asyncio.Protocol):
             self._parser.feed_data(b"\r\n".join((*lines, b"", b"")))
 
     def on_url(self, part: bytes) -> None:
-        """Called when a part of the URL has arrived."""
+        """Append a part of the request's URL, which the parser may deliver in pieces."""
         self._url += part
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        """Keep a header. Those that follow a chunked body are ignored."""
+        """Store a header of the request. Trailers, which follow a chunked body, are ignored."""
         if self._receiving is None:
             self._headers.append((name.lower(), value.rstrip(b" \t")))
 
     def on_headers_complete(self) -> None:
-        """Start the request."""
+        """Validate the request's head, and start the task that answers the request."""
         parser, headers = self._parser, self._headers
         assert parser is not None, "it has called this method"
         if self._framing_bytes > _FRAMING_BYTES_MAXIMUM:
@@ -326,7 +332,9 @@ class Connection(asyncio.Protocol):
         self._receiving.body += part
 
     def on_message_complete(self) -> None:
-        """Called when the body is complete."""
+        """Mark the request's body as complete. A small body that the application has not begun to
+        read is also put into the ASGI scope.
+        """
         if (exchange := self._receiving) is not None:
             exchange.has_whole_body = True
             if not exchange.is_body_begun and len(exchange.body) <= HTTP_SMALL_BYTES:
@@ -410,7 +418,9 @@ class Connection(asyncio.Protocol):
             self.transport.close()
 
     def _refuse(self, error: HttpError) -> None:
-        """Accept no further request on this connection."""
+        """Reject the current request with `error`, and accept no further request on this
+        connection.
+        """
         self.report_end("connections" if error.status == 429 else "protocol", str(error))
         parser, self._parser = self._parser, None
         if self._receiving is not None:  # its body is not valid
@@ -459,7 +469,9 @@ class Connection(asyncio.Protocol):
             self.transport.close()
 
     def keep_while_idle(self) -> None:
-        """From now on, close this connection only to make room for another one."""
+        """Exempt this connection from the idle timeout. It can still be closed to make room for
+        another connection.
+        """
         self._is_kept = True
 
     # -- callers that stall -----------------------------------------------------------------------
@@ -527,12 +539,16 @@ class _Exchange:
         self._is_chunked = False
 
     def wake(self) -> None:
-        """Let `receive` go on."""
+        """Wake a waiting `receive` call, so that it checks for more of the body, an error or the
+        end.
+        """
         if self._changed is not None:
             self._changed.set()
 
     async def receive(self) -> Message:
-        """The next part of the body. After the last one, wait until the caller has gone."""
+        """Return the next part of the body as an ASGI message. After the last part, wait until the
+        caller has gone or the answer is sent, and return `http.disconnect`.
+        """
         connection = self._connection
         while not (connection.closed.done() or self.is_answered):
             if self.error is not None:
@@ -578,7 +594,7 @@ class _Exchange:
             self.wake()
 
     def send_whole(self, status: int, headers: list[tuple[bytes, bytes]], body: bytes) -> None:
-        """Send all of an answer that states its length."""
+        """Send a complete answer in one write. `headers` must state the length of the body."""
         head = self._head_with(status, headers)
         self._write(head if self.scope["method"] == "HEAD" else head + body)
         self.is_answered = True

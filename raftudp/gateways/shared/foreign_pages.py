@@ -28,7 +28,9 @@ def _check(
     is_start_page: bool,
     allowed_hosts: frozenset[str],
 ) -> None:
-    """Check the headers, with a cache."""
+    """Raise HttpError if `sent`, the values of `Host`, `Origin` and `Sec-Fetch-Site`, shows another
+    site. Successful checks are cached.
+    """
     # Nearly all requests have the same arguments.
     host, origin, relation = (None if each is None else each.decode("latin-1") for each in sent)
     host = (host or "localhost").lower()
@@ -56,7 +58,7 @@ def _check(
 
 
 def _is_known(host: str, allowed_hosts: frozenset[str]) -> bool:
-    """Whether a host is one of the gateway's own."""
+    """Whether `host` is `localhost`, an IP address, or one of `allowed_hosts`."""
     # The port does not matter here, and some proxies remove it.
     name = _PORT.sub("", host)
     names = {"localhost", *(_PORT.sub("", each) for each in allowed_hosts)}

@@ -137,8 +137,8 @@ class Gateway:
         return task
 
     def keep_running(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        """Like `start_task`, for work that the gateway can't do without: it restarts if it
-        fails.
+        """Run `work` in a background task. If it raises an exception, log that and restart it after
+        a pause, unless the gateway is stopping.
         """
 
         async def run() -> None:
@@ -183,7 +183,9 @@ class Gateway:
             await asyncio.sleep(MONITOR_INTERVAL_S)
 
     async def _check_servers(self) -> None:
-        """Ask the replicas for their status."""
+        """Ask the replicas for their status, and update the gateway's readiness. If they belong to
+        a new cluster, switch the client to that cluster.
+        """
         # A client stays with its first cluster. A gateway must follow when that is replaced.
         self.statuses = {one.server: one.answer for one in await self.client.status() if one.answer}
         answers = self.statuses.values()

@@ -69,11 +69,15 @@ class GatewayLog:
         return self.is_behind() and self._backlog.delay_s() > timeout_s
 
     def hold_changes(self) -> None:
-        """Let the next lines of `audit_change` share system calls, until `write_changes`."""
+        """Buffer the next JSON lines of `audit_change` until `write_changes` is called, so that
+        several lines share a system call.
+        """
         self._held = ""
 
     def write_changes(self) -> None:
-        """Write the lines that were held. Callers must get their answers only after this."""
+        """Write the audit lines that were buffered since `hold_changes`, and stop buffering. Call
+        this before the audited requests are answered.
+        """
         if self._held and self._json is not None:
             self._json.write(self._held)
         self._held = None
@@ -133,7 +137,7 @@ def _date_and_time(second: int) -> str:
 
 
 def _key_json(key: bytes) -> str:
-    """`text_or_base64`, as JSON."""
+    """Encode a key as a JSON string, or as `{"base64": ...}` if it is not UTF-8."""
     try:
         return quoted(key.decode())
     except UnicodeDecodeError:

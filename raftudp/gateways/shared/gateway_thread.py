@@ -27,7 +27,9 @@ class GatewayThread:
     """
 
     def __init__(self, cluster: LocalCluster, api: Api, *, port: int, name: str) -> None:
-        """Uses a free port if `port` is 0 or taken. Raises ConfigurationError or OSError."""
+        """Create the token file if needed, open the log and listen on `port`, or on a free port if
+        `port` is 0 or taken. Raises ConfigurationError or OSError.
+        """
         self.token_file = cluster.directory / TOKEN_FILE
         self.log_file = cluster.directory / f"{name}.jsonl"  # `*.log` are the logs of replicas
         create_token_file(self.token_file)
@@ -60,7 +62,7 @@ class GatewayThread:
         self._thread.join(STOP_TIMEOUT_S)
 
     def _call(self, action: Callable[[Gateway], None]) -> None:
-        """Run `action` in the gateway's event loop, as soon as there is one."""
+        """Run `action` in the gateway's event loop, as soon as the gateway has started."""
         with self._lock, suppress(RuntimeError):  # the loop has ended
             self._schedule(action)
 

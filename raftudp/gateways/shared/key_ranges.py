@@ -1,4 +1,4 @@
-"""Finds the watched ranges that have a key. A range is a start, and an end that is not included."""
+"""Finds the watched key ranges that contain a key. A range includes its start but not its end."""
 
 from __future__ import annotations
 
@@ -11,12 +11,16 @@ KeyRange: TypeAlias = tuple[bytes, bytes]
 
 
 def in_range(key: bytes, start: bytes, end: bytes) -> bool:
-    """Whether a range has this key. Without an end, it has only its start."""
+    """Whether `key` is in the range from `start` up to but excluding `end`. An empty `end` means
+    the single key `start`, and `NO_END` means no upper bound.
+    """
     return start <= key and (end == NO_END or key < end) if end else key == start
 
 
 class RangeIndex:
-    """Finds the ranges that have a key. Each range is filed under a prefix of all its keys."""
+    """An index that finds the key ranges that contain a key. Each range is filed under a prefix of
+    all its keys.
+    """
 
     def __init__(self) -> None:
         self._keys: set[bytes] = set()
@@ -49,7 +53,7 @@ class RangeIndex:
             del self._lengths[len(prefix)]
 
     def find(self, key: bytes) -> tuple[list[KeyRange], int]:
-        """The ranges that have this key, and how many tests were needed."""
+        """Return the ranges that contain `key`, and the number of lookups and comparisons made."""
         found, tests = [(key, b"")] if key in self._keys else [], len(self._lengths)
         for length in self._lengths:
             if length <= len(key) and (candidates := self._by_prefix.get(key[:length])):

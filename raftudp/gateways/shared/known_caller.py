@@ -33,8 +33,8 @@ class KnownCaller:
     def __init__(
         self, gateway: Gateway, identity: ValidToken, address: str, connection: Connection
     ) -> None:
-        """`identity` must have been checked just now. No change begins after `connection` has
-        ended.
+        """Create the caller for an `identity` that was checked just now. No write of this caller
+        begins after `connection` has ended.
         """
         self._gateway = gateway
         self.identity = identity
@@ -51,7 +51,9 @@ class KnownCaller:
         """
 
     async def wait_for_end(self) -> None:
-        """Raise HttpError as soon as the request's token ends or the gateway stops."""
+        """Check periodically whether the request's token has become invalid or the gateway is
+        stopping, and then raise HttpError. Never returns normally.
+        """
         clock = asyncio.get_running_loop().time
         while not self._gateway.stopping.is_set():
             await self._connection.urgent_share.take(MESSAGE_WORK)
@@ -60,7 +62,9 @@ class KnownCaller:
         raise HttpError(503, "this gateway is stopping: send the request again")
 
     async def confirm(self) -> None:
-        """Refuse the request if its token has ended since it was checked."""
+        """Raise HttpError if the caller's token is no longer valid or has lost rights. The check is
+        skipped if the last check is less than `CHECK_AGE_US_MAXIMUM` old.
+        """
         if boot_us() - self._confirmed_us >= CHECK_AGE_US_MAXIMUM:
             await self._gateway.authenticator.confirm(self.identity)
             self._confirmed_us = boot_us()
@@ -86,7 +90,9 @@ class KnownCaller:
         return clock() - began_s
 
     def audit(self, operation: str, outcome: str = DONE, **fields: object) -> None:
-        """Log a change. `fields` must not contain values or secrets."""
+        """Write an audit line for an operation of this caller. `fields` must not contain values or
+        secrets.
+        """
         self._gateway.log.audit(self.identity.name, self.address, operation, outcome, **fields)
 
     def audited(
@@ -108,7 +114,9 @@ class KnownCaller:
     def audit_change(
         self, operation: str, keys: tuple[bytes, ...], size_bytes: int, error: BaseException | None
     ) -> None:
-        """Log a change that has ended, perhaps with an error."""
+        """Write the audit line of a finished write, and count its bytes if it succeeded. `error` is
+        the exception that ended the write, or None.
+        """
         gateway, name = self._gateway, self.identity.name
         executed, self._executed = self._executed, None
         if executed is None:
@@ -148,7 +156,9 @@ class _Change:
         self._has_waited = has_waited
 
     async def __aenter__(self) -> None:
-        """Begin the change, unless the caller has gone."""
+        """Wait for the audit log if necessary, before the write begins. Raises ClientDisconnect if
+        the caller has gone.
+        """
         caller = self._caller
         if not self._has_waited:
             await caller.wait_for_log(is_urgent=self._operation == "renew")

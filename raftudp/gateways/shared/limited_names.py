@@ -35,7 +35,7 @@ class LimitedNames:
             self.is_loaded = True
 
     def add_users(self, names: Iterable[str]) -> None:
-        """Mark the names that the users file declares."""
+        """Record that these names, which the users file declares, have been users."""
         for name in names:
             self._add(_user_mark(name))
 
@@ -44,7 +44,7 @@ class LimitedNames:
         return _user_mark(name) in self._marks
 
     def add_hidden(self, record: TokenRecord) -> None:
-        """Mark the tokens of a record as hidden by a user with the same name."""
+        """Record that the tokens of `record` were disabled because a user had the same name."""
         for token in record.hashes:
             self._add(_hidden_mark(token.sha256))
 
@@ -53,7 +53,9 @@ class LimitedNames:
         return _hidden_mark(sha256) in self._marks
 
     def add_token(self, name: str) -> None:
-        """Mark a name as that of a token. `raftudp access` of version 0.6.0 writes no mark."""
+        """Record that a token has had this name. `raftudp access` of version 0.6.0 does not record
+        that itself.
+        """
         self._add(TOKEN_MARK_PREFIX + name.encode())
 
     async def had_token(self, name: str) -> bool:
@@ -71,7 +73,7 @@ class LimitedNames:
             self._unsaved.add(mark)
 
     def save_again(self) -> None:
-        """Write all marks again, because the cluster may have lost some."""
+        """Make the next `save` write all known marks, because the cluster may have lost some."""
         self._unsaved |= self._marks
 
     async def save(self) -> None:

@@ -1,4 +1,4 @@
-"""Writes a gateway's log, and keeps its lines while the reader takes none."""
+"""Writes a gateway's log, and buffers its lines while the output is blocked."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ class LogBacklog:
             return monotonic() - self._waiting[0][1] if self._waiting else 0.0
 
     async def drain(self) -> None:
-        """Wait until the lines that wait now are written."""
+        """Wait until the lines that are currently in the backlog are written."""
         # Later lines don't count, because a slow reader may never empty the backlog.
         with self._lock:
             if not self.size_bytes:
@@ -116,7 +116,9 @@ class LogBacklog:
                     return
 
     def finish(self) -> None:
-        """Before the process ends, leave the lines to the kernel. A late reader still gets them."""
+        """Before the process ends, try for up to `END_S` to write the backlog into the kernel's
+        buffer, where a late reader still finds it. On Linux, a pipe is enlarged first.
+        """
         if self._writer is None or not self._waiting:
             return
         if IS_LINUX:

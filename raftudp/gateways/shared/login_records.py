@@ -101,7 +101,9 @@ class LoginRecords:
             copy.exchange = None
 
     def _learn(self, name: str, value: bytes | None) -> LoginRecord:
-        """Merge a stored record into the copy, and return the stored one."""
+        """Merge `value`, the cluster's encoded login record of `name`, into the local copy. Returns
+        the cluster's record, decoded.
+        """
         stored = decode_logins(value)
         self._copies[name].record = self[name].merged(stored)
         return stored
@@ -119,7 +121,9 @@ class LoginRecords:
             self._unsaved.discard(name)
 
     async def read_all(self) -> list[str]:
-        """Read all records. Returns the names that have a record. Raises ClientError."""
+        """Merge all login records of the cluster into the local copies, and return their names.
+        Raises ClientError.
+        """
         names = []
         for item in await self._client.list(LOGIN_RECORD_PREFIX):
             names.append(item.key.removeprefix(LOGIN_RECORD_PREFIX).decode(errors="replace"))
@@ -127,18 +131,22 @@ class LoginRecords:
         return names
 
     def drop_idle(self) -> None:
-        """Drop the empty copies that nobody uses. The others are needed for `save_again`."""
+        """Drop the empty copies of login records that were not synchronised for `IDLE_S`. Copies
+        with contents are kept for `save_again`.
+        """
         since_s, empty = self._clock() - IDLE_S, LoginRecord()
         for name, copy in [*self._copies.items()]:
             if copy.exchange is None and copy.began_s < since_s and copy.record == empty:
                 del self._copies[name]
 
     def save_again(self) -> None:
-        """Write all records again, because the cluster may have lost some."""
+        """Make the next `save` synchronise all login records, because the cluster may have lost
+        some.
+        """
         self._unsaved.update(self._copies)
 
     async def save(self) -> None:
-        """Write the changed copies. Raises ClientError."""
+        """Store the locally changed login records in the cluster. Raises ClientError."""
         for name in [*self._unsaved]:
             await self.exchange(name)
 

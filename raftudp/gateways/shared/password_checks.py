@@ -1,12 +1,12 @@
-"""Checks passwords outside the event loop, and slows down callers that guess.
+"""Checks passwords outside the event loop, and slows down callers that guess passwords.
 
 An attempt passes up to three queues, one after the other. Each lets in one attempt at a time:
 
-1. Its connection's. So a thousand guesses on one connection take one place in the next queue.
-2. That of its address and user. After some failures, it waits here. The right password waits too,
+1. The connection's queue. So a thousand guesses on one connection take one place in the next queue.
+2. The queue of its address and user, which delays it after failures. The right password waits too,
    because a quick answer would tell a guesser as much as a slow refusal. After each failure, the
    newest attempts go first. So a real user passes the guesses that have piled up at its address.
-3. Only if it needs the slow hash: its address's. So addresses take turns at the threads.
+3. Only if it needs the slow hash: the queue of its address. So addresses take turns at the threads.
 
 Nothing is counted for a user alone, so a guesser can't lock a user out.
 """
@@ -141,7 +141,7 @@ class PasswordChecks:
         self._digests = {one: self._digests[one] for one in self._digests if one in passwords}
 
     async def digest_of(self, password: Password) -> bytes:
-        """The slow hash of a password. That of a plain password is made when it is first needed."""
+        """Return the scrypt hash of a password. A plain-text password is hashed on first use."""
         while password.is_plain and password not in self._digests:
             async with self._turn(password):
                 if password not in self._digests:
@@ -149,7 +149,9 @@ class PasswordChecks:
         return self._digests[password] if password.is_plain else password.secret
 
     async def is_right(self, password: Password | None, text: bytes, source: AttemptSource) -> bool:
-        """Check one attempt. Raises HttpError or ClientDisconnect."""
+        """Whether `text` matches the declared `password`; None matches nothing. The attempt may be
+        delayed by the rate limits. Raises HttpError if it is refused, or ClientDisconnect.
+        """
         password, connection = password or _NOBODY, (source.address, source.peer)
         async with self._turn(("connection", connection)) as own:
             if connection in self._failed and own.length > WAITING_MAXIMUM:
@@ -166,7 +168,9 @@ class PasswordChecks:
                 return is_right
 
     async def _attempt(self, password: Password, text: bytes, source: AttemptSource) -> bool:
-        """Make one attempt. It counts as a failure until it has succeeded."""
+        """Wait as the rate limit requires, and return whether `text` matches `password`. The
+        attempt counts as a failure until it has succeeded.
+        """
         clock, key = asyncio.get_running_loop().time, (source.address, password)
         while self._due_s and next(iter(self._due_s.values())) <= clock():
             self._due_s.popitem(last=False)

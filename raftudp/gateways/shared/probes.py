@@ -57,7 +57,9 @@ class _Durations:
 
 
 class Answers(Collector):
-    """Counts answers. The library's own metrics take locks, which one event loop does not need."""
+    """Collects the number and durations of answered requests. The metric classes of
+    `prometheus_client` take locks, which a single event loop does not need.
+    """
 
     def __init__(self) -> None:
         self._by_labels: defaultdict[tuple[str, str, int], _Durations] = defaultdict(_Durations)
@@ -68,7 +70,9 @@ class Answers(Collector):
         durations.sum_s += duration_s
 
     def collect(self) -> Iterator[Metric]:
-        """The series that a `Counter` and a `Histogram` of the library would have."""
+        """Yield the request counts and durations, as the same series that a `Counter` and a
+        `Histogram` of `prometheus_client` would have.
+        """
         switch = os.environ.get("PROMETHEUS_DISABLE_CREATED_SERIES", "")
         has_created = switch.lower() not in ("true", "1", "t")
         requests = CounterMetricFamily(
@@ -95,7 +99,7 @@ class Answers(Collector):
 
 
 class _Expiries(Collector):
-    """When the certificates that are in use end."""
+    """Collects the metric with the expiry times of the certificates in use."""
 
     def __init__(self, certificate: Certificate) -> None:
         self._certificate = certificate
@@ -112,7 +116,7 @@ class _Expiries(Collector):
 
 
 class _Refusals(Collector):
-    """The files and the clients that the gateway has refused."""
+    """Collects the metrics of refused configuration files and refused TLS clients."""
 
     def __init__(self, gateway: Gateway) -> None:
         self._gateway = gateway

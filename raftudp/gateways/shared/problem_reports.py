@@ -25,7 +25,9 @@ ERROR_LENGTH_MAXIMUM: Final = 500
 
 
 class ProblemReports:
-    """The reports of one gateway. While it has no problem, it writes nothing."""
+    """Reports one gateway's refused files and expiring certificates to the cluster. Without such a
+    problem, no report is stored.
+    """
 
     def __init__(self, name: str, gateway: Gateway) -> None:
         """`name` identifies this gateway among all gateways of the cluster."""

@@ -14,7 +14,7 @@ from raftudp.gateways.shared.settings import NO_LIMITS, TokenLimits
 
 
 class Quota:
-    """A limit on watches, requests or bytes. Use beyond the limit is refused."""
+    """A limit on watches, requests or bytes. Further use is refused once the limit is reached."""
 
     def __init__(
         self,
@@ -89,7 +89,9 @@ class Memory:
     """
 
     def __init__(self, maximum: int, connection_bytes: int = 0) -> None:
-        """Each connection gets `connection_bytes` in any case, also beyond the maximum."""
+        """Create a pool of `maximum` bytes. Each connection may always reserve `connection_bytes`,
+        even if that exceeds the maximum.
+        """
         self.maximum = maximum
         self._connection_bytes = connection_bytes
         self._parts_bytes = 0
@@ -112,11 +114,11 @@ class Memory:
 
     @property
     def waiting_count(self) -> int:
-        """How many calls wait."""
+        """Number of calls that wait for memory, including those in the per-connection pools."""
         return len(self._waiting) + sum([part.waiting_count for part in self._parts.values()])
 
     def by_token(self) -> Counter[str]:
-        """How many bytes each token has."""
+        """The reserved bytes, by token name."""
         used: Counter[str] = Counter()
         for holder in self._holders:
             used[holder.token_name] += holder.size
@@ -195,7 +197,9 @@ class _Part(Memory):
 
 
 class Reservation:
-    """One call's bytes of a `Memory`. It must `release` them, also if it is cancelled."""
+    """The bytes that one call has reserved in a `Memory` pool. The call must `release` them, even
+    if it is cancelled.
+    """
 
     def __init__(self, memory: Memory, token_name: str = "") -> None:
         self.whole = memory.whole if isinstance(memory, _Part) else memory
@@ -212,7 +216,9 @@ class Reservation:
         return self._claim.size
 
     def resize(self, size: int) -> bool:
-        """Change the reservation to `size` bytes. Returns False if that needs a wait."""
+        """Change the reservation to `size` bytes. Returns False and changes nothing if the bytes
+        are not available at once.
+        """
         part = self._of_part
         if part is not None and not part.resize(min(size, self._part_bytes)):
             return False
@@ -233,7 +239,7 @@ class Reservation:
 
 
 class _Claim:
-    """A `Reservation` in one `Memory`."""
+    """The bytes that a `Reservation` holds in a single pool: the gateway's or its connection's."""
 
     def __init__(self, memory: Memory, token_name: str) -> None:
         self._memory = memory

@@ -25,7 +25,8 @@ def through_empty_line(data: bytearray) -> int:
 
 
 def with_cr_lf(part: bytearray) -> bytearray:
-    """A part of a head, in which each line ends in CR LF (section 2.2). A bare CR stays an error.
+    """Convert the bare LF line ends in a part of a request head to CR LF (RFC 9112, section 2.2). A
+    bare CR stays an error.
 
     The parser's own option for a bare LF would also apply to chunks. There, a proxy could see
     another end of the body than the gateway.
@@ -43,7 +44,8 @@ def version_of(given: str) -> str:
 def check_head(
     method: str, url: bytes, version: str, headers: list[tuple[bytes, bytes]]
 ) -> tuple[bytes, int]:
-    """Returns the path with its query, and the size of a body without chunks. Raises HttpError.
+    """Validate a request head. Returns the path with its query, and the `Content-Length` (0 if
+    absent). Raises HttpError if the head is invalid.
 
     A caller that takes the gateway for a proxy sends `http://HOST/PATH`. That host replaces the one
     in `headers` (section 3.2.2).
@@ -79,8 +81,8 @@ def check_head(
 
 
 def head_too_large(url: bytes) -> HttpError:
-    """The error for a head that is too large. The status says whether the URL alone is too long
-    (section 3).
+    """The error for a request head that is too large: status 414 if the URL alone is too long (RFC
+    9112, section 3), otherwise 431.
     """
     text = f"URL and headers have more than {HTTP_HEAD_BYTES_MAXIMUM:,} bytes: send less"
     return HttpError(414 if len(url) > HTTP_HEAD_BYTES_MAXIMUM else 431, text)

@@ -32,13 +32,17 @@ def address_of(request: Request) -> str:
 
 
 def header(request: Request, name: bytes) -> str | None:
-    """The last header with this name in lower case. It is faster than `request.headers`."""
+    """The value of the last header called `name`, or None. `name` must be in lower case. This is
+    faster than `request.headers`.
+    """
     value: bytes | None = request.scope["state"]["headers"].get(name)
     return None if value is None else value.decode("latin-1")
 
 
 async def read_body(request: Request, bytes_maximum: int) -> bytes:
-    """The whole body. One that is announced as too large is refused before it is read."""
+    """Read the whole body of a request. Raises HttpError if it exceeds `bytes_maximum`, without
+    reading it if `Content-Length` already shows that.
+    """
     body: bytes | None = request.scope.get(BODY)
     if body is None:
         # The parser limits the number, but not its leading zeros. `int` refuses very many digits.
@@ -59,8 +63,8 @@ def release_body(request: Request) -> None:
 
 
 async def _receive_body(request: Request, bytes_maximum: int) -> bytes:
-    """Receive the body. When a body becomes large, it waits for the memory for all of it.
-    `Application` gives that back.
+    """Receive a request's body from its connection. Once the body exceeds `HTTP_SMALL_BYTES`, wait
+    to reserve memory for all of it. `Application` releases that memory when the request ends.
     """
     state, body, more = request.scope["state"], bytearray(), True
     timer: StallTimer | None = None

@@ -69,12 +69,12 @@ class BytesResponse(Response):
     def __init__(
         self, body: bytes, content_type: bytes, status: int = 200, headers: Headers = ()
     ) -> None:
-        """The names of headers are in lower case."""
+        """Create the response. The names in `headers` must be in lower case."""
         self.status_code, self.body, self.background = status, body, None
         length = (b"content-length", b"%d" % len(body))
         self.raw_headers = [*headers, length, (b"content-type", content_type)]
 
 
 def json_response(fields: object, status: int = 200, headers: Headers = ()) -> Response:
-    """JSON in ASCII, with a line end for terminals."""
+    """A response with `fields` as JSON in ASCII, followed by a newline for terminals."""
     return BytesResponse(f"{json.dumps(fields)}\n".encode(), JSON, status, headers)

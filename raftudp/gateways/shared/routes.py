@@ -56,6 +56,8 @@ class Endpoint:
     handlers: dict[str, OpenHandler]
 
     def __call__(self, request: Request) -> Awaitable[Response]:
-        """Make the answer. `Application` sends it."""
+        """Call the handler for the request's method. `Application` awaits and sends its
+        response.
+        """
         request.scope["state"]["route"] = self.name
         return self.handlers[request.scope["method"]](request)

@@ -73,7 +73,9 @@ class GatewaySettings:
 
 
 def parse_token_limits(option: str, text: str) -> TokenLimits:
-    """Read a text such as `100,reports=500`. Raises ConfigurationError."""
+    """Parse per-token limits such as `100,reports=500`, where a bare number is the default. Raises
+    ConfigurationError, which names `option`.
+    """
     limits: dict[str, int] = {}
     for entry in split_list(text):
         name, _, number = entry.rpartition("=")
@@ -88,7 +90,9 @@ def parse_token_limits(option: str, text: str) -> TokenLimits:
 
 
 def parse_networks(option: str, text: str) -> tuple[IpNetwork, ...]:
-    """Read a text such as `10.0.0.0/8,::1`. Raises ConfigurationError."""
+    """Parse a list of IP networks such as `10.0.0.0/8,::1`. Raises ConfigurationError, which names
+    `option`.
+    """
     try:
         return tuple(ip_network(entry, strict=False) for entry in split_list(text))
     except ValueError:

@@ -35,7 +35,9 @@ class SharedReads(Generic[RequestT, ResultT]):
         """
 
     async def read(self, request: RequestT) -> ResultT:
-        """The result of `ask`. A read ends when all its callers have gone."""
+        """Return the result of `ask(request)`, sharing an equal request that is not sent yet. The
+        request is cancelled when all its callers are cancelled.
+        """
         loop = asyncio.get_running_loop()
         if (read := self._unsent.get(request)) is None:
             read = self._unsent[request] = (loop.create_task(self._send(request)), {})

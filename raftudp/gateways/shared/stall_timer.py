@@ -1,6 +1,4 @@
-"""A time limit for a caller. It does not count the time in which the gateway itself stands
-still.
-"""
+"""A timeout for slow callers, which does not count long pauses of the gateway's own process."""
 
 from __future__ import annotations
 
@@ -15,7 +13,9 @@ pause does not count against a caller's timeout, because the caller's data may b
 
 
 class StallTimer:
-    """Like `asyncio.timeout`. It can be entered again, and then has the time that was left."""
+    """A timeout like `asyncio.timeout` that does not count long pauses of this process. If it is
+    entered again, it continues with the remaining time.
+    """
 
     def __init__(self, timeout_s: float) -> None:
         self._left_s = timeout_s

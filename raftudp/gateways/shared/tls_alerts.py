@@ -33,7 +33,7 @@ _SECRET: Final = re.compile(rb"SERVER_TRAFFIC_SECRET_0 \w+ (\w+)")
 
 
 class AlertWriter:
-    """Makes the alert for one handshake."""
+    """Builds the TLS alert that tells a client why its handshake was refused."""
 
     def __init__(self, tls: ssl.SSLObject) -> None:
         self._tls = tls

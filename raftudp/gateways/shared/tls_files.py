@@ -19,8 +19,8 @@ ALL_LABELS: Final = (*pem.CERTIFICATES, *pem.KEYS, *pem.KEY_DETAILS, pem.REVOCAT
 
 
 def read_file(path: Path) -> bytes:
-    """Read a file for TLS. Raises OSError. Each file may have the revocation lists too, so their
-    limit applies.
+    """Read a file with certificates, keys or revocation lists. Raises OSError. Any such file may
+    contain revocation lists, so the size limit is always `REVOCATION_LIST_BYTES_MAXIMUM`.
     """
     return read_limited(path, REVOCATION_LIST_BYTES_MAXIMUM)
 
@@ -31,7 +31,7 @@ def read_blocks(path: Path) -> list[pem.PemBlock]:
 
 
 def is_same_file(path: Path, other: Path | None) -> bool:
-    """Whether two options name one file."""
+    """Whether both paths are equal after resolving symbolic links. False if `other` is None."""
     return other is not None and os.path.realpath(path) == os.path.realpath(other)
 
 

@@ -42,7 +42,9 @@ from a connection to its `wrap_bio`.
 
 
 class _Handshake:
-    """Takes the place of `do_handshake` for one connection, until that has a result."""
+    """Replaces `SSLObject.do_handshake` for one connection, to apply the gateway's certificate
+    rules and to tell a refused client the reason.
+    """
 
     def __init__(
         self,
@@ -72,7 +74,9 @@ class _Handshake:
         raise ssl.SSLWantReadError
 
     def _continue(self) -> TlsRefusal | None:
-        """Continue the handshake. Raises SSLWantReadError until the handshake has a result."""
+        """Continue the handshake. Returns the reason for a refusal, or None if the client is
+        accepted. Raises SSLWantReadError while the handshake is unfinished.
+        """
         try:
             with self._alerts.noting_secret() if self._certificate.has_rules else nullcontext():
                 ssl.SSLObject.do_handshake(self._tls)
@@ -92,7 +96,7 @@ class _Handshake:
 
 
 class _LatestContext(ssl.SSLContext):
-    """Gives each new connection to the context of the latest files.
+    """A TLS context that delegates each new connection to the most recently loaded context.
 
     To change the context in `sni_callback` is not enough. Sessions would stay with the first one,
     and a caller could resume its session after its authority was removed.
@@ -110,7 +114,9 @@ class _LatestContext(ssl.SSLContext):
 
 
 class TlsListener:
-    """Accepts connections until it is closed. A protocol hears only of accepted clients."""
+    """Accepts TLS connections until it is closed. A protocol's `connection_made` is called only
+    after a successful handshake.
+    """
 
     def __init__(
         self,

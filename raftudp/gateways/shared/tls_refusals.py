@@ -68,7 +68,9 @@ def refusal_of(error: ssl.SSLError) -> TlsRefusal:
 
 
 class TlsRefusals:
-    """Counts all refusals, and logs the first of each address and reason in an interval."""
+    """Counts all TLS refusals. In each `LOG_INTERVAL_S`, it logs the first refusal for each address
+    and reason, for up to `LOGGED_ADDRESSES_MAXIMUM` addresses per reason.
+    """
 
     def __init__(self, log: GatewayLog) -> None:
         self._log = log
@@ -77,7 +79,7 @@ class TlsRefusals:
         self._interval_end_s = float("-inf")
 
     def note(self, refusal: TlsRefusal, address: str, now_s: float) -> None:
-        """Count a refusal. `now_s` is monotonic."""
+        """Count a refusal, and log it if the rate limit allows. `now_s` is the monotonic time."""
         self.counts[refusal.reason] += 1
         if now_s >= self._interval_end_s:
             self._interval_end_s = now_s + LOG_INTERVAL_S

@@ -33,7 +33,9 @@ class LoginKeys:
     """
 
     def __init__(self, key_file: Path | None, other_key: Callable[[], bytes]) -> None:
-        """`other_key` is for a cluster without a key. Raises ConfigurationError."""
+        """Derive the signing keys from the cluster's key file. If the cluster has no key,
+        `other_key` supplies the signing key. Raises ConfigurationError.
+        """
         self._cluster_keys = ClientKeys(None, key_file, boot_us())
         ring = self._cluster_keys.ring
         self._keys = () if ring is None else tuple(ring.keys_for(_PURPOSE))
@@ -82,7 +84,9 @@ class _Fingerprint(NamedTuple):
 
 
 class Users:
-    """The declared users. Without a file, there are none."""
+    """The users that the users file declares, and the state of their logins. Without a users file,
+    there are no users.
+    """
 
     def __init__(self, path: Path | None, keys: LoginKeys, records: LoginRecords) -> None:
         """Start without users, until `read` is called."""
@@ -105,7 +109,9 @@ class Users:
         """
 
     def name_file(self, api: str) -> None:
-        """Set the name under which the file's users are recorded."""
+        """Set the ID that identifies this users file in login records, from `api` and the file's
+        path.
+        """
         # Gateways with the same API and path are taken to have the same users.
         self._file_id = hash_of(f"{api} {self._path}")[:4].hex()
 
@@ -130,7 +136,7 @@ class Users:
         return self._password_of(name) is not None
 
     async def had_password(self, name: str) -> bool:
-        """Whether a password of this user was used, or has left the file."""
+        """Whether this user has ever used a password, or had one removed from the users file."""
         await self._records.refresh(name, REFRESH_S)
         files = (file for _, file in self._records[name].counters)
         return name in self._retired or self._file_id in files
@@ -173,12 +179,14 @@ class Users:
         self._retired.pop(name, None)
 
     def compare_again(self) -> None:
-        """Compare the records with the file once more."""
+        """Make the next `end_old_logins` compare all login records with the users file again."""
         # A restore may have brought records of passwords that the file does not have.
         self._is_compared = self._path is None
 
     async def end_old_logins(self) -> None:
-        """Record the end of passwords that the file no longer has. Raises ClientError."""
+        """Invalidate the logins made with passwords that the users file no longer has, by updating
+        the login records. Raises ClientError.
+        """
         for name in [*self._retired]:
             await self._records.exchange(name)
             await self._end_retired(name)
@@ -204,6 +212,6 @@ class Users:
 
 
 def name_in_login(text: str) -> str | None:
-    """The name that a login claims to have; None if the text is something else."""
+    """The unverified user name in a login token, or None if `text` is not a login token."""
     match = _LOGIN.fullmatch(text)
     return None if match is None else unquote(match[1])

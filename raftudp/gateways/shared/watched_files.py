@@ -22,7 +22,7 @@ requests.
 
 
 class InvalidContents(ConfigurationError):
-    """The fault is in the watched files themselves, so loading fails until they change."""
+    """The contents of the watched files are invalid, so loading fails until they change."""
 
 
 class WatchedFiles:
@@ -36,8 +36,9 @@ class WatchedFiles:
     def __init__(
         self, name: str, paths: Sequence[Path], load: Callable[[], None], log: GatewayLog
     ) -> None:
-        """Calls `load`, which reads the files and uses them, or raises ConfigurationError and
-        changes nothing. The events in the log are `NAME_changed` and `NAME_invalid`.
+        """Load the files for the first time. `load` must read and apply them, or raise
+        ConfigurationError and change nothing. Later reloads log the events `NAME_changed` and
+        `NAME_invalid`, where NAME is `name`.
         """
         self.name = name
         self._paths = paths
@@ -92,7 +93,9 @@ class WatchedFiles:
         return True
 
     def _load_again(self) -> None:
-        """Load the files again, unless one is no regular file."""
+        """Load the files again, unless one of them is a pipe. In that case, raise
+        ConfigurationError if any of the other files has changed.
+        """
         # To open a pipe again could block the gateway.
         pipes = [*filter(_is_pipe, self._paths)]
         if not pipes:
@@ -111,7 +114,9 @@ class WatchedFiles:
 
 
 def _digest_of(path: Path) -> bytes | None:
-    """The hash of a file; None if it is not a regular file that can be read."""
+    """A value that changes with a file's contents: its SHA-256, or for a large file its inode, size
+    and change time. None if `path` is not a regular file, or on an OSError.
+    """
     try:
         if not path.is_file():
             return None

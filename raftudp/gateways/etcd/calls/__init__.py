@@ -1,1 +1,1 @@
-"""Leads a call to its service: the table of methods, limits and batches."""
+"""Dispatches each etcd call to its service: the table of methods, call limits and batches."""

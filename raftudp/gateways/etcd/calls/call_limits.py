@@ -54,7 +54,9 @@ class CallLimits:
         )
 
     def open(self, earlier_calls: int) -> None:
-        """Count a call in `open_calls`. Raises HttpError."""
+        """Count a call in `open_calls`. Raises HttpError if the gateway is at its limit of open
+        calls, unless `earlier_calls` is below `SOME_CALLS`.
+        """
         if self.open_calls >= ETCD_OPEN_CALLS_MAXIMUM and earlier_calls >= SOME_CALLS:
             text = f"this gateway has reached its limit of {ETCD_OPEN_CALLS_MAXIMUM:,} open calls"
             raise HttpError(429, f"{text}: read the answers to earlier calls first")

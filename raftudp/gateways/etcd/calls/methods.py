@@ -168,7 +168,7 @@ call includes the advice of the first pair that matches its path.
 
 
 def grpc_method(path: bytes) -> Method:
-    """The call with this path. Raises EtcdError."""
+    """The `Method` with this gRPC path. Raises EtcdError if the method is not implemented."""
     if (method := _BY_GRPC_PATH.get(path)) is None:
         raise unimplemented(path.decode("latin-1"))
     return method

@@ -23,7 +23,7 @@ class Waiter(Protocol):
 
 
 class SharedRequest:
-    """One request to the cluster. Equal reads share one."""
+    """One request to the cluster, and the calls that wait for it. Equal reads share a request."""
 
     __slots__ = ("_owner", "cancel", "waiters")
 
@@ -33,13 +33,13 @@ class SharedRequest:
         self.cancel: Callable[[], None] | None = None
 
     def receive(self, outcome: Value | Exception) -> None:
-        """Called when the request has ended."""
+        """Queue the finished request's result or error for delivery to its waiting calls."""
         self.cancel = None
         self._owner.note_end(self, outcome)
 
     def remove(self, waiter: Waiter) -> None:
-        """Called when a call was cancelled. The request ends with its last call, and is not sent
-        again.
+        """Remove a cancelled call from the waiters. If no waiter is left, cancel the request, so
+        that it is not sent again.
         """
         del self.waiters[waiter]
         if not self.waiters and self.cancel is not None:
@@ -48,8 +48,8 @@ class SharedRequest:
 
 
 class Submissions:
-    """Collects the plans of calls, and gives them to the client together. A read joins only a
-    request that the client does not have yet. So it stays linearizable.
+    """Collects the cluster operations (`Plan`) of calls, and submits them together. A read shares
+    only an equal request that is not submitted yet, so it stays linearizable.
     """
 
     def __init__(self, gateway: Gateway) -> None:
@@ -79,7 +79,9 @@ class Submissions:
         return submission
 
     def begin_batch(self) -> None:
-        """Begin a batch. The caller will call `submit` itself."""
+        """Keep `add` from scheduling a submission. The caller must call `submit` after adding its
+        batch.
+        """
         self._will_submit = True
 
     def submit(self) -> None:

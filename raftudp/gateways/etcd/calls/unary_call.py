@@ -199,7 +199,7 @@ class UnaryCall:
     # -- the end ----------------------------------------------------------------------------------
 
     def cancel(self) -> None:
-        """Called when nobody waits for the answer any more."""
+        """Cancel the call and its task, if any, because nobody waits for the answer any more."""
         if self._task is None:
             self.end(asyncio.CancelledError())
         else:
@@ -249,13 +249,17 @@ class UnaryCall:
 
 
 class UnaryCallInTask(UnaryCall):
-    """A call in JSON. Its HTTP request has a task already, so it waits in that one."""
+    """A unary call of the JSON API. Its steps wait in the task of its HTTP request, instead of a
+    task of their own.
+    """
 
     _changed: asyncio.Future[None] | None = None
     _error: BaseException | None = None
 
     async def follow(self) -> None:
-        """Return when the call has ended, or raise its error."""
+        """Run the call's waiting steps in the current task until the call ends. Raises the call's
+        error, if any.
+        """
         try:
             while not self._has_ended:
                 self._changed = asyncio.get_running_loop().create_future()

@@ -19,8 +19,8 @@ _MESSAGE: Final = f"A certificate with an unknown name has all rights. {ALL_RIGH
 
 
 async def warn_of_all_rights(gateway: Gateway, settings: EtcdSettings) -> None:
-    """Warn while unknown certificates get all rights. Ends at once if they don't. Otherwise it runs
-    until it is cancelled.
+    """If certificates with unknown names get all rights, log a warning, and keep a report in the
+    store until cancelled. Otherwise return at once.
     """
     authenticator, clock = gateway.authenticator, asyncio.get_running_loop().time
     default = settings.default_name(has_users_file=authenticator.has_users_file)

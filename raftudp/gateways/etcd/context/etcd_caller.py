@@ -41,7 +41,7 @@ program does not get more rights when its token is removed.
 
 
 class CallOrigin(NamedTuple):
-    """What the connection and the headers of a call say."""
+    """The address, credentials and protocol of a call, taken from its connection and headers."""
 
     address: str
     url: str
@@ -65,7 +65,9 @@ class CallOrigin(NamedTuple):
 
 
 class EtcdCaller:
-    """The cluster as one call sees it. Methods raise EtcdError, HttpError or ClientError."""
+    """The context of one call: the caller's identity and rights, its reserved memory, and access to
+    the cluster. Methods raise EtcdError, HttpError or ClientError.
+    """
 
     def __init__(self, gateway: Gateway, shared: SharedState, origin: CallOrigin) -> None:
         self.gateway = gateway
@@ -89,7 +91,7 @@ class EtcdCaller:
 
     @property
     def token(self) -> ValidToken:
-        """The token that `identify` has found."""
+        """The caller's checked identity and rights. Available only after `accept`."""
         return self.known.identity
 
     @property
@@ -127,8 +129,8 @@ class EtcdCaller:
         )
 
     async def wait_for_memory(self, size_bytes: int) -> None:
-        """Wait until `size_bytes` are reserved for the answer. Drop the answer before this, and
-        read it again afterwards.
+        """Wait until `size_bytes` are reserved for the answer. The caller must discard an answer
+        that it already holds, and read it again after the wait.
         """
         self.release_slot()
         await self._reservation_for(size_bytes).wait_for(size_bytes)
@@ -140,7 +142,7 @@ class EtcdCaller:
             self._reservation.release()
 
     def release_slot(self) -> None:
-        """Give back the call's slot, if it has one."""
+        """Release the call's slot in the gateway's limit on running calls, if it holds a slot."""
         # A call that waits for its own connection must not keep out the calls of others.
         if self.slots is not None:
             self.slots.release()
@@ -201,7 +203,7 @@ class EtcdCaller:
             raise EtcdError(*failures.NO_USER)
 
     def accept(self, token: ValidToken) -> None:
-        """Make the call with this token, which was checked just now."""
+        """Set the caller's identity to `token`, which must have been checked just now."""
         origin = self.origin
         self._known = KnownCaller(self.gateway, token, origin.address, origin.connection)
         self._known.finishes_changes = origin.is_grpc  # such a connection cancels its calls itself
@@ -211,11 +213,13 @@ class EtcdCaller:
         self._known = other._known
 
     async def confirm(self) -> None:
-        """Refuse the call if its token has ended since it began. New rights apply from now on."""
+        """Check the caller's token again, and adopt any rights that it has gained. Raises HttpError
+        if the token is no longer valid, has lost rights or can't be checked.
+        """
         self.known.identity = await self.gateway.authenticator.confirm(self.token)
 
     async def take_new_rights(self) -> None:
-        """Take the present rights of a declared user."""
+        """If the caller is a user of the users file, update its rights with `confirm`."""
         # A user can get further rights while its stream is open. This needs no quorum.
         if self.token.name in self.gateway.authenticator.users.by_name:
             await self.confirm()
@@ -258,7 +262,9 @@ class EtcdCaller:
         return None if b"" in prefixes else prefixes
 
     def response(self, kind: Proto, revision: int) -> Proto:
-        """A new message of this class, with its header."""
+        """Create a response of the protobuf class `kind` with `revision` in its header, and record
+        that the gateway has seen this revision.
+        """
         self.shared.streams.latest.saw(revision)
         cluster_id, term = cluster_and_term(self.gateway.client)
         # Without a revision no replica was asked, so the term may be old. Patroni would then leave

@@ -46,8 +46,8 @@ class _Checksum:
 
 
 class KeyHashes:
-    """Computes the hashes of all keys. A hash reads the whole store, and keeps none of it. A
-    gateway computes one at a time, and callers that wait meanwhile share the next one.
+    """Computes the checksum of all keys, which reads the whole store page by page. A gateway
+    computes one checksum at a time, and reuses the latest result if its revision suits the caller.
     """
 
     def __init__(self, client: AsyncClient) -> None:

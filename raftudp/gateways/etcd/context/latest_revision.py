@@ -17,7 +17,9 @@ This is also the timeout of that second request.
 
 
 class LatestRevision:
-    """Follows the cluster's revision. All streams share its reads, of which one runs at a time."""
+    """Tracks the cluster's latest revision. At most one read of the revision runs at a time, and
+    all streams share it.
+    """
 
     def __init__(self, gateway: Gateway, on_new_cluster: Callable[[], None]) -> None:
         self._gateway = gateway
@@ -41,11 +43,15 @@ class LatestRevision:
         self._changed = asyncio.Event()
 
     def saw(self, revision: int) -> None:
-        """Call this with the revision of each answer, before a caller gets it."""
+        """Raise the known revision to at least `revision`. Call this for each answer before sending
+        it.
+        """
         self.revision = max(self.revision, revision)
 
     def forget(self) -> None:
-        """Mark what is known about the cluster as outdated, while nobody calls `refresh`."""
+        """Mark the known revision as outdated, and reset `is_late`. This is called while no stream
+        is open, because the revision is not refreshed then.
+        """
         self.is_late = self._is_recent = False
 
     async def refresh(self, *, requires_leader: bool) -> None:

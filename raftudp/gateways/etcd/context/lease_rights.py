@@ -1,4 +1,6 @@
-"""Remembers which leases a token with prefixes may renew. No command checks a renewal."""
+"""Caches which leases a token that is limited to some key prefixes may renew. The replicas don't
+check rights for a renewal.
+"""
 
 from __future__ import annotations
 

@@ -51,7 +51,9 @@ class QueuePlaces:
         return self._created.get(place.key) == place.create_revision
 
     async def read(self, space: Keyspace, prefix: bytes) -> int:
-        """Read the present keys. Returns their revision. Raises ClientError."""
+        """Load the keys that begin with `prefix`, and return the revision of the read. Raises
+        ClientError.
+        """
         wanted = GetRange(prefix, prefix_end(prefix), keys_only=True)
         return (await space.read_into(self, ReadRange(wanted))).revision
 
@@ -96,7 +98,9 @@ class FirstKeyObserver:
         self._posted.set()
 
     async def next(self) -> tuple[QueuePlace, int]:
-        """Wait for the next change."""
+        """Wait for the next change of the queue's first key, and return that key's place and the
+        revision.
+        """
         while not self._unsent:
             self._posted.clear()
             await self._posted.wait()
@@ -104,8 +108,8 @@ class FirstKeyObserver:
 
 
 class LockQueue(FeedReader):
-    """Follows the keys below one name, for all callers of a gateway. It outlasts the failures of
-    the cluster.
+    """Tracks the keys of one lock or election, for all callers of a gateway. Reads that fail are
+    retried, so the queue survives outages of the cluster.
     """
 
     may_change_numbers = False
@@ -181,7 +185,9 @@ class LockQueue(FeedReader):
             changed.set()
 
     def catch_up(self) -> None:
-        """Read the changes without the feed."""
+        """Start a task that reads the queue's changes until the queue can rejoin the
+        shared feed.
+        """
         self._reader = self._queues.gateway.start_task(self._read(has_keys=True))
 
     async def _read(self, *, has_keys: bool) -> None:
@@ -221,7 +227,7 @@ class LockQueue(FeedReader):
 
 
 class KeyQueues:
-    """The queues that the callers of one gateway use."""
+    """The lock and election queues that the callers of one gateway are using."""
 
     def __init__(self, gateway: Gateway, feed: ChangeFeed, catch_ups: CatchUps) -> None:
         self.gateway: Final = gateway
@@ -248,7 +254,7 @@ class KeyQueues:
                 self._queues.pop(name).stop()
 
     async def wait_for_turn(self, prefix: bytes, place: QueuePlace) -> None:
-        """See `LockQueue.wait_for_turn`."""
+        """Wait until the key of `place` is the first in the queue for `prefix`, or was deleted."""
         self.waiting_count += 1
         try:
             with self.use(prefix) as queue:

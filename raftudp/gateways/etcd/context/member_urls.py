@@ -63,7 +63,9 @@ class Announcement(NamedTuple):
 
 
 class MemberUrls:
-    """Announces this gateway in the store, and knows the announcements of all."""
+    """Announces this gateway's URL in the store, and reads the URLs of all gateways for
+    `MemberList`.
+    """
 
     def __init__(self, gateway: Gateway, settings: EtcdSettings) -> None:
         self._gateway = gateway
@@ -178,8 +180,9 @@ def look_up(host: str) -> list[str]:
 
 
 def own_ip(listen_host: str, replicas: Iterable[str]) -> str | None:
-    """The address on which a gateway listens. If it listens on all, the one from which it reaches
-    the replicas. This blocks, and sends nothing to them.
+    """The IP address on which the gateway listens, or None if it is unknown. For a wildcard
+    `listen_host`, this is the local address that routes to the replicas. Blocks for DNS, but sends
+    nothing to the replicas.
     """
     if listen_host not in ("0.0.0.0", "::"):  # noqa: S104  # it binds nothing
         return next(iter(look_up(listen_host)), None)

@@ -23,7 +23,9 @@ BUSY_LEADER_TIMEOUT_S: Final = 0.5
 
 
 class OpenStream:
-    """The tasks of one stream. The first error of one ends them all."""
+    """The tasks of one stream. If any task fails, the stream ends and the other tasks are
+    cancelled.
+    """
 
     def __init__(self, token: ValidToken, *, requires_leader: bool) -> None:
         self.token: Final = token
@@ -52,12 +54,14 @@ class OpenStream:
             self.end(error)
 
     def end(self, error: BaseException | None = None) -> None:
-        """Let `wait` return, or raise this error."""
+        """End the stream: `wait` then raises `error`, or returns if that is None."""
         if not self._ended.done():
             self._ended.set_result(error)
 
     async def wait(self) -> None:
-        """Wait for the end, and cancel the tasks."""
+        """Wait until the stream ends, and cancel its tasks. Raises the error that ended the stream,
+        if any.
+        """
         try:
             if (error := await self._ended) is not None:
                 raise error
@@ -77,7 +81,9 @@ class OpenStreams:
         gateway.start_task(self._end_at_stop())
 
     async def serve(self, stream: OpenStream) -> None:
-        """Wait until a stream ends. Raises the error with which it does."""
+        """Include a stream in the periodic checks of tokens and the leader, and wait until it ends.
+        Raises the error that ended the stream, if any.
+        """
         token = stream.token
         if (streams := self._by_token.get(token)) is None:
             streams = self._by_token[token] = set()
@@ -113,8 +119,9 @@ class OpenStreams:
         _end(self._all(), partial(EtcdError, *failures.STOPPED))
 
     async def follow_leader(self) -> None:
-        """Read from the leader while streams are open. That also lets the client find a new one,
-        from which watches get their events sooner.
+        """Poll the leader's revision while streams are open. If there is no leader, end the streams
+        that require one. Polling also lets the client find a new leader, from which watches get
+        their events sooner.
         """
         while True:
             if not self._by_token:

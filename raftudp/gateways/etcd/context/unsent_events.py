@@ -37,7 +37,7 @@ class _Tally:
 
 
 class UnsentEvents:
-    """The unsent events of one gateway."""
+    """Accounts for the memory of the watch events that a gateway has not sent yet."""
 
     def __init__(self, maximum: int) -> None:
         self.maximum = maximum
@@ -80,7 +80,9 @@ class ConnectionEvents:
         return self._whole.tally.size_bytes >= maximum or self._tally.size_bytes >= maximum // 2
 
     def has_room(self, reading: Reading | None = None) -> bool:
-        """Whether the connection may keep more events, or more of `reading`."""
+        """Whether the connection may queue more unsent events. Always True for a replica's answer
+        (`reading`) of which it already holds events.
+        """
         tally = self._tally
         return (
             tally.size_bytes < ETCD_CONNECTION_BYTES
@@ -89,7 +91,9 @@ class ConnectionEvents:
         )
 
     def add(self, reading: Reading, size_bytes: int) -> None:
-        """Count `size_bytes` of a reading as kept by one of the connection's streams."""
+        """Count `size_bytes` of a replica's answer (`reading`) as unsent events of this
+        connection.
+        """
         self._tally.add(reading, size_bytes)
         self._whole.tally.add(reading, size_bytes)
 

@@ -29,8 +29,8 @@ behind the gateway's shared change feed.
 
 
 class AllChanges:
-    """The source of the feed. It outlasts the failures of the cluster, because otherwise each watch
-    would need a read of its own afterwards.
+    """A watch of all keys, which is the source of the shared change feed. It retries when the
+    cluster fails, because otherwise each caller's watch would need its own read afterwards.
     """
 
     def __init__(self, space: Keyspace, latest: LatestRevision, after: int) -> None:
@@ -84,7 +84,9 @@ class CatchUps:
         """
 
     async def read(self, missing: Missing) -> Batch:
-        """The next changes, without waiting for new ones. Raises ClientError."""
+        """Read the next batch of the changes that `missing` describes, without waiting for future
+        changes. Raises ClientError.
+        """
         name = self._client.cluster_id, missing
         if (batch := self._unsent.get(name)) is not None:
             return batch

@@ -29,12 +29,12 @@ class Field(NamedTuple):
 
 
 def field_of(kind: Proto, name: str, *, is_repeated: bool = True) -> Field:
-    """The field of a class of messages."""
+    """Look up the field `name` in the protobuf message class `kind`."""
     return Field(name, kind.DESCRIPTOR.fields_by_name[name].number, is_repeated)
 
 
 def fill_item(message: Proto, item: KeyValue) -> None:
-    """Set the fields of a KeyValue."""
+    """Copy `item` into the protobuf `KeyValue` message `message`."""
     message.key = item.key
     message.value = item.value
     message.create_revision = item.create_revision

@@ -68,7 +68,7 @@ class EtcdError(RaftudpError):
 
     @property
     def http_status(self) -> int:
-        """The status of the answer in JSON."""
+        """The HTTP status with which the JSON API reports this error."""
         return _IN_HTTP[self.code][1]
 
     @property
@@ -150,7 +150,9 @@ _REFUSALS: Final = (
 
 
 def etcd_error(error: ClientError | HttpError) -> EtcdError:
-    """What etcd says in the same situation. All that is not a certain refusal is a timeout."""
+    """Translate an error to the one that etcd returns in the same situation. A ClientError that is
+    not recognised becomes etcd's timeout, which means that the outcome is unknown.
+    """
     for cause in (error, error.__cause__):  # the cause may have stopped a token check
         if isinstance(cause, RestoreInProgress | LogStalled):
             return EtcdError(Code.UNAVAILABLE, f"raftudp: {cause}")

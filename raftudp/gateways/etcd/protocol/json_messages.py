@@ -42,7 +42,8 @@ DECODER: Final = json.JSONDecoder(
 
 
 def message_from(decoded: object, kind: Proto) -> Proto:
-    """The message of this class for a result of `DECODER`. Raises ValueError.
+    """Build a protobuf message of the class `kind` from JSON that `DECODER` has decoded. Raises
+    ValueError if the JSON does not fit that class.
 
     Unknown fields and unknown names in enums are ignored, because newer clients may send them.
     """
@@ -161,7 +162,9 @@ def _bytes(value: object) -> bytes:
 
 
 def fields_of(message: Proto) -> dict[str, Any]:
-    """A message for `json.dumps`. Fields with their default value are left out."""
+    """Convert a protobuf message to a dictionary for `json.dumps`. Fields with their default value
+    are left out.
+    """
     fields = {}
     for field, value in message.ListFields():
         name, write = _writer(field)

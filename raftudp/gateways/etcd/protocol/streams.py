@@ -19,7 +19,7 @@ class Encoded(NamedTuple):
 
 
 class JsonParts(NamedTuple):
-    """Like `Encoded`, for a call in JSON. Together the parts are the text of one object."""
+    """A response that is already encoded as JSON. Together the parts are the text of one object."""
 
     parts: list[bytes]
 
@@ -39,14 +39,16 @@ class MessageStream(Protocol):
         """Wait for requests. The list is empty when the caller has sent its last one."""
 
     def release_requests(self) -> None:
-        """Let other calls use the memory and the window that the received requests have taken."""
+        """Release the memory and the flow-control window that the received requests occupy."""
 
     async def send(self, *responses: Proto | Encoded | JsonParts) -> None:
         """Send responses. This waits while the caller does not read. Only one task may send."""
 
 
 class UnaryStream(MessageStream, Protocol):
-    """A call with one request and one response. Often neither has to wait."""
+    """The stream of a call with one request and one response. It adds methods that receive and send
+    without waiting, where that is possible.
+    """
 
     def receive_now(self) -> Proto | None:
         """The request, if it is small and has arrived. Otherwise use `receive`."""
@@ -55,7 +57,9 @@ class UnaryStream(MessageStream, Protocol):
         """Send the response. If that has to wait, return a coroutine function that finishes it."""
 
     def end(self, error: Exception | None) -> None:
-        """Called when the call is over. The error is ClientDisconnect if it was cancelled."""
+        """End the call with `error`, or with success if that is None. A cancelled call passes
+        ClientDisconnect.
+        """
 
 
 async def until_first_ends(*works: Coroutine[Any, Any, None]) -> None:

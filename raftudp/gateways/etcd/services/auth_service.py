@@ -11,8 +11,8 @@ from raftudp.gateways.shared.responses import HttpError
 
 
 async def authenticate(caller: EtcdCaller, request: Proto) -> Proto:
-    """Auth.Authenticate. Every gateway accepts the answer: it is a signed login of a
-    user, or the token that was given as the password.
+    """Auth.Authenticate: check a name and password, and return a token for later calls. That is a
+    user's signed login token, or the access token that was given as the password.
     """
     authenticator, origin = caller.gateway.authenticator, caller.origin
     name, password = request.name, request.password
@@ -40,7 +40,9 @@ async def authenticate(caller: EtcdCaller, request: Proto) -> Proto:
 
 
 async def status(caller: EtcdCaller, _request: Proto) -> Proto:
-    """Auth.AuthStatus. Clients ask before they log in, and a refused call tells them as much."""
+    """Auth.AuthStatus: report whether callers must authenticate. This needs no token, because
+    clients ask before they log in, and a refused call would reveal the same.
+    """
     response = caller.response(pb.AuthStatusResponse, 0)
     response.enabled = caller.default_name is None
     response.authRevision = 1

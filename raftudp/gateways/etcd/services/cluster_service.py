@@ -34,7 +34,9 @@ class _Replica(NamedTuple):
 
 
 async def _ask_replica(caller: EtcdCaller) -> _Replica:
-    """Ask the leader, or any replica if there is none."""
+    """Fetch the status and memory use of the leader, or the memory use of another replica if no
+    leader answers.
+    """
     client = caller.gateway.client
     answers = {report.server: report.answer for report in await client.status() if report.answer}
     if not answers:
@@ -48,7 +50,8 @@ async def _ask_replica(caller: EtcdCaller) -> _Replica:
 
 
 async def list_members(caller: EtcdCaller, _request: Proto) -> Proto:
-    """Cluster.MemberList. Clients connect to these addresses, so they are not the replicas'.
+    """Cluster.MemberList: return a single member with the gateways' URLs. Clients connect to the
+    listed URLs, so the replicas' addresses are not listed.
 
     Patroni asks before it authenticates. The answer has only these addresses and the cluster's ID.
     """
@@ -59,7 +62,9 @@ async def list_members(caller: EtcdCaller, _request: Proto) -> Proto:
 
 
 async def status(caller: EtcdCaller, _request: Proto) -> Proto:
-    """Maintenance.Status. Size, term and index need the right `status`."""
+    """Maintenance.Status: report the version, the leader and errors. The data size, the Raft term
+    and the log indexes are reported only to callers with the right `status`.
+    """
     response = caller.response(pb.StatusResponse, await caller.space.revision(stale=True))
     replica, may_see = await _ask_replica(caller), Right.STATUS in caller.token.rights.others
     response.version, response.dbSizeQuota = VERSION, replica.bytes_maximum
@@ -77,7 +82,9 @@ async def status(caller: EtcdCaller, _request: Proto) -> Proto:
 
 
 async def alarm(caller: EtcdCaller, request: Proto) -> Proto:
-    """Maintenance.Alarm. The only alarm says that the store is full, and ends by itself."""
+    """Maintenance.Alarm: report NOSPACE while the store is full. There is no other alarm, and
+    callers can't raise or clear it.
+    """
     if request.action == pb.AlarmAction.ACTIVATE:
         raise EtcdError(Code.UNIMPLEMENTED, "raftudp: alarms begin and end by themselves")
     response = caller.response(pb.AlarmResponse, await caller.space.revision())
@@ -92,7 +99,9 @@ async def defragment(caller: EtcdCaller, _request: Proto) -> Proto:
 
 
 async def hash_keys(caller: EtcdCaller, request: Proto) -> Proto:
-    """Maintenance.HashKV. Unlike etcd's, the hash has no history, so compactions don't matter."""
+    """Maintenance.HashKV: return the checksum of all keys at a revision. Unlike etcd's, it covers
+    no earlier versions, so compactions don't change it.
+    """
     caller.may_read(b"", NO_END)
     found, current = await caller.shared.key_hashes.at(max(request.revision, 0))
     response = caller.response(pb.HashKVResponse, current)

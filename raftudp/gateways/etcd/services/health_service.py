@@ -10,19 +10,21 @@ from raftudp.gateways.etcd.protocol.streams import MessageStream, until_first_en
 
 
 async def check(caller: EtcdCaller, request: Proto) -> Proto:
-    """Health.Check. As in etcd, only the whole gateway has a status. Its name is empty."""
+    """Health.Check: report whether the gateway is ready. As in etcd, only the empty service name is
+    known, which stands for the whole gateway.
+    """
     if request.service:
         raise EtcdError(Code.NOT_FOUND, "unknown service")
     return pb.HealthCheckResponse(status=_status(caller))
 
 
 async def list_all(caller: EtcdCaller, _request: Proto) -> Proto:
-    """Health.List."""
+    """Health.List: return the gateway's status, under the empty service name."""
     return pb.HealthListResponse(statuses=[{"key": "", "value": {"status": _status(caller)}}])
 
 
 async def watch(caller: EtcdCaller, stream: MessageStream) -> None:
-    """Health.Watch."""
+    """Health.Watch: send the gateway's status, and send it again when its readiness changes."""
     is_known = not any(request.service for request in await stream.receive())
 
     async def send_changes() -> None:

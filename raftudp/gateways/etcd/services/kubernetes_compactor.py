@@ -22,7 +22,7 @@ last compacted revision, and starts as 0.
 
 
 def needs_key(txn: Txn) -> bool:
-    """Whether this is the transaction of a compactor that has seen its key before."""
+    """Whether `txn` comes from Kubernetes' compactor, and expects `compact_rev_key` to exist."""
     match txn:
         case Txn(
             [Compare(compared, b"", Target.VERSION, Relation.EQUAL, version)],
@@ -35,7 +35,7 @@ def needs_key(txn: Txn) -> bool:
 
 
 async def create_key_if_absent(caller: EtcdCaller) -> None:
-    """Create the key. Only a creation has an audit line."""
+    """Create `compact_rev_key` if it is absent, and write an audit line only in that case."""
     await caller.known.wait_for_log()
     if (await caller.space.txn(CREATE_IF_ABSENT)).outcomes[0]:
         caller.known.audit_change("put", (KEY,), len(KEY) + 1, None)

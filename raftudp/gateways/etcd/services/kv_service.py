@@ -69,7 +69,7 @@ _RELATIONS: Final = tuple(Relation)
 
 
 def read_range(caller: EtcdCaller, request: Proto) -> Plan | Later:
-    """KV.Range."""
+    """KV.Range: check the caller's rights, and plan the read of a key or a range of keys."""
     wanted, stale = range_of(request), request.serializable
     caller.may_read(wanted.key, wanted.end)
     if wanted.end and (wanted.limit != 1 or ranges.needs_all(wanted)):
@@ -86,7 +86,9 @@ def _key_found(caller: EtcdCaller, wanted: Range, stale: bool, outcome: Value) -
 
 
 async def _read_key(caller: EtcdCaller, wanted: Range, stale: bool, needed_bytes: int) -> Proto:
-    """Read one key, for a call that waits for memory."""
+    """Wait for `needed_bytes` of answer memory, read the key again, and return the response.
+    Repeats if the value has grown and no longer fits.
+    """
     while True:
         await caller.wait_for_memory(needed_bytes)
         response = _key_response(caller, await caller.shared.reads.read((wanted, stale)))
@@ -109,7 +111,7 @@ def _key_response(caller: EtcdCaller, result: RangeResult) -> Proto | int:
 
 
 def put(caller: EtcdCaller, request: Proto) -> Plan:
-    """KV.Put."""
+    """KV.Put: check the caller's rights, and plan the write of one key."""
     key, value = key_of(request), request.value
     change = "put", (key,), len(key) + len(value)
     has_options = request.lease or request.prev_kv or request.ignore_value or request.ignore_lease
@@ -127,7 +129,9 @@ def _written(caller: EtcdCaller, outcome: Value) -> Proto:
 
 
 def delete_range(caller: EtcdCaller, request: Proto) -> Plan:
-    """KV.DeleteRange."""
+    """KV.DeleteRange: check the caller's rights, and plan the deletion of a key or a
+    range of keys.
+    """
     steps = _delete(request)
     change = change_of("delete-range" if request.range_end else "delete", steps)
     return _plan(caller, Txn((), steps), request, _permit(caller, steps), change)
@@ -140,7 +144,7 @@ def work_of(request: Proto) -> int:
 
 
 def transact(caller: EtcdCaller, request: Proto) -> Plan | Later:
-    """KV.Txn."""
+    """KV.Txn: validate and plan a transaction. Returns a `Later` if it needs several steps."""
     count = _count_parts(request, caller.shared.settings.operations_maximum)
     if count > SMALL_TRANSACTION_PARTS:
         return Later(_transact_large, caller, request, PART_WORK * count)
@@ -154,7 +158,9 @@ def transact(caller: EtcdCaller, request: Proto) -> Plan | Later:
 def _checked(
     caller: EtcdCaller, request: Proto, earlier: _Earlier
 ) -> tuple[Txn, Prefixes | None, AuditedChange | None]:
-    """Translate a transaction, and refuse it if it is not valid or not allowed."""
+    """Convert a TxnRequest to a `Txn`. Also returns the key prefixes that restrict its use of
+    leases, and its audit record. Raises EtcdError if the transaction is invalid or not allowed.
+    """
     txn = _transaction(request, earlier)
     parts = [*txn.parts()]
     change = change_of("transaction", parts)
@@ -222,7 +228,9 @@ async def _failure_of(caller: EtcdCaller, wanted: Range) -> Failure:
 
 
 async def compact(caller: EtcdCaller, request: Proto) -> Proto:
-    """KV.Compact. It ends the watches of others, so the token must be able to write all keys."""
+    """KV.Compact: compact the history up to a revision. That can end other callers' watches, so the
+    token must be able to write all keys.
+    """
     caller.may_write(b"", NO_END)
     async with caller.audited("compact"):
         revision = await caller.space.compact(max(request.revision, 0))
@@ -233,7 +241,7 @@ async def compact(caller: EtcdCaller, request: Proto) -> Proto:
 
 
 def _put(request: Proto) -> tuple[Step, ...]:
-    """Translate a put."""
+    """Convert a PutRequest to the steps of a transaction."""
     # The previous value is read by a step before the change.
     key = key_of(request)
     step = PutKey(key, request.value, request.lease, request.ignore_value, request.ignore_lease)
@@ -250,7 +258,9 @@ def _delete(request: Proto) -> tuple[Step, ...]:
 
 
 def _read(request: Proto, earlier: _Earlier) -> Step:
-    """Translate a range."""
+    """Convert a RangeRequest to a step of a transaction. A read at an earlier revision is also
+    registered in `earlier`.
+    """
     # A command can't read at an earlier revision. It only learns whether that read has failed.
     wanted = range_of(request)
     outcome = earlier.setdefault(wanted, None) if wanted.revision else None
@@ -291,7 +301,7 @@ def _count_parts(request: Proto, room: int) -> int:
 
 
 def _transaction(request: Proto, earlier: _Earlier) -> Txn:
-    """Translate a transaction."""
+    """Convert a TxnRequest, with its nested transactions, to a `Txn`."""
     # A slice of a repeated field is a list. Iterating over the field itself takes longer.
     return Txn(
         tuple(map(_comparison, request.compare[:])),

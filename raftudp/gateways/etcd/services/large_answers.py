@@ -54,7 +54,9 @@ class LargeAnswer:
         return min(self.caller.shared.answer_memory.maximum, ETCD_ANSWER_BYTES_MAXIMUM)
 
     async def build(self, attempt: Callable[[], Awaitable[Parts]]) -> Parts:
-        """Repeat an attempt until it has had enough memory. Raises AnswerTooLarge."""
+        """Call `attempt` to encode the answer, and return its parts. If memory is lacking, wait for
+        it and try again. Raises AnswerTooLarge if the answer can never fit.
+        """
         while True:
             with suppress(_NoRoom):
                 parts = await attempt()
@@ -118,7 +120,7 @@ class LargeAnswer:
 
 
 class AnswerKeys:
-    """The sink for the pages of one range. It encodes each page, and keeps nothing else."""
+    """Collects the keys of one range read, page by page. It keeps only their encoded form."""
 
     def __init__(self, answer: LargeAnswer, field: Field, wanted: Range) -> None:
         self._answer, self._field, self._wanted = answer, field, wanted
@@ -132,7 +134,7 @@ class AnswerKeys:
         self._parts.clear()
 
     def add(self, page: Page) -> bool:
-        """Take the next keys. Returns whether the read is to go on."""
+        """Encode and keep a page of keys. Returns False to stop the read for lack of memory."""
         total, keys, records = page
         if not keys:
             return True
@@ -171,7 +173,7 @@ class SortedKeys(AnswerKeys):
         self._items.clear()
 
     def add(self, page: Page) -> bool:
-        """Take the next keys. Returns whether the read is to go on."""
+        """Filter and keep a page of keys. Returns False to stop the read for lack of memory."""
         wanted, (total, keys, records) = self._wanted, page
         items = ranges.filtered(wanted, map(key_value_of, keys, records))
         self._count += len(items)

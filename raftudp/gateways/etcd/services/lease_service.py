@@ -37,7 +37,7 @@ _LEASES: Final = field_of(pb.LeaseLeasesResponse, "leases")
 
 
 async def grant(caller: EtcdCaller, request: Proto) -> Proto:
-    """Lease.LeaseGrant."""
+    """Lease.LeaseGrant: create a lease with a time to live of at least `TTL_S_MINIMUM`."""
     caller.lease_prefixes()  # refuses a token that may write no keys
     if request.TTL > TTL_S_MAXIMUM:
         raise EtcdError(*failures.LEASE_TOO_LONG)
@@ -49,7 +49,7 @@ async def grant(caller: EtcdCaller, request: Proto) -> Proto:
 
 
 async def revoke(caller: EtcdCaller, request: Proto) -> Proto:
-    """Lease.LeaseRevoke."""
+    """Lease.LeaseRevoke: end a lease, and delete its keys."""
     within = caller.lease_prefixes()
     async with caller.audited("revoke", b"%x" % request.ID):
         revision = await caller.space.revoke(request.ID, within=within)
@@ -57,14 +57,17 @@ async def revoke(caller: EtcdCaller, request: Proto) -> Proto:
 
 
 async def keep_alive(caller: EtcdCaller, stream: MessageStream) -> None:
-    """Lease.LeaseKeepAlive. A client sends the requests for all its leases on one stream. Those
-    that have arrived are renewed together, each lease once, and flow control holds back the rest.
+    """Lease.LeaseKeepAlive: renew leases. A client sends the requests for all its leases on one
+    stream. Those that have arrived are renewed together, each lease once, and flow control holds
+    back the rest.
     """
     await _KeepAlive(caller, stream).run()
 
 
 class _KeepAlive:
-    """One stream. Answers come in order, unless a lease stays undecided for `ORDER_WAIT_S`."""
+    """Serves one LeaseKeepAlive stream. Renewals are answered in order, except those that the
+    leader has neither confirmed nor refused within `ORDER_WAIT_S`.
+    """
 
     def __init__(self, caller: EtcdCaller, stream: MessageStream) -> None:
         self._caller = caller
@@ -139,7 +142,9 @@ class _KeepAlive:
         return renewed
 
     async def _renew(self, leases: list[int]) -> dict[int, LeaseInfo]:
-        """Check the rights, and ask the leader once. Undecided leases are left out."""
+        """Check the caller's rights, and ask the leader once to renew `leases`. Returns the results
+        by lease ID, without the renewals that the leader has neither confirmed nor refused yet.
+        """
         caller = self._caller
         await self._share.take(len(leases))
         await caller.confirm()
@@ -171,7 +176,9 @@ def _without(leases: list[int], renewed: dict[int, LeaseInfo]) -> list[int]:
 
 
 async def time_to_live(caller: EtcdCaller, request: Proto) -> Proto:
-    """Lease.LeaseTimeToLive."""
+    """Lease.LeaseTimeToLive: return a lease's remaining time, and its keys if requested. The time
+    is -1 if the lease does not exist.
+    """
     answer, kind = LargeAnswer(caller), pb.LeaseTimeToLiveResponse
 
     async def attempt() -> Parts:
@@ -201,7 +208,7 @@ async def time_to_live(caller: EtcdCaller, request: Proto) -> Proto:
 
 
 async def list_leases(caller: EtcdCaller, _request: Proto) -> Proto:
-    """Lease.LeaseLeases."""
+    """Lease.LeaseLeases: list the IDs of all leases."""
     answer, kind = LargeAnswer(caller), pb.LeaseLeasesResponse
 
     async def attempt() -> Parts:

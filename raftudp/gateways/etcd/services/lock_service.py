@@ -41,7 +41,7 @@ returns its error. The deletion then continues in the background.
 
 
 class _Entry(NamedTuple):
-    """The key of a caller, just after it was written."""
+    """A caller's key in the queue of a lock or an election, just after it was written."""
 
     item: KeyValue
     is_alone: bool
@@ -68,7 +68,7 @@ async def _wait_for_lock(caller: EtcdCaller, name: bytes, entering: asyncio.Task
 
 
 async def unlock(caller: EtcdCaller, request: Proto) -> Proto:
-    """Lock.Unlock."""
+    """Lock.Unlock: release a lock by deleting its holder's key."""
     _check_key(caller, request.key)
     async with caller.audited("release", request.key):
         deleted = await caller.space.delete(DeleteRange(request.key))
@@ -93,7 +93,7 @@ async def _wait_to_lead(caller: EtcdCaller, name: bytes, entering: asyncio.Task[
 
 
 async def proclaim(caller: EtcdCaller, request: Proto) -> Proto:
-    """Election.Proclaim."""
+    """Election.Proclaim: replace the value of the leader's key. Fails if that key was deleted."""
     is_leader, leader = _leader_test(caller, request), request.leader
     put = PutKey(leader.key, request.value, leader.lease or await _grant(caller, new_lease_id()))
     await caller.known.wait_for_log()
@@ -104,7 +104,7 @@ async def proclaim(caller: EtcdCaller, request: Proto) -> Proto:
 
 
 async def resign(caller: EtcdCaller, request: Proto) -> Proto:
-    """Election.Resign."""
+    """Election.Resign: delete the leader's key, if it still has the given creation revision."""
     is_leader = _leader_test(caller, request)
     txn = Txn((is_leader,), (DeleteRange(is_leader.key),))
     async with caller.audited("resign", is_leader.key):
@@ -114,7 +114,7 @@ async def resign(caller: EtcdCaller, request: Proto) -> Proto:
 
 
 async def read_leader(caller: EtcdCaller, request: Proto) -> Proto:
-    """Election.Leader."""
+    """Election.Leader: return the key and value of the election's current leader."""
     prefix, places = _prefix_of(caller, request.name), QueuePlaces()
     async with caller.large_call():
         while True:
@@ -131,7 +131,7 @@ async def read_leader(caller: EtcdCaller, request: Proto) -> Proto:
 
 
 async def observe(caller: EtcdCaller, stream: MessageStream) -> None:
-    """Election.Observe."""
+    """Election.Observe: stream the election's current leader, and its later changes."""
     requests = await stream.receive()
     prefix = _prefix_of(caller, requests[0].name if requests else b"")
     del requests
@@ -187,7 +187,9 @@ async def _send_leader(
 async def _join(
     caller: EtcdCaller, operation: str, name: bytes, lease: int, value: bytes
 ) -> asyncio.Task[_Entry]:
-    """Write the caller's key. Returns the task of that write, which has ended."""
+    """Write the caller's key into the queue of the lock or election `name`. Returns the finished
+    task of that write, which holds its result or error.
+    """
     prefix, chosen = _prefix_of(caller, name), lease or new_lease_id()
     put = PutKey(b"%s%x" % (prefix, chosen), value, chosen)
     _check_key(caller, put.key)
@@ -295,7 +297,9 @@ async def _as_stream(caller: EtcdCaller, work: Coroutine[Any, Any, None]) -> Non
 
 
 def _prefix_of(caller: EtcdCaller, name: bytes) -> bytes:
-    """The prefix of a name's keys. The caller must be able to read them all."""
+    """The key prefix of the lock or election `name`. Raises EtcdError if the name is too long, or
+    the caller may not read all keys with that prefix.
+    """
     if len(name) >= KEY_BYTES_MAXIMUM:
         raise EtcdError(*failures.TOO_LARGE)
     prefix = name + b"/"

@@ -45,7 +45,7 @@ that it gets.
 
 
 def key_of(request: Proto) -> bytes:
-    """The key of a request. Raises EtcdError."""
+    """The key of a request. Raises EtcdError if it is empty or too long."""
     key: bytes = request.key
     if not key:
         raise EtcdError(*failures.EMPTY_KEY)
@@ -58,7 +58,9 @@ def key_of(request: Proto) -> bytes:
 
 
 def range_of(request: Proto) -> Range:
-    """What a RangeRequest asks for. Raises EtcdError."""
+    """Convert a RangeRequest to a `Range`. Raises EtcdError if its key or sort options
+    are invalid.
+    """
     key, end, limit = key_of(request), request.range_end, request.limit
     if len(request.ListFields()) == 1 + bool(end) + bool(limit):  # reading the others takes longer
         return Range(key, end, max(limit, 0))
@@ -81,7 +83,7 @@ def range_of(request: Proto) -> Range:
 
 
 async def read_many(caller: EtcdCaller, wanted: Range, *, stale: bool) -> Response:
-    """The response to a range that can be large."""
+    """Read a range that may have many keys, and encode the response within the memory limit."""
     answer = LargeAnswer(caller)
     read = ReadRange(ranges.fetch_of(wanted), wanted.revision, stale=stale)
 

@@ -17,8 +17,8 @@ from raftudp.limits import ETCD_UNCOUNTED_BYTES
 def small_response(
     caller: EtcdCaller, request: Proto, receipt: Receipt, pages: list[Page | None]
 ) -> Proto | None:
-    """The response to a put, a delete or a TxnRequest. None if it needs more keys, or must reserve
-    memory.
+    """Build the response to an executed put, delete or TxnRequest. Returns None if `pages` lacks
+    some keys of the result, or the result is large enough to need a `LargeAnswer`.
     """
     found: list[list[KeyValue]] = []
     size_bytes = 0

@@ -26,7 +26,7 @@ ranges share it without a copy. Consecutive smaller events are joined into one b
 
 
 class Form(NamedTuple):
-    """How a watch wants its events."""
+    """The encoding and the filters that a watch has requested for its events."""
 
     is_json: bool
     with_previous: bool
@@ -63,7 +63,7 @@ async def events_of(batch: Batch, after: int, form: Form, share: Share) -> list[
 
 
 def with_events(response: Proto, events: Events, form: Form) -> Encoded | JsonParts:
-    """Complete a WatchResponse."""
+    """Encode the WatchResponse `response`, with the already encoded `events` added."""
     if form.is_json:
         start = f'{json.dumps(fields_of(response))[:-1]}, "events": ['
         return JsonParts([start.encode(), *events.parts, b"]}"])

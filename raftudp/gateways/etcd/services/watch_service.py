@@ -136,11 +136,13 @@ class _Outbox:
         self._sent = asyncio.Event()
 
     def post(self, response: Proto) -> None:
-        """Send a response without events."""
+        """Queue a response that has no events."""
         self._add(response, OVERHEAD_BYTES)
 
     async def send(self, response: Proto) -> None:
-        """Like `post`, but if nothing waits, this task sends it. That saves a switch of tasks."""
+        """Send a response without events directly if the outbox is idle, which saves a task switch.
+        Otherwise queue it.
+        """
         if self._is_sending or self._unsent:
             self.post(response)
             return
@@ -151,7 +153,7 @@ class _Outbox:
             self._posted.set()
 
     def post_events(self, delivery: _Delivery) -> None:
-        """Send events."""
+        """Queue events for one watch, and charge their memory to the stream and its connection."""
         batch = delivery.batch
         if batch.reading is not self._reading:
             self._reading, self._uncounted_bytes = batch.reading, batch.reading.size_bytes
@@ -168,7 +170,9 @@ class _Outbox:
         self._posted.set()
 
     def has_room_for(self, batch: Batch) -> bool:
-        """Whether the caller reads fast enough for these events too."""
+        """Whether `batch` may be queued: the outbox is below its limit, or the batch is from the
+        same replica answer as the events queued last.
+        """
         return self.room_bytes > 0 or batch.reading is self._reading
 
     async def wait_for_room(self) -> None:
@@ -184,13 +188,13 @@ class _Outbox:
             await self._sent.wait()
 
     def close(self) -> None:
-        """Called when the stream has ended."""
+        """Drop the unsent responses of a stream that has ended, and release their memory."""
         self._unsent.clear()
         while self._counted:
             self.of_connection.remove(*self._counted.pop())
 
     async def send_all(self) -> None:
-        """Send what is posted, until this is cancelled."""
+        """Send the queued responses as they come, until the task is cancelled."""
         while await self._posted.wait():
             self._posted.clear()
             while self._unsent and not self._is_sending:
@@ -271,15 +275,18 @@ class _Watches:
         self._end_if_unused()
 
     def _end_if_unused(self) -> None:
-        """End the stream if nothing more can happen on it."""
+        """If the caller has sent its last request and no watch is left, end the stream once its
+        responses are sent.
+        """
         # Watches go on after the caller's last request. Java's client cancels its watch, sends no
         # more, and never resets the stream.
         if self._has_all_requests and not self._running:
             self._open.start(self.outbox.wait_until_sent(), is_last=True)
 
     async def _handle(self, requests: list[Proto]) -> bool:
-        """Handle the caller's requests. Returns whether there were any. They take no memory while
-        the next ones are awaited.
+        """Handle requests to create a watch, cancel a watch or report progress. Returns whether
+        there were any requests. As this is a separate method, they are freed before the next wait
+        for requests.
         """
         is_recent = time.monotonic() < self._burst_ends_s
         for request in requests:
@@ -308,8 +315,8 @@ class _Watches:
         return bool(requests)
 
     def _create(self, request: Proto, current: int) -> Proto:
-        """Create a watch, and return the answer. Send it before any other task runs, so that it
-        precedes events.
+        """Create a watch, and return the response that confirms or refuses it. The response must be
+        sent or queued before any other task runs, so that it precedes the watch's events.
         """
         response = self.caller.response(pb.WatchResponse, current)
         response.created = True
@@ -374,12 +381,16 @@ class _Watches:
     # -- watches that are behind ------------------------------------------------------------------
 
     def catch_up(self, behind: _Watch) -> None:
-        """Let a watch read by itself until it can join the feed. Such watches take turns."""
+        """Queue a lagging watch for direct reads from the replicas, until it can join the shared
+        feed. Lagging watches are served round-robin.
+        """
         self._behind[behind] = None
         self._add_reader()
 
     def _add_reader(self) -> None:
-        """Start a task that reads for the watches that are behind."""
+        """Start another task that reads changes for lagging watches, if there are any and the limit
+        on such tasks allows it.
+        """
         # A caller that does not keep up needs only one such task.
         most = READERS_MAXIMUM if self.outbox.room_bytes > 0 else 1
         if self._behind and self._reader_count < most:
@@ -403,9 +414,9 @@ class _Watches:
         self._reader_count -= 1
 
     async def _read_for(self, behind: _Watch) -> float | None:
-        """Read changes for a watch, and return the pause before its next read. None if other
-        readers have used up the room meanwhile: then the events are dropped, and the stream needs
-        fewer readers.
+        """Read changes for a lagging watch, and return the pause in seconds before its next read.
+        Returns None if the outbox has filled up meanwhile and other tasks are reading too: the
+        events are then dropped, and the calling task should end.
         """
         form = behind.form
         missing = Missing(behind.key_range, behind.revision, form.with_previous, behind.is_new)

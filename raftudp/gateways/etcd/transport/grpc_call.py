@@ -60,10 +60,12 @@ def is_grpc(headers: dict[bytes, bytes]) -> bool:
 
 
 class GrpcApi(Protocol):
-    """What answers the calls."""
+    """The interface through which a `GrpcCall` is answered and counted."""
 
     def begin_grpc(self, call: GrpcCall) -> None:
-        """Start to answer a call. Use `call.run_lasting` or set `call.cancel`. Raises EtcdError."""
+        """Start to answer a call. The implementation must call `call.run_lasting` or set
+        `call.cancel`. Raises EtcdError.
+        """
 
     def end_grpc(self, call: GrpcCall, error: Exception | None) -> EtcdError | None:
         """Count a finished call in the metrics. Returns the error to send, or None on success."""
@@ -104,7 +106,9 @@ class GrpcCall(StreamCall):
         self._has_sent = False
 
     def start(self) -> None:
-        """Give the call to the API. It runs until it ends, or its deadline has passed."""
+        """Check the call's headers, start its deadline timer, and pass it to the API. A call with
+        invalid headers or an expired deadline is refused.
+        """
         headers = self.headers
         if headers[b":method"] != b"POST" or headers.get(b"content-type") != _GRPC[1]:
             self._refuse_other_protocols()
@@ -137,12 +141,16 @@ class GrpcCall(StreamCall):
             self._release()
 
     def end(self, error: Exception | None) -> None:
-        """Send the status."""
+        """Count the call in the metrics, send its gRPC status (OK if `error` is None), and release
+        its resources.
+        """
         self._finish(self._api.end_grpc(self, error))
         self._leave()
 
     def abandon(self) -> None:
-        """Called when the caller has reset the stream or has gone, or the deadline has passed."""
+        """Cancel the call, because its stream was reset, its caller has gone or its deadline has
+        passed.
+        """
         if self.cancel is not None:
             self.cancel()
         elif self.task is not None:
@@ -193,7 +201,9 @@ class GrpcCall(StreamCall):
     # -- requests ---------------------------------------------------------------------------------
 
     def receive_now(self) -> Proto | None:
-        """The only request, if it is small, not compressed, and has arrived."""
+        """Return the call's only request if it is small, not compressed and complete. Otherwise
+        return None.
+        """
         self._require_time()
         received = self._stream.received
         length = len(received) - _PREFIX.size
@@ -252,7 +262,7 @@ class GrpcCall(StreamCall):
             self._acknowledge()
 
     def _acknowledge(self, buffer_bytes: int = DEFAULT_WINDOW_BYTES) -> None:
-        """Let the caller send more."""
+        """Reopen the stream's flow-control window, but only for an authenticated caller."""
         # Requests without a token are small. Together they stay within the connection's window.
         if self.token_name:
             super()._acknowledge(buffer_bytes)
@@ -352,7 +362,9 @@ class GrpcCall(StreamCall):
     def _finish(
         self, error: EtcdError | None, http_status: bytes = b"200", *more: HeaderField
     ) -> None:
-        """Set the status of the call."""
+        """Queue the trailers with the call's gRPC status, which end the stream. `http_status` and
+        `more` are used only if no response headers were sent yet.
+        """
         # The status is written when the call leaves its socket.
         block = _OK
         if error is not None:
@@ -364,7 +376,9 @@ class GrpcCall(StreamCall):
 
 
 def _framed(responses: tuple[Proto | Encoded, ...]) -> tuple[list[bytes], int]:
-    """The parts of the messages, each behind its prefix, and their size together."""
+    """Encode responses, each with gRPC's length prefix. Returns the byte strings and their total
+    size.
+    """
     parts: list[bytes] = []
     total_bytes = 0
     for response in responses:

@@ -24,7 +24,9 @@ _CONTINUE: Final = encode([(b":status", b"100")])
 
 
 class Http2Request(StreamCall):
-    """Runs the application as for HTTP/1.1. For that, the stream is the request's `Connection`."""
+    """Serves a plain HTTP request on an HTTP/2 stream, with the same ASGI application as for
+    HTTP/1.1. This object takes the place of the `Connection` in the request's scope.
+    """
 
     def __init__(
         self,
@@ -61,7 +63,9 @@ class Http2Request(StreamCall):
             self.task_to_cancel.cancel()
 
     async def answer(self) -> None:
-        """Run the application."""
+        """Pass the request to the ASGI application once the scheduler allows it, unless the caller
+        has gone.
+        """
         scope = self._scope()
         share = self.urgent_share if self._application.is_urgent(scope) else self.share
         await share.take(CALL_WORK)
@@ -103,7 +107,9 @@ class Http2Request(StreamCall):
         return {"type": "http.disconnect"}
 
     async def _discard_body(self) -> None:
-        """Read and drop the rest of the body."""
+        """Read and drop the rest of the request's body, for at most `DISCARD_S`. Does nothing if
+        the body's length is unknown or too large, or the caller is waiting for `100 Continue`.
+        """
         # An answer before the end of its request is followed by a reset, and curl then shows only
         # that. A body without a length may be a stream, which never ends.
         stream = self._stream

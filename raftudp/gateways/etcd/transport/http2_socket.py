@@ -49,7 +49,7 @@ WRITE_WORK: Final = work_of(OUTPUT_BYTES, 16)
 
 
 class StreamCall(ABC):
-    """The bytes of one stream. Subclasses speak gRPC or plain HTTP on it."""
+    """The base class of a call on one HTTP/2 stream. Subclasses implement gRPC or plain HTTP."""
 
     def __init__(self, socket: Http2Socket, stream: Stream) -> None:
         self._socket = socket
@@ -87,12 +87,12 @@ class StreamCall(ABC):
             self._socket.keep(self)
 
     def abandon(self) -> None:
-        """Called when the caller has reset the stream, or has gone."""
+        """Cancel the call's task, because its stream was reset or its caller has gone."""
         assert self.task is not None, "it is created with the call"
         self.task.cancel()
 
     def wake(self) -> None:
-        """Called when the stream has changed."""
+        """Wake the tasks that wait for more of the request, or for queued data that is now sent."""
         if self._arrival is not None and not self._arrival.done():
             self._arrival.set_result(None)
         if not (self._departure is None or self._departure.done() or self._stream.unsent_bytes):
@@ -175,7 +175,7 @@ class Http2Socket:
     # -- reading ----------------------------------------------------------------------------------
 
     def receive(self, data: bytes) -> None:
-        """Take bytes from the socket."""
+        """Buffer bytes from the socket, and parse them as soon as the scheduler allows."""
         self.http2.receive(data)
         self._parse_or_wait()
 
@@ -243,7 +243,9 @@ class Http2Socket:
         self.flush_soon()
 
     def _control_reading(self) -> None:
-        """Pause or resume reading."""
+        """Pause reading from the socket while more than `HTTP_SMALL_BYTES` are unparsed. Otherwise
+        resume it.
+        """
         # A little is read also while the socket is full. Otherwise a long answer, which fills it
         # again at once, would keep all further requests out.
         is_wanted = self.http2.unparsed_bytes <= HTTP_SMALL_BYTES
@@ -254,8 +256,9 @@ class Http2Socket:
     # -- calls ------------------------------------------------------------------------------------
 
     def keep(self, call: StreamCall) -> None:
-        """Mark a call as lasting. A lasting call does not count for the connection's limit. Java's
-        client has one for each watch. The gateway's limit of streams counts them instead.
+        """Mark a call as long-lived, and raise the connection's stream limit if needed. Such calls
+        count against the gateway's limit on streams instead, because Java's client opens a call for
+        each watch.
         """
         call.is_lasting = True
         self.lasting_calls += 1
@@ -337,11 +340,11 @@ class Http2Socket:
         return self.http2.sender.has_data and not (self.is_paused or self._transport.is_closing())
 
     def pause(self) -> None:
-        """Called when the socket is full."""
+        """Stop parsing and writing frames, because the socket's write buffer is full."""
         self.is_paused = True
 
     def resume(self) -> None:
-        """Called when the socket has room again."""
+        """Resume parsing and writing frames, because the socket's write buffer has room again."""
         self.is_paused = False
         self._parse_or_wait()
         self.flush_soon()
@@ -349,7 +352,9 @@ class Http2Socket:
     # -- the end ----------------------------------------------------------------------------------
 
     def stop(self) -> None:
-        """Send the caller's next calls elsewhere. Close the connection when none is running."""
+        """Tell the client with GOAWAY to start no more calls on this connection, and close the
+        connection when its running calls have ended.
+        """
         if not self._is_stopping:
             self._is_stopping = True
             self.http2.announce_end()

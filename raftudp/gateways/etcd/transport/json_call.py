@@ -47,7 +47,9 @@ _HEADERS: Final = [(b"content-type", JSON)]
 
 
 class JsonCall:
-    """One HTTP request. Its methods raise EtcdError, HttpError or ClientDisconnect."""
+    """One call of etcd's JSON API, carried by an HTTP request. Its methods raise EtcdError,
+    HttpError or ClientDisconnect.
+    """
 
     def __init__(self, request: Request, send: Send, kind: Proto, *, is_stream: bool) -> None:
         self.has_sent = False
@@ -142,8 +144,8 @@ class JsonCall:
         return found
 
     def _parse_requests(self) -> list[Proto]:
-        """Parse the requests that have arrived. An invalid request raises its error when those
-        before it were returned.
+        """Parse up to `STREAM_OBJECTS_MAXIMUM` complete requests from the received text. An invalid
+        request raises ValueError only after an earlier call has returned the requests before it.
         """
         found: list[Proto] = []
         text, at = self._unparsed, 0
@@ -198,7 +200,9 @@ class JsonCall:
                 await self._share.take(work_of(len(body)))
 
     async def finish(self, error: EtcdError | None) -> None:
-        """End a stream."""
+        """Send `error`, if any, as a last JSON object. For a streaming call, also end the response
+        body.
+        """
         if error is not None:
             status = HTTPStatus(error.http_status)
             fields = {"grpc_code": error.code, "http_code": status, "message": str(error)}
@@ -210,7 +214,9 @@ class JsonCall:
         await self._send_chunk(f"{text}\n".encode() if text else b"")
 
     async def _send_chunk(self, body: bytes) -> None:
-        """Send one object."""
+        """Send `body` as one chunk of the response, after the headers if it is the first. An empty
+        `body` ends the response.
+        """
         # Each object is one chunk, because some clients parse each chunk by itself.
         if not self.has_sent:
             self.has_sent = True
@@ -219,7 +225,9 @@ class JsonCall:
 
 
 def _pieces_of(parts: list[bytes], size_bytes: int) -> Iterator[bytes]:
-    """Divide bytes into pieces of this size. Each part leaves the list when it is used."""
+    """Yield the bytes of `parts` in pieces of `size_bytes`; the last piece may be shorter. The list
+    is emptied along the way, to free memory.
+    """
     parts.reverse()
     rest = b""
     while parts:

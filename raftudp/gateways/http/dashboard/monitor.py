@@ -29,7 +29,7 @@ LOG_ENTRIES: Final = 24
 
 
 class Monitor:
-    """The state of the cluster now, and its latest events."""
+    """Polls the servers, and keeps the cluster's state and recent events for the live page."""
 
     def __init__(self, client: AsyncClient, places: Places, controls: Controls | None) -> None:
         self._client = client
@@ -46,7 +46,9 @@ class Monitor:
         self._answering: set[str] = set()
 
     async def run(self) -> None:
-        """Keep recording while no page is open: people open it after a failure has begun."""
+        """Poll the servers and record their events while no browser does so, until cancelled.
+        People often open the page only after a failure has begun.
+        """
         while True:
             async with self._lock:
                 if monotonic_us() - self._view_us > IDLE_INTERVAL_S * 1e6:
@@ -73,7 +75,9 @@ class Monitor:
         return {**cluster_view(evidence, faults), "chart": chart}
 
     async def _ask(self) -> Evidence:
-        """Ask for status and history, and record them."""
+        """Ask the servers for their status and history, record the new events, and return the
+        answers.
+        """
         client, controls = self._client, self._controls
         status_us = monotonic_us()
         reports = await client.status(timeout=STATUS_TIMEOUT_S)

@@ -57,11 +57,15 @@ class Recorder:
         return in_causal_order(events, len(records), TOLERANCE_US)
 
     def note(self, server: str, name: str, at_us: int) -> None:
-        """Record what a button did to a server."""
+        """Record the event `name`, which a button of the live page has caused on `server` at
+        `at_us`.
+        """
         self._record_of(server).note(name, at_us)
 
     def observe(self, evidence: Evidence, status_us: int, history_us: int) -> None:
-        """Record one round of questions. Status and history were asked at these times."""
+        """Record the events in one poll of the servers. `status_us` and `history_us` are the
+        monotonic times at which their status and their history were requested.
+        """
         # A leader that stops between two rounds ran until its handover. Its successor knows when.
         for past in (past for each in evidence.histories.values() for past in each.events):
             if past.action == Action.TIMEOUT and past.other in self._records:
@@ -120,7 +124,9 @@ class _ServerRecord:
         """
 
     def ran_at(self, at_us: int) -> None:
-        """Record that another server heard this one at that time."""
+        """Record that this server was still running at `at_us`, according to another server's
+        history.
+        """
         self._ran_us = max(self._ran_us, at_us)
 
     def last_seen_us(self, now_us: int) -> int:
@@ -141,15 +147,17 @@ class _ServerRecord:
             self._set_role(self._answer, at_us)
 
     def handle_silence(self, asked_us: int) -> None:
-        """Record that the server has not answered. One missing answer is no failure. The second one
-        is.
+        """Record that the server has not answered a poll. It counts as unreachable after two
+        consecutive misses, or at once if it has never answered.
         """
         if self._absence is None and (self._is_silent or self._answer is None):
             self.note("unreachable", self.last_seen_us(asked_us))
         self._is_silent = True
 
     def new_events(self, history: HistoryAnswer | None, asked_us: int) -> list[Event]:
-        """The events that the last history did not have. Those of later versions are left out."""
+        """Return the events in `history` that the server's previous history did not have. Actions
+        that this version does not know are left out.
+        """
         if history is None:
             return []
         before, self._told_us, found = self._told_us, {}, []
@@ -186,7 +194,9 @@ class _ServerRecord:
         self._answer, self._answered_us, self._is_silent = answer, asked_us, False
 
     def _handle_return(self, answer: StatusAnswer, first_event_us: int, asked_us: int) -> None:
-        """Notice a new process, or the end of a silence."""
+        """Record an event if `answer` shows that the server has restarted, resumed or become
+        reachable again.
+        """
         before, started_us = self._answer, asked_us - answer.uptime_s * 1_000_000
         if before is not None:
             earlier_start_us = self._answered_us - before.uptime_s * 1_000_000

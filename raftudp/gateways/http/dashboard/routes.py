@@ -34,7 +34,7 @@ POLICY: Final = (
 
 
 def page_routes(shared: HttpState, controls: Controls | None) -> list[Route]:
-    """Start to record, and return the routes."""
+    """Start monitoring the cluster in the background, and return the routes of the live page."""
     places = places_of(shared.gateway.settings.marker, shared.gateway.settings.key_file)
     monitor = Monitor(shared.gateway.client, places, controls)
     shared.gateway.keep_running(monitor.run)
@@ -49,7 +49,7 @@ def page_routes(shared: HttpState, controls: Controls | None) -> list[Route]:
 
 
 async def _page(page: Bundle, _request: Request) -> Response:
-    """Serve the page. The page has no data in it."""
+    """Serve the live page's static HTML, which contains no data of the cluster."""
     return HTMLResponse(page.html, headers={"Content-Security-Policy": f"{page.policy}; {POLICY}"})
 
 

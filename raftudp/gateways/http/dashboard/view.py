@@ -43,7 +43,7 @@ def cluster_view(evidence: Evidence, faults: Faults | None) -> JsonObject:
 
 
 def _why(finding: Finding) -> JsonObject:
-    """The diagnosis of the shell's `why`."""
+    """Convert a diagnosis of the `why` command to the JSON fields that the live page shows."""
     step, remedy = finding.step.strip(), finding.remedy
     if remedy is not None:
         step = f"{step} {remedy.text}:".strip()

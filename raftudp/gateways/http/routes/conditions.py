@@ -23,7 +23,7 @@ ResultT = TypeVar("ResultT")
 
 
 def etag_of(version: Position) -> str:
-    """The ETag, with its quotation marks."""
+    """The ETag for a version of a key, with its quotation marks."""
     return etag_template(version.cluster) % version.revision
 
 
@@ -45,7 +45,7 @@ def version_in(etag: str) -> Position | None:
 
 
 class Conditions:
-    """The conditions of one request."""
+    """The preconditions in a request's `If-Match` and `If-None-Match` headers."""
 
     def __init__(self, request: Request) -> None:
         self._match = _etags(request, "if-match")
@@ -63,7 +63,10 @@ class Conditions:
     async def change(
         self, caller: Caller, key: bytes, change_if: Callable[[Position | None], Awaitable[ResultT]]
     ) -> ResultT:
-        """Make a change if the conditions are met. `change_if` makes it for exactly one version."""
+        """Change `key` if the request's preconditions are met, or raise ConditionFailed.
+        `change_if` must make the change only if the key has the version passed to it, where None
+        means absent.
+        """
         match self._match, self._none_match:
             case [], ["*"]:
                 return await change_if(None)

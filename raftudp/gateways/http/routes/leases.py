@@ -55,7 +55,7 @@ async def _grant(request: Request, caller: Caller) -> Response:
 
 
 async def _grant_again(_request: Request, caller: Caller, earlier: Response) -> Response:
-    """Answer a repeated request for a lease."""
+    """Answer a repeated grant request by renewing the lease of the `earlier` response."""
     # The lease of an earlier attempt may have ended. Renew it, so that `left_s` is true.
     info = await caller.renew_lease(lease_in(json.loads(bytes(earlier.body))["lease"]))
     return json_response({"outcome": DONE, **lease_fields(info)}, headers=REPLAYED)

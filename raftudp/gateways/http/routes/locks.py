@@ -60,7 +60,7 @@ async def _take(request: Request, caller: Caller) -> Response:
 
 
 async def _take_again(request: Request, caller: Caller, earlier: Response) -> Response:
-    """Answer a repeated request for a lock."""
+    """Answer a repeated lock request by renewing the lock of the `earlier` response."""
     # The lock of an earlier attempt may have ended. Renew it, so that `left_s` is true.
     fields, began_us = json.loads(bytes(earlier.body)), boot_us()
     ttl_s = Query(request, "ttl", "wait", "owner").ttl_s() or LOCK_TTL_S

@@ -69,7 +69,7 @@ def once(
 
 
 def _meaning(request: Request) -> list[bytes]:
-    """All that decides what a request does, except for its body."""
+    """The method, path, query and preconditions of a request, which a repetition must match."""
     conditions = [request.headers.getlist(name) for name in ("if-match", "if-none-match")]
     scope = request.scope
     return [request.method.encode(), scope["raw_path"], scope["query_string"], b"%a" % conditions]

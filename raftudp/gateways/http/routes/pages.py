@@ -1,4 +1,4 @@
-"""The parameters and fields with which a caller goes through a list."""
+"""The query parameters and JSON fields for paginated listings."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from raftudp.gateways.http.versioned_keys import VersionedPage
 
 
 def page_wanted(request: Request) -> PageWanted:
-    """The parameters of a list of keys or locks."""
+    """Parse the query parameters that select a page of keys or locks."""
     query = Query(request, *PageWanted._fields)
     prefix, after = query.get("prefix") or b"", query.get("after") or None
     return PageWanted(prefix, after, query.limit(), query.revision())

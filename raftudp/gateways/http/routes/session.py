@@ -70,7 +70,9 @@ async def _sign_in(request: Request) -> Response:
 
 
 def _require_token(request: Request) -> None:
-    """Refuse a request that has only a cookie."""
+    """Raise HttpError unless the request's `Authorization` header has a token or, with a users
+    file, a password. The credentials themselves are not checked here.
+    """
     # A cookie can't be exchanged for a newer one. Otherwise it would never end.
     has_users = shared_of(request).gateway.authenticator.has_users_file
     schemes = ("bearer ", "basic ") if has_users else ("bearer ",)

@@ -40,7 +40,9 @@ ALL_RIGHTS_ADVICE: Final = (
 
 
 def rights_from(read: Sequence[str], write: Sequence[str], others: Iterable[Right]) -> Rights:
-    """The rights that a user asked for. Raises ConfigurationError."""
+    """Validate the key prefixes to read and write, and combine them with `others` into `Rights`.
+    Raises ConfigurationError if a prefix is invalid, there are too many, or nothing is allowed.
+    """
     if len(read) + len(write) > TOKEN_PREFIXES_MAXIMUM:
         raise ConfigurationError(
             f"a token has at most {TOKEN_PREFIXES_MAXIMUM} prefixes: use fewer and shorter ones"
@@ -75,7 +77,7 @@ def _prefix(text: str) -> bytes:
 
 
 def add_token(client: Client, name: str, rights: Rights, expires_s: int | None = None) -> str:
-    """Create a name with its first token, and return the token."""
+    """Store a token record under a new name, and return the text of its first token."""
     token = new_token(name)
     record = TokenRecord(name, rights, (TokenHash(hash_of(token), expires_s),))
     if not client.compare_and_set(_checked_key(name), None, encode_record(record)):
@@ -114,7 +116,9 @@ def rotate_token(client: Client, name: str, expires_s: int | None = None) -> str
 
 
 def remove_one_token(client: Client, name: str, *, is_old: bool) -> None:
-    """Remove the older or the newer one of two tokens."""
+    """End a rotation by removing one of the two tokens of `name`: the older token if `is_old`,
+    otherwise the newer token.
+    """
 
     def remove(value: bytes | None) -> bytes:
         record = _existing(name, value)
@@ -129,7 +133,9 @@ def remove_one_token(client: Client, name: str, *, is_old: bool) -> None:
 
 
 def remove_token(client: Client, name: str) -> None:
-    """Delete the record, with both tokens during a rotation. An unknown name is an error."""
+    """Delete the token record of `name`, with both tokens during a rotation. An unknown name is an
+    error.
+    """
     key = _checked_key(name)
     if client.get(key) is None:
         raise _absent(name)
@@ -152,7 +158,7 @@ def hosts_with_all_rights(client: Client) -> list[str]:
 
 
 def list_tokens(client: Client) -> dict[str, TokenRecord | None]:
-    """All records by name. None stands for one that this version can't read."""
+    """Read all token records, by name. A record that this version can't decode is None."""
     values = {
         item.key.removeprefix(TOKEN_RECORD_PREFIX).decode(errors="replace"): item.value
         for item in client.list(TOKEN_RECORD_PREFIX)

@@ -47,7 +47,9 @@ def new_hash(text: str) -> str:
 
 
 def hashed_password(text: str) -> Password:
-    """Read what `new_hash` has returned. Raises ConfigurationError."""
+    """Parse a password hash in the format of `new_hash`. Raises ConfigurationError if it is
+    malformed.
+    """
     if (match := _HASH.fullmatch(text.strip())) is None:
         raise ConfigurationError(
             "password_hash is not a whole hash of raftudp. A shell may have replaced its parts"

@@ -27,7 +27,7 @@ _TOKEN: Final = re.compile(rf"raftudp_({NAME.pattern})_[0-9a-f]{{{2 * _SECRET_BY
 
 
 class TokenHash(NamedTuple):
-    """What is stored of one token."""
+    """The hash and the expiry time of a token, which are stored in place of its text."""
 
     sha256: bytes
     expires_s: int | None = None

@@ -35,7 +35,7 @@ class User(NamedTuple):
 
 
 def read_users_file(path: Path) -> dict[str, User]:
-    """The users by name. Raises ConfigurationError."""
+    """Read the users file, and return its users by name. Raises ConfigurationError."""
     text = _text_of(path, "the users file")
     invalid = f"the users file {path} is not valid"
     try:

@@ -29,7 +29,9 @@ _STATIC_NAMES: Final = {name: index for (name, _), index in _STATIC_FIELDS.items
 
 
 class Decoder:
-    """Decodes the blocks of one connection, which must come in their order."""
+    """Decodes the HPACK header blocks of one connection. They must be decoded in order
+    of arrival.
+    """
 
     def __init__(self) -> None:
         self._table = [*_STATIC]
@@ -113,7 +115,9 @@ def _invalid() -> ProtocolViolation:
 
 
 def encode(fields: Iterable[HeaderField]) -> bytes:
-    """A block that uses only the static table. So it can be made once, for all connections."""
+    """Encode headers as an HPACK block. It uses no dynamic table, so all connections
+    can share it.
+    """
     parts = []
     for name, value in fields:
         if index := _STATIC_FIELDS.get((name, value)):

@@ -58,8 +58,8 @@ _TOO_LARGE: Final = encode([(b":status", b"431")])
 
 
 class Http2Connection:
-    """One connection of HTTP/2. An error of the client ends its stream or the connection. No method
-    raises one.
+    """The protocol state of one HTTP/2 connection. A client's protocol error ends its stream or the
+    connection; public methods raise no exception for it.
     """
 
     def __init__(self, streams_maximum: int, head_bytes_maximum: int) -> None:
@@ -119,13 +119,13 @@ class Http2Connection:
     # -- bytes ------------------------------------------------------------------------------------
 
     def receive(self, data: bytes) -> None:
-        """Take bytes from the socket."""
+        """Buffer bytes from the socket for `parse`."""
         if not self.is_closed:
             self._input, self._at = self._input[self._at :] + data, 0
 
     @property
     def unparsed_bytes(self) -> int:
-        """What `receive` has taken, and `parse` has not read."""
+        """Number of received bytes that are not parsed yet."""
         return len(self._input) - self._at
 
     @property
@@ -147,7 +147,9 @@ class Http2Connection:
         return self._work
 
     def take_changed(self) -> list[Stream]:
-        """The streams that are new, have more of their request, have sent all, or were reset."""
+        """Return the streams that, since the last call, were opened, received more of their
+        request, sent all their queued data, or were reset.
+        """
         changed = [*self.changed]
         self.changed.clear()
         return changed
@@ -159,8 +161,9 @@ class Http2Connection:
     # -- the application --------------------------------------------------------------------------
 
     def acknowledge(self, stream: Stream, buffer_bytes: int = DEFAULT_WINDOW_BYTES) -> None:
-        """Let the client send more, until `stream.received` has this size. A stream that is not
-        acknowledged holds back only itself, until many of them fill the connection's window.
+        """Reopen the flow-control windows, so that the client can fill `stream.received` up to
+        `buffer_bytes`. A stream that is not acknowledged holds back only itself, until many of them
+        fill the connection's window.
         """
         self._give_back(stream.unacknowledged)
         stream.unacknowledged = 0
@@ -206,7 +209,9 @@ class Http2Connection:
         self.sender.add(frames.SETTINGS, 0, 0, setting)
 
     def answer_ping(self) -> None:
-        """Acknowledge `GO_PING`."""
+        """Queue the delayed acknowledgement of a Go client's ping (`GO_PING`), if one
+        is pending.
+        """
         if self.owes_ping and not self.is_closed:
             self.sender.add(frames.PING, ACK, 0, GO_PING)
         self.owes_ping = False
@@ -218,7 +223,9 @@ class Http2Connection:
             self.sender.add(frames.GOAWAY, 0, 0, NUMBER_MAXIMUM.to_bytes(4) + bytes(4))
 
     def close(self, reason: Reason = Reason.NO_ERROR, text: str = "") -> None:
-        """End all streams. The client learns which ones were not begun, so it can repeat them."""
+        """End all streams, and queue the final GOAWAY frame. That frame tells the client which
+        streams were not begun, so that it can retry them.
+        """
         if self.is_closed:
             return
         for stream in [*self.streams.values()]:
@@ -281,8 +288,8 @@ class Http2Connection:
         self._at = at
 
     def _stream(self, stream_id: int) -> Stream | None:
-        """The stream with this number; None if it is closed. Frames may have been on their way
-        then, so they are ignored.
+        """The open stream with this ID, or None if it is closed: frames that were in flight when it
+        closed are ignored. Raises ProtocolViolation if the client can't have opened such a stream.
         """
         stream = self.streams.get(stream_id)
         if stream is None and (stream_id > self._last_stream_id or not stream_id & 1):
@@ -363,7 +370,9 @@ class Http2Connection:
             self._read_block(first_flags, stream_id, block + payload)
 
     def _read_block(self, flags: int, stream_id: int, block: bytes) -> None:
-        """Decode a complete block of headers."""
+        """Decode a complete header block, and handle it as a new request or as a request's
+        trailers.
+        """
         # Also a block for a closed stream is decoded, because it can change the table.
         if (head := self._heads.known.get(block)) is None:
             head = self._heads.read(block)

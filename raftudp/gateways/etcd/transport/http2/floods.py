@@ -1,4 +1,4 @@
-"""Tells a flood of frames that ask for nothing from the frames of an ordinary client."""
+"""Detects floods of HTTP/2 frames that carry no request, such as pings and resets."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ QUIET_S: Final = 0.25
 
 
 class Credit:
-    """A connection's allowance of frames that ask for nothing (RFC 9113, section 10.5)."""
+    """A connection's allowance of frames that carry no request (RFC 9113, section 10.5)."""
 
     def __init__(self) -> None:
         self.maximum = CREDIT_MAXIMUM
@@ -51,12 +51,14 @@ class Credit:
         self._cancelled_at_s = 0.0
 
     def begin(self, now_s: float) -> None:
-        """Called when the client's first bytes have arrived."""
+        """Start the time in which the allowance for early resets grows, when the client's
+        connection preface has arrived.
+        """
         self._cancelled_at_s = now_s
 
     def spend_on_cancel(self, now_s: float) -> None:
-        """Called when the client has reset a stream early. Raises ProtocolViolation if neither
-        credit is left.
+        """Charge an early stream reset to the allowance for resets, or else to the general
+        allowance. Raises ProtocolViolation if both are used up.
         """
         if (quiet_s := now_s - self._cancelled_at_s) >= QUIET_S:
             earned = quiet_s * CANCELS_PER_SECOND

@@ -71,7 +71,7 @@ class Reason(IntEnum):
 
 
 class ProtocolViolation(Exception):
-    """The client has broken a rule that ends the connection. It gets the text in GOAWAY."""
+    """A client's protocol error that ends the connection. Its text is sent in the GOAWAY frame."""
 
     def __init__(self, reason: Reason, text: str) -> None:
         super().__init__(text)
@@ -79,12 +79,14 @@ class ProtocolViolation(Exception):
 
 
 def frame(kind: int, flags: int, stream_id: int, payload: bytes = b"") -> bytes:
-    """One whole frame."""
+    """Encode an HTTP/2 frame, with its header."""
     return HEAD.pack(len(payload) << 8 | kind, flags, stream_id) + payload
 
 
 def without_padding(payload: bytes) -> bytes:
-    """The payload of a frame that has the flag PADDED."""
+    """Remove the padding from the payload of a PADDED frame. Raises ProtocolViolation if the
+    padding is invalid.
+    """
     if not payload:
         raise ProtocolViolation(Reason.FRAME_SIZE_ERROR, "a padded frame is empty")
     if payload[0] >= len(payload):

@@ -20,7 +20,9 @@ _LENGTH: Final = re.compile(rb"[0-9]{1,18}")
 
 
 class Head(NamedTuple):
-    """A block of headers. Requests may share one, so nobody changes it."""
+    """A decoded and checked header block. Requests may share an instance, so it must not be
+    modified.
+    """
 
     fields: list[HeaderField]
     by_name: dict[bytes, bytes]
@@ -38,7 +40,9 @@ _MALFORMED: Final = Head([], {})
 
 
 class Heads:
-    """Reads the blocks of one connection. A client sends the same few again and again."""
+    """Decodes and checks the header blocks of one connection. Results are cached, because a client
+    repeats the same few blocks.
+    """
 
     def __init__(self, bytes_maximum: int) -> None:
         self._bytes_maximum = bytes_maximum

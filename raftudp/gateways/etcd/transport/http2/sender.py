@@ -32,11 +32,13 @@ streams, without being copied.
 
 class Sender:
     """Turns answers into frames. Streams with much data take turns, frame by frame, so a small
-    answer waits for none.
+    answer does not wait for a large answer to finish.
     """
 
     def __init__(self, changed: dict[Stream, None], credit: Credit) -> None:
-        """A stream is added to `changed` when its last waiting byte has become a frame."""
+        """Create a sender. It adds a stream to `changed` when all of that stream's queued data has
+        been put into frames.
+        """
         self._changed = changed
         self._credit = credit
         self._frames: list[bytes | memoryview] = []
@@ -56,7 +58,7 @@ class Sender:
         self._block_start = b""
 
     def add(self, kind: int, flags: int, stream_id: int, payload: bytes = b"") -> None:
-        """Send a frame that needs no window."""
+        """Queue a frame that is not subject to flow control."""
         self._frames.append(frame(kind, flags, stream_id, payload))
 
     def add_headers(self, stream_id: int, block: bytes, flags: int) -> None:
@@ -90,7 +92,7 @@ class Sender:
         self._credit.earned += FRAME_COST
 
     def drop(self, stream: Stream) -> None:
-        """Forget what waits in a stream."""
+        """Discard a stream's unsent data."""
         self._ready.pop(stream, None)
         stream.unsent, stream.unsent_bytes = None, 0
 
@@ -101,7 +103,9 @@ class Sender:
 
     @property
     def has_output(self) -> bool:
-        """Whether `take` may have anything."""
+        """Whether any frames or stream data are queued. Flow control may still hold
+        back the data.
+        """
         return bool(self._frames or self._ready)
 
     def take(self) -> bytes:
@@ -146,15 +150,17 @@ class Sender:
             )
 
     def widen_stream(self, stream: Stream, size_bytes: int) -> bool:
-        """Add to the window of a stream. False if it is too large now."""
+        """Add `size_bytes` to a stream's send window. Returns False if the window now exceeds
+        HTTP/2's maximum.
+        """
         stream.send_window += size_bytes
         if stream.unsent:
             self._ready[stream] = None
         return stream.send_window <= NUMBER_MAXIMUM
 
     def set_initial_window(self, size_bytes: int, streams: Iterable[Stream]) -> None:
-        """Change the first window of streams. The difference counts for the open streams too.
-        Raises ProtocolViolation.
+        """Set the initial send window of streams, and adjust the windows of the open `streams` by
+        the difference. Raises ProtocolViolation if a window becomes too large.
         """
         difference, self.initial_window = size_bytes - self.initial_window, size_bytes
         if difference and not all(self.widen_stream(each, difference) for each in streams):
