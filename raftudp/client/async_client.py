@@ -174,8 +174,8 @@ class AsyncClient(ClientBase):
         await self.close()
 
     async def close(self) -> None:
-        """Close the client. Pending calls raise ClientError. Blocks that hold a lock are told, as
-        by `Client.close`. The running jobs of a queue are cancelled first.
+        """Close the client. Pending calls raise ClientError. The `lost` event of each held lock is
+        set, as by `Client.close`. The running jobs of a queue are cancelled first.
         """
         await self._raftudp_close_after_jobs()
 
@@ -208,7 +208,9 @@ class AsyncClient(ClientBase):
             self._close_link()
 
     def _lock_ended(self) -> None:
-        """Called when a block of this closed client has released its lock."""
+        """Close the socket of a closed client if no lock or lease needs it any more. This runs
+        whenever a `KeeperJob` ends after `close`.
+        """
         if not self._is_ending_locks:
             self._close_link()
 
@@ -439,7 +441,7 @@ class AsyncClient(ClientBase):
         server: str | None = None,
         timeout: float | None = None,
     ) -> Listing:
-        """As many keys after `after` as one answer has, up to `limit`. See `Client.read_page`."""
+        """Read one page of the keys that begin with `prefix`. See `Client.read_page`."""
         return await methods.read_page(
             self,
             prefix,
@@ -540,7 +542,9 @@ class AsyncClient(ClientBase):
         ttl: float | timedelta = LOCK_TTL_S,
         owner: str | None = None,
     ) -> T | None:
-        """As `Client.run_as_leader`, but the function is cancelled when it must stop."""
+        """Wait for the lock `name`, and run `function(held)`, like `Client.run_as_leader`. The
+        function is cancelled if the lock is lost, the client is closed, or SIGTERM arrives.
+        """
         return await run_as_leader_async(self.lock(name, ttl=ttl, owner=owner), function)
 
     def lock(
@@ -627,7 +631,9 @@ class AsyncClient(ClientBase):
     async def lease_info(
         self, lease: LeaseOrId, keys: bool = False, *, timeout: float | None = None
     ) -> LeaseInfo:
-        """The times of a lease, and with `keys` its keys. Raises LeaseNotFound if it has ended."""
+        """Return a lease's granted and remaining time to live, and its keys if `keys` is true.
+        Raises LeaseNotFound if it has ended.
+        """
         return await methods.lease_info(self, lease, keys, timeout=timeout)
 
     async def leases(self, *, timeout: float | None = None) -> builtins.list[int]:
@@ -643,7 +649,7 @@ class AsyncClient(ClientBase):
         return await methods.status(self, timeout=timeout)
 
     async def explain(self, *, timeout: float | None = STATUS_TIMEOUT_S) -> Explanation:
-        """Why the cluster does not work, or that it does. See `Client.explain`."""
+        """Diagnose whether the cluster works, and if not, why. See `Client.explain`."""
         return await methods.explain(self, timeout=timeout)
 
     async def feature_level(self, *, timeout: float | None = STATUS_TIMEOUT_S) -> FeatureLevel:
@@ -781,7 +787,9 @@ class AsyncClient(ClientBase):
     def _begin_for(
         self, operation: ClientOperation, timeout_s: float, receive: ResultReceiver
     ) -> Callable[[], None]:
-        """See `Keyspace.begin`."""
+        """Start an operation whose outcome goes to the callback `receive`. Returns a function that
+        cancels the operation. See `Keyspace.begin`.
+        """
         return partial(self._raftudp_withdraw, self._begin(operation, timeout_s, receive), receive)
 
     def _raftudp_withdraw(self, handle: int, receive: ResultReceiver) -> None:
@@ -809,8 +817,8 @@ class AsyncClient(ClientBase):
 
     async def _wait_while(self, is_needed: Callable[[], bool], timeout_s: float) -> None:
         """Wait for the release of locks, for at most `timeout_s` seconds. If the caller is
-        cancelled meanwhile, it learns of it after that. Otherwise `asyncio.run`, which cancels all
-        tasks when it ends, would end before the release.
+        cancelled meanwhile, the cancellation is raised only after the wait. Otherwise
+        `asyncio.run`, which cancels all tasks when it ends, would end before the release.
         """
         end_s = self._loop.time() + timeout_s
         cancelled: asyncio.CancelledError | None = None

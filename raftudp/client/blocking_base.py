@@ -45,7 +45,9 @@ class BlockingBase(ClientBase):
 
     @property
     def _thread(self) -> SessionThread:
-        """The thread of this process. After a fork, it starts with a new socket and session."""
+        """The session thread of this process. After a fork, a new thread is started, with its own
+        socket and session.
+        """
         if self._raftudp_thread.fork_count != fork_count():
             with self._raftudp_starting.setdefault(fork_count(), threading.RLock()):
                 old = self._raftudp_thread

@@ -180,8 +180,8 @@ class Client(LowLevelMethods):
     ) -> Deleted:
         """Delete a key.
 
-        With `expected`, only if the key has this value, or (a number) this revision. The result is
-        false if no key was deleted, also without `expected`: the key was absent.
+        With `expected`, the key is deleted only if it has this value, or this revision if
+        `expected` is a number. The result is false if the key was absent or did not match.
         """
         return run_blocking(methods.delete, self, key, expected=expected, timeout=timeout)
 
@@ -204,9 +204,9 @@ class Client(LowLevelMethods):
         keep_lease: bool = False,
         timeout: float | None = None,
     ) -> Swapped:
-        """Write a key if it has the value `expected`, or (a number) this revision. None means that
-        the key is absent. The result is false if the key was different. `ttl`, `lease` and
-        `keep_lease` are as for `put`.
+        """Write a key if it has the value `expected`, or that revision if `expected` is a number.
+        None means that the key must be absent. The result is false if the key was different. `ttl`,
+        `lease` and `keep_lease` are as for `put`.
         """
         return run_blocking(
             methods.compare_and_set,
@@ -464,9 +464,9 @@ class Client(LowLevelMethods):
     ) -> JobQueue[Any]:
         """A queue of jobs of the type `kind`, in the keys below `prefix`.
 
-        A job that fails runs again after `retry_delay` seconds, and is put aside after `attempts`
-        attempts. The job of a dead worker is free after `ttl` whole seconds. Nothing is sent.
-        See `JobQueue`.
+        A job that fails runs again after `retry_delay` seconds, and is moved to the queue's
+        `failed` view after `attempts` attempts. The job of a dead worker is free after `ttl` whole
+        seconds. Nothing is sent. See `JobQueue`.
         """
         return JobQueue(
             QueueKeys(self, prefix, kind, attempts=attempts, retry_delay=retry_delay, ttl=ttl), kind
@@ -559,9 +559,10 @@ class Client(LowLevelMethods):
         server: str | None = None,
         timeout: float | None = None,
     ) -> Listing:
-        """As many keys after `after` as one answer has, in order, and at most `limit`. So a long
-        list needs little memory. The read is linearizable; or with `server`, a `HOST:PORT`, from
-        that server's own store.
+        """Read one page of the keys that begin with `prefix` and follow `after`, in order. A page
+        has as many keys as fit in one answer, and at most `limit`, so a long list needs little
+        memory. The read is linearizable; or with `server`, a `HOST:PORT`, from that server's own
+        store.
 
         With `size_bytes`, further answers are added until keys and values have this size. Over a
         long distance, that is much faster than asking for each one.

@@ -138,7 +138,7 @@ def put(
 def check_one_lifetime(
     ttl: float | timedelta | None, lease: LeaseOrId | None, keep_lease: bool
 ) -> None:
-    """Raise InvalidRequest if a write has several of these options."""
+    """Raise InvalidRequest if more than one of `ttl`, `lease` and `keep_lease` is given."""
     if (lease is not None) + bool(keep_lease) + (ttl is not None) > 1:
         raise InvalidRequest("use only one of `ttl`, `lease` and `keep_lease`")
 
@@ -164,7 +164,7 @@ def in_ms(ttl: object) -> int:
 
 
 class HasLeaseId(Protocol):
-    """A lease, or what is known about one."""
+    """An object that has the ID of a lease, such as a `Lease` or a `LeaseInfo`."""
 
     @property
     def id(self) -> int:

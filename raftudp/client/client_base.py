@@ -45,12 +45,14 @@ the user has given it.
 
 
 async def awaited(result: Awaitable[T] | T) -> T:
-    """The result of an `Overridable` of either client."""
+    """Return the result of a method of either client, awaiting it if it is awaitable."""
     return await result if isinstance(result, Awaitable) else result
 
 
 class ClientBase(NotCopied):
-    """The parts of a client that never wait, and what each driver must add."""
+    """The base of `Client` and `AsyncClient`: their settings, the methods that never wait, and the
+    abstract methods through which each client does its I/O.
+    """
 
     get: Overridable[Item | None]
     put: Overridable[Written]
@@ -117,7 +119,9 @@ class ClientBase(NotCopied):
     def _raftudp_find(
         self, key: str | bytes | None, key_file: str | Path | None, marker: str | None
     ) -> tuple[str | bytes | None, ConnectionSettings]:
-        """Find the cluster of a client without servers. Returns the key to use with it."""
+        """Find the cluster for a client that was given no servers. Returns the shared key to use,
+        and the connection settings.
+        """
         from raftudp.common.connection import find_connection, is_found_up
 
         if is_test := "pytest" in sys.modules:
@@ -240,7 +244,9 @@ class ClientBase(NotCopied):
 
 
 def keyspace_of(client: ClientBase) -> Keyspace:
-    """The calls of etcd's model, for other parts of raftudp."""
+    """Return the client's `Keyspace`, which offers etcd's ranges, transactions and leases to other
+    parts of raftudp.
+    """
     return client._raftudp_keys
 
 

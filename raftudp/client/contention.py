@@ -1,4 +1,5 @@
-"""The loop that reads a key and writes it, until no other caller has come between the two.
+"""The retry loop of read-modify-write calls, which repeats if another caller changes the key
+between the read and the write.
 
 It is fair in two ways. The calls of one client for one key take turns, in the order of their
 arrival. Between clients, the pause after a conflict shrinks with each attempt, so a call that has
@@ -106,7 +107,7 @@ class CallLines:
             return line
 
     def leave(self, call: ContendedCall) -> None:
-        """Remove a call if it has joined, and give the turn to the first of the others."""
+        """Remove `call` from its key's queue, if present, and wake the call that is then first."""
         lock, lines = self._own()
         with lock:
             if (line := lines.get(call.key)) is None:

@@ -18,7 +18,9 @@ DELETE: Final = Deletion.DELETE
 
 
 def warn_of_none(function: Callable[..., object]) -> None:
-    """Warn at the user's function. In a task of its own, `update` has no caller on the stack."""
+    """Warn that the function of `update` returned None. The warning points at the function's
+    definition, because `update` has no caller on the stack if it runs in its own task.
+    """
     text = (
         "the function of `update` returned None, which deletes the key. Return raftudp.DELETE to"
         " delete it, or the value to keep it"

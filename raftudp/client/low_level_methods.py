@@ -71,7 +71,7 @@ class LowLevelMethods(BlockingBase):
         self, token: bytes, number: int, server: str, *, timeout: float
     ) -> Callable[[], Fetched] | None:
         """Like `fetch_backup`, but returns at once, with the function that waits for the block.
-        None unless the server is known to keep the earlier blocks.
+        Returns None, and sends nothing, unless the server is known to keep the earlier blocks.
         """
         return _steps(self).ask_for_block(token, number, server, timeout=timeout)
 
@@ -103,7 +103,9 @@ class LowLevelMethods(BlockingBase):
         return answer == RESTORED
 
     def raise_token(self, latest: int, *, timeout: float) -> None:
-        """Give out only fencing tokens above this one from now on."""
+        """Make the cluster issue only fencing tokens above `latest` from now on. The new lower
+        bound is at most `TOKEN_MINIMUM_MAXIMUM`.
+        """
         key = key_of(f"restore {os.urandom(8).hex()}")  # a lock that nobody else can want
         minimum = min(latest + 1, TOKEN_MINIMUM_MAXIMUM)
         run_blocking(
@@ -115,7 +117,9 @@ class LowLevelMethods(BlockingBase):
         )
 
     def advance_revision(self, minimum: int, *, timeout: float) -> int:
-        """Continue at this revision or above. Returns the new one."""
+        """Raise the store's revision to at least `minimum`, which is capped at
+        `REVISION_MINIMUM_MAXIMUM`. Returns the new revision.
+        """
         advance = AdvanceRevision(min(minimum, REVISION_MINIMUM_MAXIMUM))
         return run_blocking(run, self, advance, Executed, timeout).receipt.revision
 

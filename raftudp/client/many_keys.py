@@ -57,7 +57,7 @@ def change_all(
 ) -> Iterator[tuple[ConditionalChange, Found | None]]:
     """Make many changes. Yields each change, in any order, with None if it is done, or with the
     current item if another client has changed the key. `timeout` is for each request. Raises
-    ClientError when the first one fails.
+    ClientError as soon as a request fails.
 
     If some members run a version without transactions, a deletion reads the key first. A write
     between the two is deleted too.

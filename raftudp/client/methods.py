@@ -109,9 +109,11 @@ async def _replace_for(
     ttl: float | timedelta,
     timeout: float | None,
 ) -> Written:
-    """Write a key that exists, with a time to live. A transaction can't set one.
+    """Overwrite an existing key and give it a time to live. This needs a read and a
+    compare-and-set, because a transaction can't set a time to live.
 
-    It compares the value, so that callers who all write the same one never have to repeat.
+    The comparison uses the value, not the revision, so callers that rewrite the same value don't
+    conflict.
     """
     check_limits(calls.put(key, value, ttl))
     call = keyspace_of(client).call
@@ -178,7 +180,7 @@ async def compare_and_set(
     keep_lease: bool = False,
     timeout: float | None = None,
 ) -> Swapped:
-    """Write with the cheapest command that has this condition."""
+    """Write a key if it matches `expected`, using the cheapest command that can check that."""
     if lease is not None or keep_lease:
         calls.check_one_lifetime(ttl, lease, keep_lease)
         call = keyspace_of(client).put_with_lease(
@@ -203,7 +205,7 @@ async def renew(
 
 
 async def lifetime(client: ClientBase, key: str | bytes, *, timeout: float | None) -> float | None:
-    """The seconds that a key still lives."""
+    """Return the seconds until a key expires, or None if it is absent or does not expire."""
     found = await run(client, calls.lifetime(key), LifetimeAnswer, timeout)
     return None if found.left_us is None else found.left_us / 1_000_000
 
@@ -270,7 +272,9 @@ async def update(
     keep_lease: bool,
     timeout: float | None,
 ) -> Item | None:
-    """Read and write until no other client has come between the two."""
+    """Replace a key's value by `function(value)`, retrying if another caller changes the value
+    between the read and the write.
+    """
     options = {"keep_lease": True} if keep_lease else {}
 
     async def attempt(left: ContendedCall) -> Item | Conflict | None:
@@ -316,7 +320,7 @@ async def list_keys(
     stale: bool = False,
     timeout: float | None = None,
 ) -> Items:
-    """Read all pages."""
+    """List the keys that begin with `prefix`, with their values."""
     last = None if after is None else in_bytes(after)
     read = ListKeys(in_bytes(prefix), last, limit, bool(stale), revision=_revision(revision))
     listing = await run(client, read, Listing, timeout)
@@ -333,7 +337,7 @@ async def list_names(
     stale: bool,
     timeout: float | None,
 ) -> list[bytes]:
-    """Read all pages, without values."""
+    """List the keys that begin with `prefix`, without their values."""
     last = None if after is None else in_bytes(after)
     read = ListKeys(
         in_bytes(prefix), last, limit, bool(stale), revision=_revision(revision), keys_only=True
@@ -376,7 +380,7 @@ def _revision(revision: object) -> int:
 
 
 async def holder(client: ClientBase, name: str, *, timeout: float | None) -> Holder | None:
-    """Read the key of a lock."""
+    """Return the holder of the lock `name`, or None if the lock is free."""
     return holder_of(await awaited(client.get(key_of(name), timeout=timeout)))
 
 
@@ -456,7 +460,8 @@ async def wait_for_answer(
 ) -> list[ServerReport]:
     """Repeat `status` until a server answers or the time is over, and return the last reports.
 
-    With `server`, a name or `HOST:PORT`, wait also while a silent server may be that one.
+    If `server` (a name or `HOST:PORT`) is given, wait until that server answers, or is known not to
+    exist.
     """
     deadline_s = monotonic_s() + timeout_s
     attempt_s = first_s = min(STATUS_TIMEOUT_S, timeout_s / 4)
@@ -525,7 +530,7 @@ async def _levels(client: ClientBase, reports: list[ServerReport]) -> FeatureLev
 
 
 async def raise_feature_level(client: ClientBase, *, timeout: float | None) -> Administered:
-    """Ask the leader for the level that `feature_level` calls the newest."""
+    """Ask the leader to raise the cluster's feature level to `FeatureLevel.newest`."""
     timeout_s = calls.call_timeout(timeout, client._timeout_s)
     reports = await status(client, timeout=min(STATUS_TIMEOUT_S, timeout_s / 4))
     found = await _levels(client, reports)

@@ -1,4 +1,4 @@
-"""What belongs to a connection can be neither copied nor pickled."""
+"""Prevents the copying and pickling of objects that use a client's connection."""
 
 from __future__ import annotations
 

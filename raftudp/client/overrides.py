@@ -1,8 +1,9 @@
 """Finds the methods that a subclass overrides, and calls them.
 
-`status`, `ask_diagnosis` or `ask_history` is called only if it really is an override. Some
-subclasses filter or cache the answers of servers, and expect `explain` to use their methods. Others
-have a `status` with a meaning of its own. Earlier releases allowed each of the two.
+A subclass's `status`, `ask_diagnosis` or `ask_history` is used only if its signature and result
+match those of the original. Some subclasses filter or cache the answers of servers, and expect
+`explain` to use their methods. Others have a `status` with a meaning of its own. Earlier releases
+allowed each of the two.
 """
 
 from __future__ import annotations

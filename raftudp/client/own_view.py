@@ -30,7 +30,9 @@ ANY_KEY: Final = b"raftudp/why"
 
 
 async def view_of(client: ClientBase) -> ClientView:
-    """Read a key, and ask the given servers and the members that they name."""
+    """Collect what this client can see of the cluster: whether a test read succeeds, and the status
+    and IP address of the configured servers and of the members that they name.
+    """
     read = await client._result_of(Get(ANY_KEY), READ_TIMEOUT_S)
     directory = Directory(client._directory.servers)
     outcomes: dict[str, Value | ClientError] = {}

@@ -1,4 +1,4 @@
-"""Whether a loop that runs without end tries again after an error, or gives up."""
+"""Distinguishes transient errors, which long-running loops retry, from permanent errors."""
 
 from __future__ import annotations
 

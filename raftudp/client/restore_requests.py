@@ -57,7 +57,9 @@ class RestoreRequests:
             raise
 
     def execute(self, command: RestoreOperation, *, timeout: float) -> RestoreResult:
-        """Send one command. The first one raises the cluster's feature level."""
+        """Send one command of a restore, and return its result. Before a `BeginRestore`, raise the
+        cluster's feature level to the level that the command needs.
+        """
         if isinstance(command, BeginRestore):  # the session would wait for members that are down
             force = Administer(None, ForceLevel(level_of(command)))
             run_blocking(run, self._client, force, Administered, timeout)

@@ -17,14 +17,14 @@ class SharedChanges(tuple[KeyChange, ...]):
         """
 
     def convert(self, number: int) -> Change:
-        """One of the changes, as users get it."""
+        """Convert the change at index `number` to a `Change`, and cache it in `converted`."""
         more = number + 1 < len(self) and self[number + 1].revision == self[number].revision
         change = self.converted[number] = as_change(self[number], more=more)
         return change
 
 
 def as_change(change: KeyChange, *, more: bool) -> Change:
-    """A change as users get it."""
+    """Convert a stored `KeyChange` to the `Change` that a watch yields."""
     key, value, revision, create_revision, version, lease, _ = change
     made = Change(key, value, revision, more)
     # A new key needs no numbers.

@@ -34,7 +34,9 @@ class AdminSteps:
     """
 
     def __init__(self, client: BlockingBase, *, backup_from: str | None = None) -> None:
-        """`backup_from`: the `HOST:PORT` of a member, to fetch its own copy of the data."""
+        """Send the requests through `client`. If `backup_from`, the `HOST:PORT` of a member, is
+        given, backups are made from that member's own copy of the data.
+        """
         self._client = client
         self._backup_from = backup_from
 
@@ -53,7 +55,9 @@ class AdminSteps:
         return self._client.ask_status(servers, timeout=timeout)
 
     def wait_for_answer(self, server: str | None = None, *, timeout: float) -> list[ServerReport]:
-        """The status of all servers, once this one or any answers, or after the timeout."""
+        """Return the status of all servers once `server` has answered (any server if it is None),
+        or when the timeout is over.
+        """
         return run_blocking(methods.wait_for_answer, self._client, timeout, server)
 
     def create_cluster(
@@ -90,7 +94,7 @@ class AdminSteps:
         self, token: bytes, number: int, server: str, *, timeout: float
     ) -> Callable[[], Fetched] | None:
         """Like `fetch_backup`, but returns at once, with the function that waits for the block.
-        None unless the server is known to keep the earlier blocks.
+        Returns None, and sends nothing, unless the server is known to keep the earlier blocks.
         """
         if not self._client._thread.link.session.is_pacing(server, monotonic_us()):
             return None

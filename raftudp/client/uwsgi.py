@@ -51,7 +51,9 @@ class Pause:
         """
 
     def begin(self) -> bool:
-        """Called by the loop. Returns whether its thread must end now."""
+        """Pause the session's loop if it is idle and uWSGI will fork this process. Returns whether
+        the loop's thread must end now.
+        """
         self.is_allowed = uwsgi_will_fork()
         if not self.is_allowed or self._is_needed():
             return False

@@ -22,7 +22,9 @@ takes longer than this.
 
 
 class FollowedUp:
-    """The `raftudp up` that a client uses. Any thread can call it."""
+    """Tracks the cluster of `raftudp up` that a client uses, and moves the client when a restart
+    replaces that cluster. It is thread-safe.
+    """
 
     def __init__(self, connection: ConnectionSettings) -> None:
         self.connection = connection
@@ -41,7 +43,8 @@ class FollowedUp:
         return up.key_file == self.connection.key_file or _created_ns(up) == self._created_ns
 
     def is_successor(self, up: ConnectionSettings) -> bool:
-        """Whether the client's cluster is gone for ever, and this one was created after it.
+        """Whether the client's cluster is gone for ever, and the cluster of `up` was created after
+        it.
 
         All projects of a user have the same default ports. A program must not change the data of
         another project, and must not leave its own data on disk for an empty cluster.

@@ -93,7 +93,9 @@ WAIT_S_MAXIMUM: Final = 3_600.0
 
 
 def _tell(on_recovery: Callable[[int], None], epoch: int) -> None:
-    """Call the user's function. An exception in it must not end the client."""
+    """Call the user's `on_recovery` callback. Its exceptions are logged, so that they don't end the
+    client.
+    """
     try:
         on_recovery(epoch)
     except Exception:
@@ -223,7 +225,9 @@ class Link:
         return handle
 
     def turn(self) -> list[Completion]:
-        """Process received datagrams and due timers, and send requests. Returns what has ended."""
+        """Process received datagrams and due timers, and send requests. Returns the operations that
+        have ended.
+        """
         self.send(self.receive())
         return self.session.take_completions()
 
@@ -252,9 +256,10 @@ class Link:
         return time_us
 
     def receive_one(self) -> Completion | None:
-        """Receive one datagram. Returns the operation that it completes in the fast path.
+        """Receive one datagram, and return the completion of the fast path's operation if the
+        datagram answers it.
 
-        None for everything else. Then call `receive` or `turn`.
+        Otherwise return None. The caller must then call `receive` or `turn`.
         """
         arrived = self.socket.receive_segments(1)
         if not arrived:

@@ -17,14 +17,16 @@ from raftudp.formats.wire.forks import fork_count
 
 
 class PytestRun(Protocol):
-    """What a client needs of the plugin."""
+    """What a client needs of the pytest plugin `raftudp.testing`."""
 
     tests: int
     """How many tests have begun to use the shared cluster."""
 
     @property
     def is_for_new_clients(self) -> bool:
-        """Whether pytest imports the tests, and these have not started a cluster themselves."""
+        """Whether new clients must use the shared test cluster: pytest is importing the test
+        modules, and they have not started a cluster themselves.
+        """
 
     def connection(self) -> ConnectionSettings:
         """The shared cluster. The first call starts it."""
@@ -54,7 +56,9 @@ def connection_at_import() -> ConnectionSettings | None:
 
 
 class FollowedRun:
-    """Moves one client to the shared cluster, and never back. Any thread can call it."""
+    """Moves one client to the shared test cluster of a pytest run, and never back. It is
+    thread-safe.
+    """
 
     def __init__(self, connection: ConnectionSettings) -> None:
         self._connection = connection

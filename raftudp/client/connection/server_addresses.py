@@ -183,8 +183,9 @@ class ServerAddresses:
             self._found.append(_Found(server, addresses, is_reported=True))
 
     def fell_silent(self, servers: Iterable[str], now_us: int) -> None:
-        """Called when these servers did not answer: try their spare addresses, use their next
-        ones, and resolve their names again.
+        """Look for other addresses of servers that did not answer. Their spare addresses are
+        tested. At most once per `LOOK_UP_US`, each server also moves to its next address and has
+        its name resolved again.
         """
         for server in servers:
             place = self._places.get(server)

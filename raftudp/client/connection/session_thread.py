@@ -96,8 +96,8 @@ class SessionThread:
         self, open_link: Callable[[Callable[[], None]], Link], own_locks: OwnLocks
     ) -> None:
         """Open the link and start the thread. `open_link` gets a function that wakes the thread.
-        Its exceptions are passed on, and OSError. The thread releases the locks of `own_locks`
-        before it ends.
+        Raises OSError, or any exception of `open_link`. The thread releases the locks of
+        `own_locks` before it ends.
         """
         # gevent can replace `SimpleQueue` and `start_new_thread` at any time. They are saved here,
         # because they must be of the same kind as this thread.
@@ -225,7 +225,9 @@ class SessionThread:
         timeout_s: float,
         receive: Callable[[Value | ClientError], None],
     ) -> Callable[[], None]:
-        """As `submit`, for a caller that does not wait. Returns a function that ends the call."""
+        """Submit an operation without waiting. The session thread calls `receive` with its outcome.
+        Returns a function that cancels the operation.
+        """
         outcome = _Callback(receive)
         self.submit(operation, timeout_s, outcome)
         return lambda: self.interrupt(outcome)
@@ -242,7 +244,9 @@ class SessionThread:
     def wait(
         self, operation: ClientOperation, timeout_s: float, outcome: ResultQueue
     ) -> Value | ClientError:
-        """The result of a submitted operation. The thread gives one in time, if it runs."""
+        """Wait for the outcome of a submitted operation. If the session thread is stalled after
+        `timeout_s`, cancel the operation and return an error.
+        """
         try:
             return self._take_while_running(outcome, timeout_s)
         except Empty:
@@ -263,7 +267,7 @@ class SessionThread:
         return None
 
     def _take_while_running(self, answers: SimpleQueue[T], timeout_s: float) -> T:
-        """Wait for the thread's answer. Raises Empty if it stands still after `timeout_s`.
+        """Wait for the thread's answer. Raises Empty if the thread is stalled after `timeout_s`.
 
         A thread that runs may take longer: the timeout of a list is for each of its pages.
         """
@@ -284,7 +288,9 @@ class SessionThread:
         raise Empty
 
     def interrupt(self, outcome: _Outcome) -> None:
-        """Called when the caller was interrupted: end the call."""
+        """Ask the session thread to cancel the operation that reports to `outcome`, because its
+        caller no longer waits.
+        """
         self._interrupted.append(outcome)
         self.wake()
 
@@ -364,8 +370,8 @@ class SessionThread:
         return self._own_locks.are_ending or self.link.session.is_ending_locks
 
     def _release_locks(self) -> None:
-        """Called when the client is closed: end all calls, and run the session until no lock needs
-        it.
+        """End all calls of a closed client, and keep the session running until its locks are
+        released. Gives up `LOCKS_END_US` after a lock was last held.
         """
         self._take_submissions()
         self._end_calls(calls.CLOSED, releases_locks=True)
@@ -431,7 +437,9 @@ class SessionThread:
             raise ClientError(calls.FORKED)
 
     def leave_to_parent(self) -> None:
-        """Called in a forked process: never use or close the files that the parent has too."""
+        """Detach a forked process from the sockets and selector that it shares with its parent, so
+        that it never uses or closes them.
+        """
         keep_inherited(self._selector)
         for shared in (self._waker, self._wakened, self.link.socket):
             shared.detach()
@@ -446,7 +454,7 @@ class SessionThread:
         threading.Event().wait()
 
     def wait_for_threads(self) -> None:
-        """Called at the end of a call: leave no thread behind if uWSGI will fork."""
+        """Wait for the client's idle threads to end, if uWSGI will fork this process."""
         self._threads.wait(lambda: self._has_calls or self._own_locks.has_blocks)
 
     @property

@@ -1,7 +1,7 @@
 """Checks whether all replicas hold the same data, by a digest at one index.
 
 Replicas apply the same log, but not at the same time. So the client names an index, and each
-replica computes the digest when it has applied exactly that one. In a cluster without writes this
+replica computes the digest when it has applied exactly that index. In a cluster without writes this
 is the last committed index. With writes, replicas are past it before they are asked, so the client
 names a later one, further ahead each time.
 """
@@ -35,7 +35,7 @@ the writes have stopped.
 
 
 class ServerDigest(NamedTuple):
-    """One server's data."""
+    """The digest and key count of one server's data, or the reason why they are not known."""
 
     name: str
     address: str
@@ -157,7 +157,9 @@ class ComparisonProgress:
         return f"does not answer. Its version, {version}, may be too old to be compared: update it"
 
     def _give_up(self) -> Comparison:
-        """Called when some servers did not reach the index in time."""
+        """End the comparison after its timeout, with an error for each server that has sent no
+        digest.
+        """
         for server, answer in self._answers.items():
             if server not in self._errors and not answer.digest:
                 self._errors[server] = (

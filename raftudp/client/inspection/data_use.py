@@ -29,7 +29,7 @@ class DataUse(NamedTuple):
 
     @property
     def is_nearly_full(self) -> bool:
-        """Whether little room is left."""
+        """Whether the data uses at least `NEARLY_FULL_PERCENT` percent of its memory limit."""
         return self.data_memory_bytes * 100 >= self.data_bytes_maximum * NEARLY_FULL_PERCENT
 
 

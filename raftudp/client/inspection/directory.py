@@ -35,7 +35,9 @@ class Directory:
         """
 
     def questions(self, asked: Collection[str], timeout_s: float) -> TimedQuestions:
-        """The next status requests: first to the given servers, then to other known ones."""
+        """Return the next status requests with their timeouts: to the configured servers if `asked`
+        is empty, and otherwise to the known servers that are not in `asked`.
+        """
         less_s = min(timeout_s, SILENT_TIMEOUT_S)
         return [
             (Question(Status(0), server), less_s if server in self._silent else timeout_s)
@@ -92,8 +94,8 @@ class Directory:
         return parse_servers([server])[0] if ":" in server else self._addresses.get(server)
 
     def require_address(self, server: str, *, is_change: bool) -> str:
-        """Like `address_of`, but an unknown name raises an error. `is_change`: the call would have
-        changed something.
+        """Like `address_of`, but an unknown name raises an error. If no server has answered, the
+        error is NotDone for a call that changes something (`is_change`), and NoAnswer for others.
         """
         address = self.address_of(server)
         if address is not None:

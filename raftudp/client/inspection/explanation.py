@@ -90,7 +90,7 @@ def gather(
 ) -> Evidence:
     """Collect the evidence for a diagnosis, given the status of the servers.
 
-    `votes`: also what only `why` shows, which is refused votes and the reports of gateways.
+    With `votes`, also collect refused votes and the reports of gateways, which only `why` shows.
     """
     answering = [report.server for report in reports if report.answer is not None]
     told = client.ask_diagnosis(answering), client.ask_history(answering) if votes else {}

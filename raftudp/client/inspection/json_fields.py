@@ -1,4 +1,4 @@
-"""The client's results in JSON. The fields are released.
+"""The client's results in JSON. The fields are a public interface, and must stay compatible.
 
 See raftudp/docs/reference/json-output.md.
 """
@@ -43,7 +43,7 @@ def bytes_from_json(value: object) -> bytes:
 
 
 def item_fields(item: Item | Change) -> JsonObject:
-    """A key with its value and revision."""
+    """The JSON fields of a key, with its value and revision."""
     key, value = text_or_base64(item.key), text_or_base64(item.value)
     return {"key": key, "value": value, "revision": item.revision}
 
@@ -73,20 +73,20 @@ def parse_lease(text: str) -> int:
 
 
 def lease_fields(lease: LeaseInfo) -> JsonObject:
-    """A lease, without its keys."""
+    """The JSON fields of a lease, without its keys."""
     return {"lease": lease_text(lease.id), "ttl_s": lease.ttl, "left_s": round(lease.left_s, 3)}
 
 
 def change_fields(change: Change) -> JsonObject:
-    """A change from a watch."""
+    """The JSON fields of a change from a watch."""
     return {**item_fields(change), "more": change.more, **number_fields(change)}
 
 
 def lock_fields(name: bytes, holder: Holder) -> JsonObject:
-    """A lock that is held."""
+    """The JSON fields of a held lock: its name, owner and fencing token."""
     return {"name": text_or_base64(name), "owner": holder.owner, "token": holder.token}
 
 
 def why_fields(explanation: Explanation) -> JsonObject:
-    """Why the cluster does not work."""
+    """The JSON fields of a diagnosis, as `why` reports it."""
     return {**explanation._asdict(), "servers": [each._asdict() for each in explanation.servers]}

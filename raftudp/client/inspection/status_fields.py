@@ -79,5 +79,5 @@ def _follower(follower: Follower, loss: float | None) -> JsonObject:
 
 
 def milliseconds(microseconds: int | None) -> float | None:
-    """Convert microseconds to milliseconds. None means never heard."""
+    """Convert microseconds to milliseconds. None stays None."""
     return None if microseconds is None else microseconds / 1000

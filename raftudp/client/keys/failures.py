@@ -1,4 +1,4 @@
-"""The errors that etcd's clients know."""
+"""Converts the failure codes of key and lease commands to exceptions."""
 
 from __future__ import annotations
 

@@ -115,10 +115,10 @@ class Keyspace:
         begin: Callable[[ClientOperation, float, ResultReceiver], Callable[[], None]] | None = None,
     ) -> None:
         """Wrap the functions of a client. `result_of` runs an operation of a session. `timeout_s`
-        is for calls without their own. `cluster` returns the one that answered last.
+        is the default timeout of calls. `cluster` returns the cluster that answered last.
         `long_comparisons` limits how many long transactions that only read run at a time.
-        `results_of` runs several operations at the same time. `begin` starts one that nobody
-        awaits.
+        `results_of` runs several operations at the same time. `begin` starts an operation whose
+        outcome goes to a callback.
         """
         self.results_of: Final = results_of or self._one_by_one
         self._begin = begin
@@ -141,7 +141,9 @@ class Keyspace:
         return bool(found.failure)
 
     async def _require_same_data(self, since: int, timeout: float | None) -> None:
-        """Raise an error if the data was replaced between two pages."""
+        """Raise RestoreInProgress if the cluster was restored or recovered after `since`, the
+        revision of the previous page. A `since` of 0 skips the check.
+        """
         # Leases have no history, so their pages can't be read at one revision.
         if since and await self.was_replaced(since, timeout=timeout):
             raise RestoreInProgress(
@@ -193,7 +195,9 @@ class Keyspace:
     async def finish_range(
         self, sink: PageSink, read: ReadRange, first: ranges.FirstPage
     ) -> RangeKeys:
-        """As `read_into`, after `first_page`. It begins again if it can't use that page."""
+        """Give `sink` the page from `first_page`, and then the rest of the range. If the rest can't
+        be read at the same revision, or the read is stale, the whole range is read again.
+        """
         found, page, cluster = first
         if not sink.add(page) or (rest := ranges.rest_of(read.fetch, page)) is None:
             return found
@@ -334,8 +338,9 @@ class Keyspace:
     async def read_rest(
         self, sink: PageSink, read: ReadRange, first: Page | None, timeout: float | None = None
     ) -> int:
-        """Give a sink all keys of a read in a transaction, whose answer may have had the first
-        page. Returns the number of keys in the range.
+        """Give `sink` the keys of a range read in a transaction, fetching those that the
+        transaction's answer lacked. `first` is the page in that answer, or None. Returns the number
+        of keys in the range.
         """
         if first is None:
             return (await self._read_range(read._replace(sink=sink), timeout)).total
@@ -345,7 +350,9 @@ class Keyspace:
         return first.total
 
     async def compact(self, revision: int, *, timeout: float | None = None) -> int:
-        """Refuse reads and new watches below a revision. Returns the current one."""
+        """Make the cluster refuse reads and new watches below `revision`. Returns the current
+        revision.
+        """
         if revision < 0:
             raise error_of(Failure.COMPACTED)
         return (await self.execute(commands.Compact(revision), timeout)).revision
@@ -359,7 +366,9 @@ class Keyspace:
         with_previous: bool = False,
         is_new: bool = True,
     ) -> RangeWatch:
-        """The changes of a range after a revision. `compact` refuses only a new watch."""
+        """Return a watch of the changes to a range after revision `after`. A compaction of that
+        revision makes the watch fail only if `is_new` is true.
+        """
         return RangeWatch(
             self, WatchedRange(*ranges.bounds(key, end), with_previous, is_new), after
         )
@@ -451,7 +460,7 @@ class Keyspace:
     async def time_to_live(
         self, lease: int, *, with_keys: bool = False, timeout: float | None = None
     ) -> LeaseInfo:
-        """How long a lease still lasts."""
+        """Return a lease's granted and remaining time to live, and optionally its keys."""
         info, more = await self.lease_page(lease, b"" if with_keys else None, timeout=timeout)
         keys = list(info.keys)
         while more:
@@ -463,8 +472,8 @@ class Keyspace:
     async def lease_page(
         self, lease: int, first: bytes | None, *, since: int = 0, timeout: float | None = None
     ) -> tuple[LeaseInfo, bool]:
-        """A lease with one page of its keys from `first` on, and whether more follow. With None it
-        has no keys. `since` is the revision of the previous page.
+        """A lease with one page of its keys from `first` on, and whether more follow. If `first` is
+        None, no keys are read. `since` is the revision of the previous page.
         """
         page = await self._lease_page(wire.LeaseRequest(0, lease, first), timeout)
         await self._require_same_data(since, timeout)
@@ -492,7 +501,9 @@ class Keyspace:
     async def leases_page(
         self, after: int | None, *, since: int = 0, timeout: float | None = None
     ) -> tuple[LeaseList, bool]:
-        """One page of IDs, and whether more follow. `since` is as for `lease_page`."""
+        """Return one page of the lease IDs that follow `after`, and whether there are more. `since`
+        is the revision of the previous page.
+        """
         answer = await self.call(Question(wire.LeasesRequest(0, after)), wire.LeasesAnswer, timeout)
         await self._require_same_data(since, timeout)
         return LeaseList(answer.revision, answer.leases), answer.more
@@ -530,7 +541,8 @@ class PrefixWatch:
         self._progress = progress
 
     async def read(self, *, wait: bool = True, prefers_leader: bool = False) -> Changes:
-        """The next changes. There may be none, after about a second at most.
+        """Return the next batch of changes. The batch is empty if nothing changes while the replica
+        waits, which is normally about a second at most.
 
         Raises ChangesLost. After other errors it can be called again.
         """

@@ -189,7 +189,9 @@ class _LeaseJob(KeeperJob):
         yield from self._confirm_first(sent_us)
 
     def _confirm_first(self, sent_us: int) -> JobSteps:
-        """After a slow answer, renew the lease before the block begins."""
+        """Record the first grant or renewal, which was sent at `sent_us`. If its answer was so slow
+        that a renewal is due, renew the lease before the `with` block begins.
+        """
         self._confirm(sent_us)
         if (sent_us := boot_us()) > self._due_us and self.is_wanted:  # for example in an election
             _receipt((yield AskCluster(KeepLease(self._lease.id), self.timeout_s)))

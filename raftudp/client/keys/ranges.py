@@ -1,4 +1,4 @@
-"""What a replica is asked for a range, and the result that its keys give.
+"""Builds the requests for a range read, and builds its result from the keys that arrive.
 
 Replicas only list keys in order. Filtering and sorting are done here, so that they can't delay a
 replica's event loop.
@@ -109,7 +109,7 @@ def filtered(wanted: Range, items: Iterable[KeyValue]) -> list[KeyValue]:
 
 
 def sort(wanted: Range, items: list[KeyValue]) -> None:
-    """Put keys into the wanted order. Equal ones keep theirs."""
+    """Sort `items` in place, in the order that `wanted` asks for. The sort is stable."""
     items.sort(key=itemgetter(FIELDS[wanted.sort_by]), reverse=wanted.descending)
 
 

@@ -51,7 +51,9 @@ def put_with_lease(
     *,
     must_exist: bool = False,
 ) -> Txn:
-    """Write a key with a lease, or with the one that it has. Raises InvalidRequest."""
+    """Build the transaction that writes a key with `lease`, or with its current lease if
+    `keep_lease` is true. Raises InvalidRequest.
+    """
     name = in_bytes(key)
     if not USER_KEYS.shows(name):
         raise InvalidRequest(
@@ -126,7 +128,9 @@ def receipt_of(outcome: Value | ClientError) -> tuple[Receipt, list[Page | None]
 
 
 def result_of(txn: Txn, receipt: Receipt) -> tuple[TxnResult, RangeReads]:
-    """What a transaction did. The steps that read have no keys yet."""
+    """Convert a transaction's receipt to its result, and return that with the requests for its
+    range reads. The result's read steps contain no keys yet.
+    """
     outcomes, results = iter(receipt.succeeded), list[StepResult]()
     reads: RangeReads = {}
     steps = txn.steps(lambda _: next(outcomes))

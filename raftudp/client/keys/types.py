@@ -14,7 +14,7 @@ from raftudp.core.store.keys.records import KeyValue
 
 
 class Range(NamedTuple):
-    """Read keys. For all numbers, 0 means that the option is not used."""
+    """The parameters of a range read. For all numbers, 0 means that the option is not used."""
 
     key: bytes
     end: bytes = b""

@@ -125,7 +125,9 @@ class WatchProgress:
 
     @property
     def is_starting(self) -> bool:
-        """Whether the contents, or what is needed to start after a revision, are not read yet."""
+        """Whether the watch's initial request is still unanswered. That request lists the current
+        keys, or validates the start revision.
+        """
         return bool(self._start)
 
     @property

@@ -49,8 +49,8 @@ async def run_as_leader_async(
 
 
 async def run_until_lost(work: asyncio.Future[Any], is_lost: asyncio.Event) -> None:
-    """Cancel the work if its lock or job is lost, or this task is cancelled. Always wait for its
-    end, because the release comes next.
+    """Wait until `work` ends, cancelling it if `is_lost` is set or the calling task is cancelled.
+    Even cancelled work is awaited, because the caller releases its lock or job next.
     """
     lost = asyncio.ensure_future(is_lost.wait())
     try:
@@ -75,8 +75,8 @@ async def cancel_and_wait(work: asyncio.Future[Any]) -> None:
 
 
 class _AsyncTermination(SigtermHandler):
-    """Handles SIGTERM for all calls in the main thread: they are stopped, and when all have
-    released their locks and jobs, the signal is passed on.
+    """Handles SIGTERM for all calls of `until_terminated` in the main thread: they are stopped, and
+    when all have released their locks and jobs, the signal is passed on.
     """
 
     def __init__(self) -> None:
@@ -88,8 +88,9 @@ class _AsyncTermination(SigtermHandler):
         self._loop = asyncio.get_running_loop()
 
     def install(self) -> bool:
-        """Install the handler, and return whether that was possible. Also False after
-        `loop.add_signal_handler`. The loop calls that handler in any case.
+        """Install the SIGTERM handler, and return whether that was possible. It is not installed
+        over a handler from `loop.add_signal_handler`, because the loop would call that handler
+        anyway.
         """
         is_of_asyncio = str(getattr(self._earlier, "__module__", "")).startswith("asyncio.")
         is_of_uvloop = getattr(self._earlier, "__self__", None) is self._loop

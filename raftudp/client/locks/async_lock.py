@@ -19,7 +19,9 @@ FunctionT = TypeVar("FunctionT", bound=Callable[..., Coroutine[Any, Any, Any]])
 
 
 class _HandoverJob(LockJob[TaskKeeper, AsyncHeld]):
-    """Gets a lock for someone else. It is released only if the caller gives up."""
+    """Acquires a lock on behalf of a client of the HTTP gateway. The job never renews the lock, and
+    releases it only if the caller gives up before the handover.
+    """
 
     is_handed_over = False
 
@@ -81,7 +83,9 @@ def _current_task() -> object:
 
 
 class AsyncLock(LockObject[TaskKeeper, AsyncHeld]):
-    """As `Lock`, for `async with`. Several tasks can use one object."""
+    """Holds a lock during an `async with` block, as `Lock` does for `with`. Several tasks can use
+    one object.
+    """
 
     _current = staticmethod(_current_task)
 
@@ -94,7 +98,7 @@ class AsyncLock(LockObject[TaskKeeper, AsyncHeld]):
     def acquire(
         self, blocking: bool = True, timeout: float | None = None
     ) -> Coroutine[Any, Any, bool]:
-        """Get the lock without a block. See `Lock.acquire`."""
+        """Get the lock without an `async with` block. See `Lock.acquire`."""
         # An `async def` would not know its caller if `wait_for` or `gather` ran it in another task.
         call, previous = self._note_acquire()
         enter = partial(self._enter, self._caller())
@@ -106,7 +110,8 @@ class AsyncLock(LockObject[TaskKeeper, AsyncHeld]):
     def release(self) -> Coroutine[Any, Any, None]:
         """Release the lock after `acquire`. See `Lock.release`.
 
-        As for `asyncio.Lock`, the call is enough. `await` also waits until the lock is free.
+        As for `asyncio.Lock`, the call need not be awaited. Awaiting it also waits for the release
+        to finish.
         """
         if not self._may_release():
             return _Optional(partial(asyncio.sleep, 0))
@@ -145,7 +150,9 @@ class AsyncLock(LockObject[TaskKeeper, AsyncHeld]):
             await job.keeper.leave(job, job.end_s)
 
     async def take(self) -> AsyncHeld:
-        """Get the lock for someone else, who renews and releases it. For the HTTP gateway."""
+        """Acquire the lock on behalf of a client of the HTTP gateway, which must then renew and
+        release it.
+        """
         keeper = self._keeper()
         job = _HandoverJob(keeper, self._wanted(keeper.own_locks), AsyncHeld)
         try:

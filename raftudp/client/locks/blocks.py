@@ -49,7 +49,7 @@ class _OneUse(Generic[KeeperT, T]):
         self, keeper: Callable[[], KeeperT], new_job: Callable[[], tuple[KeeperJob, T]]
     ) -> None:
         """Prepare the block. `keeper` returns the keeper of this process, and keeps the client
-        alive. `new_job` also returns what the block gets.
+        alive. `new_job` returns a new job, and the value for the block's `as` target.
         """
         new_job()  # wrong arguments are refused now
         self._keeper, self._new_job = keeper, new_job
@@ -68,8 +68,8 @@ class _OneUse(Generic[KeeperT, T]):
 
 
 class KeptBlock(_OneUse[ThreadKeeper, T]):
-    """A context manager that gives the keeper a job while its block runs. As a decorator, it makes
-    a new job for each call.
+    """A context manager that keeps a lease or key alive, through a `KeeperJob`, while its block
+    runs. As a decorator, it makes a new job for each call.
     """
 
     def __enter__(self) -> T:

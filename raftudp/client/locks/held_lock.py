@@ -192,18 +192,22 @@ class Held(_Validity):
         """
 
     def client_closed(self) -> None:
-        """Called when the lock is not renewed any more."""
+        """Mark the lock as ending and set `lost`, because the client was closed and no longer
+        renews the lock.
+        """
         self._why_ending = "the client was closed"
         self.lost.set()
 
     def ask_to_stop(self) -> None:
-        """Tell the block to end. The lock is renewed until it does."""
+        """Set `lost` to ask the `with` block to end, because the program is stopping. The lock is
+        renewed until the block ends.
+        """
         self._why_ending = "the program stops"
         self.lost.set()
 
 
 class AsyncHeld(_Validity):
-    """As `Held`, for asyncio."""
+    """A lock that an `AsyncClient` holds. It is like `Held`, but `lost` is an `asyncio.Event`."""
 
     def __init__(self, name: str, progress: LockProgress) -> None:
         from raftudp.client.locks.task_keeper import AsyncLostEvent
@@ -213,7 +217,7 @@ class AsyncHeld(_Validity):
         """An event that is set when this client may no longer hold the lock. See `Held.lost`."""
 
     def client_closed(self) -> None:
-        """As `Held.client_closed`."""
+        """Mark the lock as ending and set `lost`, because the client was closed."""
         self._why_ending = "the client was closed"
         self.lost.set()
 
@@ -300,7 +304,9 @@ class LockJob(KeeperJob, Generic[KeeperT, HeldT]):
 
 
 class AcquireCall:
-    """A call of `acquire`. If it fails, its caller can't release another caller's lock."""
+    """The record of one call of `acquire`. It keeps a caller whose `acquire` has failed from
+    releasing another caller's lock.
+    """
 
     def __init__(self, lock: object, holder: KeeperJob | None) -> None:
         self.lock = ref(lock)
@@ -410,8 +416,9 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         return LockJob(keeper, wanted, kind)
 
     def _note_acquire(self) -> tuple[AcquireCall, AcquireCall | None]:
-        """Called before `acquire` begins, because it can fail at any step. Returns this call, and
-        the caller's previous one if that has failed.
+        """Record a call of `acquire` before it begins, because it can fail at any step. Returns the
+        new record, and the record of the caller's previous call if that call failed (otherwise
+        None).
         """
         call, previous = AcquireCall(self, self._running_job), self._failed_call()
         kept: list[AcquireCall] = [
@@ -518,7 +525,9 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         return False
 
     def _add(self, who: LockUser, job: LockJob[KeeperT, HeldT]) -> None:
-        """Called when a thread or task enters a block."""
+        """Register `job` as the attempt of `who` to take the lock. Raises ClientError if `who`
+        already uses this lock object.
+        """
         if self._jobs.setdefault(who, job) is not job:
             raise ClientError(IN_USE)
 
@@ -547,7 +556,9 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         return who, self._jobs[who]
 
     def _remove(self, who: LockUser, job: LockJob[KeeperT, HeldT]) -> None:
-        """Called when the block has ended, or was not entered. This can be repeated."""
+        """Unregister the job of a `with` block that has ended or could not be entered. Calling this
+        twice is harmless.
+        """
         if self._jobs.get(who) is job:
             if self._inside.get(fork_count()) == who:
                 self._inside.pop(fork_count(), None)
@@ -556,7 +567,9 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
     def _end(
         self, who: LockUser, job: LockJob[KeeperT, HeldT], error: BaseException | None
     ) -> None:
-        """Called when the block has ended with this error. Raises LockLost."""
+        """Unregister the job of a `with` block that has ended. Raises LockLost if the lock was
+        lost, unless the block itself raised `error`.
+        """
         self._remove(who, job)
         if error is None and job.held is not None and not job.is_forked:
             job.held.check_time()

@@ -97,8 +97,8 @@ class Keeper(ABC):
         self._wake()
 
     def _leave(self, job: KeeperJob) -> bool:
-        """Called when the block has ended, or was not entered. Returns whether the job still
-        runs.
+        """Tell `job` that its `with` block has ended or could not be entered. Returns whether the
+        job is still running.
         """
         job.has_left = True
         if job.is_forked or job not in self._jobs:  # if it starts later, it does nothing
@@ -135,7 +135,9 @@ class Keeper(ABC):
         self._advance(job, None)
 
     def _resume(self, job: KeeperJob, step: JobStep, result: object) -> None:
-        """Called when a step has ended. The job may have stopped waiting for it."""
+        """Continue `job` with the result of a finished step, unless the job no longer waits for
+        that step.
+        """
         if self._current.get(job) is step:
             del self._current[job]
             self._cancels.pop(job, None)

@@ -22,7 +22,9 @@ that, the release continues in the background.
 
 
 class AskCluster(NamedTuple):
-    """Send a request. The job gets its value, or a ClientError."""
+    """A step of a `KeeperJob` that sends a request. The job resumes with the result or a
+    ClientError.
+    """
 
     operation: ClientOperation
     timeout_s: float
@@ -33,8 +35,9 @@ class AskCluster(NamedTuple):
 
 
 class Renew(NamedTuple):
-    """Renew a lease, with one request for many jobs. The job gets the time to live in milliseconds,
-    0 if the lease has ended, None if it must ask again, or a ClientError.
+    """A step of a `KeeperJob` that renews a lease, in a request shared with other jobs. The job
+    gets the time to live in milliseconds, 0 if the lease has ended, None if it must ask again, or a
+    ClientError.
     """
 
     lease: int
@@ -42,7 +45,9 @@ class Renew(NamedTuple):
 
 
 class Pause(NamedTuple):
-    """Wait until a time of the boot clock, or until the caller leaves or closes the client."""
+    """A step of a `KeeperJob` that waits until `until_us` on the boot clock, or until the caller
+    leaves or closes the client.
+    """
 
     until_us: float
     slack_us: int = 0
@@ -84,7 +89,9 @@ class KeeperJob(ABC):
 
     @abstractmethod
     def begin(self) -> JobSteps:
-        """Get what the block needs. The caller raises the errors."""
+        """Acquire the lock, lease or key. An exception is stored in `error`, and raised to the
+        caller that is entering the `with` block.
+        """
 
     @abstractmethod
     def keep(self) -> JobSteps:
@@ -97,11 +104,15 @@ class KeeperJob(ABC):
     @property
     @abstractmethod
     def end_s(self) -> float:
-        """How long the caller waits for `end` after its block."""
+        """The longest time, in seconds, that the caller waits for `end` after leaving its `with`
+        block.
+        """
 
     @property
     def is_held(self) -> bool:
-        """Whether a block has a lock. A closed client keeps its socket for the release."""
+        """Whether this job holds a lock for a running `with` block. If so, a closed client keeps
+        its socket open for the release.
+        """
         return False
 
     @property
@@ -111,7 +122,9 @@ class KeeperJob(ABC):
 
     @property
     def is_wanted(self) -> bool:
-        """Whether the renewals go on."""
+        """Whether renewals must continue: the caller has not left its `with` block, and the client
+        is open.
+        """
         return not (self.has_left or self.is_client_closed)
 
     @property
@@ -120,7 +133,7 @@ class KeeperJob(ABC):
         return self._fork_count != fork_count()
 
     def client_closed(self) -> None:
-        """Tell the block to end. Any thread can call it."""
+        """Record that the client was closed, which stops the renewals. Any thread may call this."""
         self.is_client_closed = True
 
     def unanswered(self, error: OutcomeUnknown, /) -> ClientError:
@@ -128,13 +141,15 @@ class KeeperJob(ABC):
         return error
 
     def take_error(self) -> Exception:
-        """Remove `error`. With its traceback it would form a cycle that keeps a dropped client."""
+        """Return `error` and clear the attribute. Otherwise the error's traceback would form a
+        reference cycle that keeps a dropped client alive.
+        """
         error, self.error = self.error, None
         assert error is not None, "the job has failed"
         return error
 
     def run(self) -> JobSteps:
-        """All steps, in order."""
+        """Yield the steps of the job's three phases: `begin`, `keep` and `end`."""
         if self.has_left:
             return
         try:

@@ -46,7 +46,9 @@ class WrongFunction(InvalidRequest):
 
 
 class Candidate(ABC, Generic[LockT, HeldT]):
-    """Competes for a lock. The coroutines of the blocking driver never suspend."""
+    """The loop of `run_as_leader`, which competes for a lock. Both clients share its coroutines; in
+    the subclass for the blocking client, they never suspend.
+    """
 
     def __init__(self, lock: LockT, warn: Callable[[str], None] = _LOG.warning) -> None:
         self._lock = lock
@@ -125,7 +127,9 @@ def _has_blocked_loop(held: Held | AsyncHeld, first_end_us: int) -> bool:
 
 
 def check_function(function: Callable[..., object], caller: str, argument: str) -> None:
-    """Refuse a wrong function now. Otherwise a standby would fail only when it takes over."""
+    """Raise InvalidRequest unless `function` can be called with one argument. Without this early
+    check, a standby process would fail only when it takes over.
+    """
     try:
         with suppress(ValueError):  # some built-in functions have no signature
             inspect.signature(function, follow_wrapped=False).bind(None)

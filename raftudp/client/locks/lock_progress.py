@@ -1,16 +1,16 @@
 """What a client must do to get a lock and to keep it. It has no I/O and no clock of its own.
 
 A lock is a key with a time to live, which a client writes if it is absent. If another client has
-the lock, this one asks the leader for its turn. A leader without a queue tells all clients of the
-deletion of the key, from the revision at which it was there. So no release is missed, and a client
-that waits has nothing in the store.
+the lock, this client asks the leader for its turn. A leader without a queue tells all clients of
+the deletion of the key, from the revision at which it was there. So no release is missed, and a
+client that waits has nothing in the store.
 
 The client counts the time to live from *before* it sent the request that began it. The leader
 counts from when it executed the request, and waits a little longer. So the client knows that its
 lock has ended before any other client can get it.
 
-A lock can have a least time for which it stays taken (`hold`). It is part of the time to live that
-the client asks for, so it needs no client that is still running. It begins with a renewal just
+A lock can have a minimum time for which it stays taken (`hold`). It is part of the time to live
+that the client asks for, so it needs no client that is still running. It begins with a renewal just
 before the client uses the lock. The write can't begin it: if its answer is lost, nobody uses the
 lock, and it would stay taken all the same.
 
@@ -68,7 +68,7 @@ class Holder(NamedTuple):
 
 
 def key_of(name: object) -> bytes:
-    """The key of a lock, or InvalidRequest."""
+    """Return the key that stores the lock `name`. Raises InvalidRequest if the name is invalid."""
     if not isinstance(name, str) or not name:
         raise InvalidRequest(f"the name of a lock is a text, not {name!r}")
     key = LOCK_PREFIX + name.encode(errors="surrogateescape")
@@ -79,7 +79,9 @@ def key_of(name: object) -> bytes:
 
 
 def holder_of(item: Item | None) -> Holder | None:
-    """Who holds the lock with this key. None if nobody does, or if this is no value of a lock."""
+    """Parse the holder from the item of a lock's key. Returns None if the key is absent, or its
+    value does not start with a fencing token.
+    """
     token, _, owner = (b"" if item is None else item.value).partition(b" ")
     return Holder(owner.decode(errors="replace"), int(token)) if token.isdigit() else None
 
@@ -104,7 +106,7 @@ class _Phase(Enum):
 
 
 class LockProgress:
-    """One lock of one client.
+    """The state machine with which a client acquires, renews and releases one lock.
 
     Ask `next_request` when `due_us` has come, and pass the result to `receive`, or the error to
     `fail`. There is one request at a time.
@@ -269,7 +271,9 @@ class LockProgress:
         return Release(Transaction(expected, (), (self.key,)), where)
 
     def released(self, result: Value | ClientError) -> None:
-        """Called when the release has ended."""
+        """Record whether the result of the release says that no other client was waiting for the
+        lock.
+        """
         self._is_unwanted = isinstance(result, LockUnwanted)
 
     def _is_in(self, cluster: Cluster | None) -> bool:
@@ -277,7 +281,9 @@ class LockProgress:
         return cluster is None or self._cluster in (None, cluster)
 
     def receive(self, value: Value, now_us: int, cluster: Cluster | None = None) -> None:
-        """Called when the request was answered. `cluster` is the one that answered last."""
+        """Advance the lock's state with the result of the latest request. `cluster` is the cluster
+        that answered last.
+        """
         self.due_us = now_us
         if self._cluster is None:
             self._cluster = cluster
@@ -296,7 +302,7 @@ class LockProgress:
                 raise AssertionError("a lock asks for nothing else")
 
     def fail(self, error: ClientError, now_us: int) -> None:
-        """Called when the request failed: try again later."""
+        """Schedule a retry after `RETRY_US`, because the latest request has failed."""
         self.due_us = now_us + RETRY_US
         if isinstance(error, ChangesLost):
             self._phase, self._read_up_to = _Phase.TRYING, 0
@@ -333,7 +339,7 @@ class LockProgress:
             self._phase = _Phase.BEGINNING
 
     def _try_again(self) -> None:
-        """Called when the lock has expired before it was held."""
+        """Start acquiring the lock again, because it ended before this client could use it."""
         self._phase, self.revision, self.value = _Phase.TRYING, 0, b""
 
     def _plan_renewal(self) -> None:

@@ -17,7 +17,9 @@ from raftudp.limits import TTL_MS_MAXIMUM
 def new_lock(
     name: str, ttl: float | timedelta, owner: str | None, hold: float | timedelta = 0.0
 ) -> LockProgress:
-    """The state of a lock that was not asked for yet. Raises InvalidRequest."""
+    """Check the arguments of `lock`, and return the lock's initial state. Raises InvalidRequest if
+    an argument is invalid.
+    """
     if owner is None:
         owner = f"{socket.gethostname()}:{os.getpid()}"
     ttl_ms = in_ms(ttl)

@@ -2,7 +2,8 @@
 
 A client that releases a lock could take it again before those who wait hear of the release. So it
 asks the leader for its turn first, unless the leader has said that nobody waits. If the leader has
-no queue, a client that does this for a while pauses once, for longer than the delay of a watch.
+no queue, a client that has held or retaken the lock for `TURN_US` pauses once, for longer than the
+delay of a watch.
 """
 
 import threading
@@ -74,7 +75,9 @@ class OwnLocks:
 
     @property
     def has_blocks(self) -> bool:
-        """Whether any block has not ended, also one that has lost its lock."""
+        """Whether any `with` block of a lock, lease or `present` key is unfinished, even if it has
+        lost its lock.
+        """
         return any(not job.has_left for job in self._jobs.copy())
 
     @property
@@ -114,8 +117,8 @@ class OwnLocks:
         return max(turn.ended_us + PAUSE_US - now_us, 0)
 
     def line_up(self, progress: "LockProgress", now_us: int, timeout_us: int) -> None:
-        """Called when the client wants a lock. If it had the same one until now, let others go
-        first.
+        """Make a new attempt wait behind other clients if this client released the same lock within
+        the last `PAUSE_US`.
         """
         turn = self._ended.get(progress.key)
         if turn is not None and now_us < turn.ended_us + PAUSE_US:
@@ -123,7 +126,7 @@ class OwnLocks:
             progress.wait_behind(turn.progress, pause_us, timeout_us)
 
     def begin(self, progress: "LockProgress", now_us: int) -> None:
-        """Called when the client got a lock."""
+        """Record that the client has acquired a lock."""
         with self._lock:
             turn = self._ended.pop(progress.key, None)
             continues = turn is not None and now_us < turn.ended_us + PAUSE_US
@@ -131,7 +134,7 @@ class OwnLocks:
             self._held[progress.key] = _Held(began_us, progress)
 
     def end(self, progress: "LockProgress", now_us: int) -> None:
-        """Called when the client releases a lock, or has lost it."""
+        """Record that the client has released or lost a lock."""
         key = progress.key
         with self._lock:
             held = self._held.get(key)

@@ -1,9 +1,9 @@
 """`present`: a key with a time to live that is renewed during a `with` block.
 
-Renewals name the value and not the revision. So they need no knowledge of earlier answers, and they
-are also right after an unknown outcome or a recovery.
+Renewals are conditional on the key's value, not on its revision. So they need no knowledge of
+earlier answers, and they are also right after an unknown outcome or a recovery.
 
-The deletion names the revision too. A process that restarts with overlap writes the same key and
+The deletion checks the revision too. A process that restarts with overlap writes the same key and
 value as its predecessor, which must not delete them when it ends.
 """
 
@@ -40,7 +40,9 @@ _LOG: Final = logging.getLogger(__name__)
 
 
 class Presence:
-    """The requests for one key, and their times. It has no I/O."""
+    """Decides which request writes, renews or deletes a `present` key next, and when. It has no
+    I/O.
+    """
 
     def __init__(self, key: str | bytes, value: str | bytes, ttl: float | timedelta) -> None:
         self._value = calls.in_bytes(value)

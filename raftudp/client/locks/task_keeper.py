@@ -88,7 +88,7 @@ class TaskKeeper(Keeper):
 
 
 class AsyncLostEvent(asyncio.Event):
-    """As `LostEvent`, for asyncio."""
+    """An `asyncio.Event` that also counts as set once its lock or lease has no time left."""
 
     def __init__(self, left_s: Callable[[], float]) -> None:
         super().__init__()

@@ -27,8 +27,8 @@ function may be waiting for that handler, for example for a flag that the handle
 
 
 def drop_traceback(interrupt: BaseException) -> None:
-    """Remove the traceback of an interrupt. Ctrl-C is the normal end of a program that waits. Where
-    it waited is of no use to anybody.
+    """Remove the traceback of an interrupt. Ctrl-C is the normal end of a program that waits. A
+    traceback of the wait would not help the user.
     """
     interrupt.__traceback__ = interrupt.__context__ = None
 
@@ -84,10 +84,12 @@ class SigtermHandler(ABC):
 
     @abstractmethod
     def _stop(self) -> None:
-        """Stop the function. This runs in the signal handler."""
+        """Ask the user's function to stop. This runs in the signal handler."""
 
     def pass_on(self) -> None:
-        """Call the earlier handler, once. Without one, exit."""
+        """Call the program's earlier SIGTERM handler, at most once. Exit if the program had no
+        handler.
+        """
         self.remove()
         if not callable(self._earlier):
             sys.exit()
@@ -97,7 +99,9 @@ class SigtermHandler(ABC):
 
 
 class _StopWaiting(SystemExit):
-    """Ends the wait for a lock, which gives back a lock that arrives at this moment."""
+    """Raised on SIGTERM to interrupt the wait for a lock. A lock that is acquired at that moment is
+    released.
+    """
 
 
 class Termination(SigtermHandler):

@@ -115,9 +115,10 @@ class ThreadKeeper(Keeper):
 
 
 class LostEvent(threading.Event):
-    """An event that is also set when no time is left, because the keeper may be late.
+    """An event that also counts as set once its lock or lease has no time left, because the thread
+    that sets it may be late.
 
-    It uses no lock. Ctrl-C in `wait` could leave one locked, and `set` would block the keeper.
+    It uses no mutex. Ctrl-C in `wait` could leave a mutex locked, and `set` would block the keeper.
     """
 
     def __init__(self, left_s: Callable[[], float]) -> None:

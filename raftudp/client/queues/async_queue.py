@@ -23,7 +23,7 @@ T = TypeVar("T")
 
 
 class AsyncJob(JobState[AsyncLease, T]):
-    """As `Job`, for asyncio."""
+    """One attempt at a job, as passed to the function of `AsyncJobQueue.work`. See `Job`."""
 
     async def finish(
         self,
@@ -73,17 +73,19 @@ class AsyncJobQueue(Generic[T]):
             raise
 
     def stop(self) -> None:
-        """As `JobQueue.stop`. It needs no `await`."""
+        """Make this object's `work` return when its running jobs have ended. This is a plain
+        method, not a coroutine. See `JobQueue.stop`.
+        """
         self._stop.stop()
 
     async def counts(self, *, timeout: float | None = None) -> JobCounts:
-        """How many jobs wait, run, and were put aside."""
+        """Count the waiting, running and failed jobs."""
         return await self._keys.counts(timeout)
 
     async def failures(
         self, *, limit: int | None = None, timeout: float | None = None
     ) -> list[JobFailure]:
-        """The jobs that were put aside, each with its reason, in the order of their IDs."""
+        """The jobs in `failed`, each with its reason, in the order of their IDs."""
         return await self._keys.failures(limit, timeout)
 
     async def retry(self, job_id: str, *, timeout: float | None = None) -> bool:

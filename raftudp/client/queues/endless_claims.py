@@ -1,4 +1,6 @@
-"""Deletes claims that can't expire, such as imported ones. Their jobs would never run again."""
+"""Deletes workers' claims on jobs if those claims can't expire, for example after an import. The
+claimed jobs would otherwise never run again.
+"""
 
 from __future__ import annotations
 

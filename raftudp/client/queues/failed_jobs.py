@@ -1,4 +1,4 @@
-"""The jobs that were put aside, and the records that say why."""
+"""A queue's failed jobs, and the records that say why they failed."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ T = TypeVar("T")
 
 
 class JobFailure(NamedTuple):
-    """A job that was put aside. The last four fields are None if the store has no record of them,
-    for example because it was full.
+    """A job that was moved to its queue's `failed` view. The last four fields are None if the store
+    has no record of them, for example because it was full.
     """
 
     id: str
@@ -39,7 +39,7 @@ class JobFailure(NamedTuple):
 
 
 def record_of(reason: str, time_ns: int, worker: str, attempts: int) -> bytes:
-    """The value of the key `why-failed/ID`."""
+    """Encode the JSON record of a job's failure, which is stored in the key `why-failed/ID`."""
     if len(reason) > REASON_CHARACTERS_MAXIMUM:
         reason = reason[: REASON_CHARACTERS_MAXIMUM - 3] + "..."
     time = datetime.fromtimestamp(time_ns // 10**9, UTC).isoformat()
@@ -48,7 +48,9 @@ def record_of(reason: str, time_ns: int, worker: str, attempts: int) -> bytes:
 
 
 def failure_of(job_id: bytes, data: bytes, record: bytes | None) -> JobFailure:
-    """The reverse of `record_of`. Anybody can write the key, so a wrong record counts as none."""
+    """Build a `JobFailure` from a failed job and the record that `record_of` encoded. Any client
+    can write the record's key, so an invalid record counts as missing.
+    """
     failure = JobFailure(key_text(job_id), data)
     with suppress(ValueError, OverflowError, RecursionError):
         match json.loads(record or b"{}"):

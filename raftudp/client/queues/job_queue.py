@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 
 class Job(JobState[Lease, T]):
-    """What the function of `JobQueue.work` gets."""
+    """One attempt at a job, as passed to the function of `JobQueue.work`."""
 
     def finish(
         self,
@@ -79,7 +79,7 @@ class JobQueue(Generic[T]):
         1, that many jobs run at a time, each in a thread. The limit is 10,000.
 
         A job is finished when the function returns. If it raises an error, the error is logged, and
-        the job is tried again or put aside.
+        the job is tried again or moved to `failed`.
 
         Returns after `stop`, or when the client is closed; with `until_empty`, also when no job
         waits or runs. In the main thread, SIGTERM ends the program after the running jobs.
@@ -104,13 +104,13 @@ class JobQueue(Generic[T]):
         self._stop.stop()
 
     def counts(self, *, timeout: float | None = None) -> JobCounts:
-        """How many jobs wait, run, and were put aside."""
+        """Count the waiting, running and failed jobs."""
         return run_blocking(self._keys.counts, timeout)
 
     def failures(
         self, *, limit: int | None = None, timeout: float | None = None
     ) -> list[JobFailure]:
-        """The jobs that were put aside, each with its reason, in the order of their IDs."""
+        """The jobs in `failed`, each with its reason, in the order of their IDs."""
         return run_blocking(self._keys.failures, limit, timeout)
 
     def retry(self, job_id: str, *, timeout: float | None = None) -> bool:

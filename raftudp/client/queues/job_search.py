@@ -45,7 +45,7 @@ and the rate of their reads does not grow with their number.
 
 
 class JobSearch:
-    """The search of one worker, while it has one lease."""
+    """Finds the next jobs for one worker. It is valid for one lease of that worker."""
 
     def __init__(
         self, queue: QueueKeys[Any], lease: Lease | AsyncLease, group: WorkerGroup
@@ -84,7 +84,7 @@ class JobSearch:
 
     @property
     def is_empty(self) -> bool:
-        """Whether the latest survey found no waiting and no running job."""
+        """Whether the latest count of the queue's keys found no waiting and no running job."""
         return self._survey is not None and not (self._survey.waiting or self._survey.running)
 
     @property

@@ -87,7 +87,11 @@ async def end_claim(
     claim: JobClaim,
     lease: Lease | AsyncLease,
 ) -> R:
-    """Call `end`, which returns None if the claim is not valid. Raises JobLost."""
+    """End a worker's claim on a job by calling `end`, and return its result. `end` returns None if
+    the claim is not valid; JobLost is then raised.
+
+    If the lease has run out, `end` gets the claim marked as expired.
+    """
     result = await end(claim) if lease.left_s else None
     if result is None and not lease.left_s:  # the lease may have ended during the first call
         result = await end(claim._replace(has_expired=True))

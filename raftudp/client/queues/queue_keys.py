@@ -72,7 +72,7 @@ class JobClaim(NamedTuple):
 
 
 class JobOffer(NamedTuple):
-    """A job that nobody had when it was read, and the transaction that claims it."""
+    """A job that was unclaimed when it was read, and the transaction that claims it."""
 
     claim: JobClaim
     txn: Txn
@@ -209,7 +209,9 @@ class QueueKeys(Generic[T]):
         return [item for step in result.steps for item in step.items]
 
     async def running_jobs(self) -> tuple[list[bytes], list[KeyValue]]:
-        """The running jobs whose claim has ended, and the claims of running functions."""
+        """Return the IDs of the jobs that are stored as running but have no claim, and the claims
+        of the jobs that workers are actually running.
+        """
         running = await self._ids(self.running)
         wanted = Range(self._claims, prefix_end(self._claims))
         claims = (await keyspace_of(self.client).range(wanted)).items
@@ -218,8 +220,8 @@ class QueueKeys(Generic[T]):
         return unclaimed, [claim for claim in claims if not claim.value.endswith((_DELAY, _UNFIT))]
 
     async def drop_endless_claims(self, after: int) -> int:
-        """Delete the claims after this revision that have neither a lease nor a time to live.
-        Returns the revision up to which all are checked.
+        """Delete the claims that were written after revision `after` and have neither a lease nor a
+        time to live. Returns the revision up to which all claims are checked.
         """
         keyspace = keyspace_of(self.client)
         found = await keyspace.range(Range(self._claims, prefix_end(self._claims)))
@@ -267,7 +269,9 @@ class QueueKeys(Generic[T]):
         return self._offer(job_id, data, 1, lease, move)
 
     def offer_again(self, job: KeyValue, lease: int) -> JobOffer:
-        """Like `offer_waiting`, for a running job whose claim has ended."""
+        """Build the offer for another attempt at a job that is stored as running but whose claim
+        has ended.
+        """
         # The version counts the attempts, also those that kill their worker.
         count = Txn((matches(job.key, job.mod_revision),), (PutKey(job.key, keeps_value=True),))
         job_id = job.key.removeprefix(self.running)
@@ -344,7 +348,9 @@ class QueueKeys(Generic[T]):
         return bool(await methods.compare_and_set(self.client, key, claim.token, _DELAY, ttl=ttl))
 
     async def is_untouched(self, claim: JobClaim, timeout_s: float) -> bool:
-        """Whether no other worker has claimed this job since."""
+        """Whether the job is still stored as running, and has not been claimed again since `claim`
+        was made.
+        """
         txn = Txn(self._is_valid(claim._replace(has_expired=True)))
         return all((await keyspace_of(self.client).txn(txn, timeout=timeout_s)).outcomes)
 

@@ -1,4 +1,6 @@
-"""What a queue takes from its process. The simulator replaces it, so that a run can be repeated."""
+"""The clocks, random numbers and process name that a queue uses. The simulator replaces them, so
+that a run can be repeated.
+"""
 
 from __future__ import annotations
 

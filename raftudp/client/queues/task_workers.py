@@ -34,7 +34,7 @@ T = TypeVar("T")
 
 
 class AsyncWork(Generic[T]):
-    """One call of `work`."""
+    """Runs the workers of one call of `AsyncJobQueue.work`."""
 
     def __init__(
         self,
@@ -60,7 +60,7 @@ class AsyncWork(Generic[T]):
             self._loop.call_soon_threadsafe(self.woken.put_nowait, None)  # for `stop`
 
     async def run(self, stop: QueueStop) -> None:
-        """Return when all workers have ended."""
+        """Run the workers until all have ended. `stop` lets the queue object stop them."""
         stop.add(self.group)
         self.keys.client._raftudp_work.add(self)
         try:
@@ -72,8 +72,9 @@ class AsyncWork(Generic[T]):
                 await self._close_client()
 
     async def delays_close(self, close: Callable[[], Awaitable[None]]) -> bool:
-        """Called by `AsyncClient.close`, which would end the claims of running functions. They are
-        cancelled first. If one of them is the caller, `close` is called when all have ended.
+        """Cancel the running job functions before `AsyncClient.close` ends their claims. Returns
+        whether closing must be postponed, because a job function is itself the caller. `close` is
+        then called when all workers have ended.
         """
         group = self.group
         group.interrupt("the client was closed")
@@ -130,8 +131,8 @@ class _Worker(QueueWorker[AsyncLease, T]):
 
     @property
     def can_be_cancelled(self) -> bool:
-        """Whether the worker's task may be cancelled now. A claim must be made and ended first, or
-        its job would lose an attempt or run again.
+        """Whether the worker's task may be cancelled now. A pending request to make or end a claim
+        must finish first, or the job would lose an attempt or run again.
         """
         if self._task is None:
             return self not in self._group.claimants
@@ -197,7 +198,7 @@ class _Worker(QueueWorker[AsyncLease, T]):
         """Set `is_lost` when the function must be cancelled.
 
         The function may have ended the lease itself, by blocking the event loop or keeping the
-        interpreter's lock. So it may finish its job, unless another worker has claimed that.
+        interpreter's lock. So it may finish its job, unless another worker has claimed the job.
         """
         await job._lease.lost.wait()
         with suppress(ClientError):

@@ -32,7 +32,7 @@ T = TypeVar("T")
 
 
 class BlockingWork(Generic[T]):
-    """One call of `work`."""
+    """Runs the workers of one call of `JobQueue.work`."""
 
     def __init__(
         self,
@@ -54,7 +54,7 @@ class BlockingWork(Generic[T]):
         self._close_client: Callable[[], None] = lambda: None
 
     def run(self, stop: QueueStop) -> None:
-        """Return when all workers have ended."""
+        """Run the workers until all have ended. `stop` lets the queue object stop them."""
         stop.add(self.group)
         self.keys.client._raftudp_work.add(self)
         try:
@@ -67,12 +67,15 @@ class BlockingWork(Generic[T]):
             stop.remove(self.group)
 
     def ask_to_stop(self) -> None:
-        """Called after SIGTERM."""
+        """Tell the workers to end after their current jobs, because SIGTERM has arrived."""
         self.group.stop()
 
     def delays_close(self, close: Callable[[], None]) -> bool:
-        """Called by `Client.close`. If jobs run, their claims must stay. Then `close` is called
-        when they have ended. Waiting for that could block for ever: a job may be the caller.
+        """Stop the workers for `Client.close`, and return whether closing must be postponed because
+        running jobs still need their claims.
+
+        `close` is called when the workers have ended. Waiting for them here could block for ever,
+        because a job may be the caller.
         """
         group = self.group
         if group.is_forked:

@@ -1,8 +1,8 @@
-"""Leaves a job that does not fit the type to a newer version of the program, if one may take it.
+"""Leaves jobs that this worker can't decode to workers with a newer version of the program.
 
 During a deploy, an old worker fails such jobs at once, and the new workers may have a long backlog.
-The old one would use up all attempts. So it makes a further attempt only when each other worker has
-had its chance, and none of them runs a job of another type.
+The old worker would use up all attempts. So it makes a further attempt only when each other worker
+has had its chance, and none of them runs a job of another type.
 """
 
 from __future__ import annotations
@@ -45,8 +45,8 @@ class UnfitJobs:
     async def review(
         self, queue: QueueKeys[Any], unclaimed: Collection[bytes], claims: Sequence[KeyValue]
     ) -> None:
-        """Update how long each job is left to other workers. Called with each survey. `claims` are
-        those of running functions.
+        """Update how long each job is left to other workers. A worker calls this each time it
+        counts the queue's keys. `claims` are the claims of the jobs that workers are running.
         """
         for job_id in self._left.copy().keys() - unclaimed:
             self._left.pop(job_id, None)

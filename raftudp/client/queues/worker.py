@@ -35,7 +35,9 @@ R = TypeVar("R")
 
 
 class QueueWorker(ABC, Generic[LeaseT, T]):
-    """Runs one job after the other. The coroutines of the blocking driver never suspend."""
+    """A worker that claims and runs a queue's jobs, one at a time. Both clients share its
+    coroutines; in the subclass for the blocking client, they never suspend.
+    """
 
     def __init__(self, queue: QueueKeys[T], group: WorkerGroup, *, until_empty: bool) -> None:
         self._queue = queue
@@ -54,7 +56,9 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
     def _new_job(
         self, claim: JobClaim, lease: LeaseT
     ) -> tuple[JobState[LeaseT, T], Callable[[], Awaitable[None]]]:
-        """A job, and the call of the user's function with it. Raises InvalidValue."""
+        """Return the job object for `claim`, and a coroutine function that passes it to the user's
+        function. Raises InvalidValue if the job does not fit the queue's type.
+        """
 
     @abstractmethod
     def _is_stop(self, error: BaseException, /) -> bool:
@@ -105,7 +109,9 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
         return True
 
     async def _work(self, lease: LeaseT) -> None:
-        """Find and run jobs. Returns when the worker stops, or may rest."""
+        """Find and run jobs. Returns when the worker stops, or may sleep because another worker is
+        watching the queue.
+        """
         search = JobSearch(self._queue, lease, self._group)
         while not self._is_stopping:
             lease.check()
@@ -228,7 +234,9 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
     async def _end(
         self, end: Callable[[JobClaim], Awaitable[bool]], claim: JobClaim, lease: LeaseT
     ) -> None:
-        """End a claim. Raises JobLost."""
+        """End a claim by calling `end`, and retry after transient errors. Raises JobLost if the
+        claim is no longer valid.
+        """
 
         async def ended(valid: JobClaim) -> bool | None:
             return await end(valid) or None
@@ -236,8 +244,8 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
         await self._repeat(lambda: end_claim(ended, self._queue, claim, lease), claim)
 
     async def _repeat(self, request: Callable[[], Awaitable[R]], claim: JobClaim) -> R:
-        """Repeat a request until its outcome is known. Otherwise the job would run again, or lose
-        an attempt.
+        """Repeat a request about a claim after transient errors, unless the worker is stopping.
+        Giving up would make the job run again, or lose an attempt.
         """
         while True:
             try:

@@ -96,7 +96,9 @@ class WorkerGroup:
 
 
 class QueueStop:
-    """The calls of `work` of one queue object, for its method `stop`."""
+    """Tracks the running calls of `work` on one queue object, so that the queue's `stop` can end
+    them.
+    """
 
     def __init__(self) -> None:
         self._groups: set[WorkerGroup] = set()

@@ -33,7 +33,7 @@ class ReportedAddress(NamedTuple):
 
 
 class AddressRequests:
-    """The address requests of one session."""
+    """Sends one session's requests for the IP addresses of servers, and collects the answers."""
 
     def __init__(self, requests: PendingRequests) -> None:
         self._requests = requests

@@ -175,7 +175,9 @@ class PendingAction(PendingRequest):
             self._want_challenge()
 
     def _may_repeat(self) -> bool:
-        """Whether the request may run a second time, if an open attempt was executed."""
+        """Whether a new attempt is safe. It is not for a leadership transfer that an earlier
+        attempt may have executed.
+        """
         return not (isinstance(self.action, Transfer) and self._open_attempts)
 
     def receive(self, source: AnswerSource, answer: Answer, _now_us: int) -> None:
@@ -250,8 +252,9 @@ class PendingAction(PendingRequest):
             self._conclude(_FinalRefusal(server, reason, text))
 
     def _conclude(self, refusal: _FinalRefusal) -> None:
-        """End the request after its latest attempt was refused for good. The outcome depends on the
-        earlier ones.
+        """Decide the outcome after the latest attempt was permanently refused. If the outcome
+        depends on earlier attempts whose processes can still answer, ask those processes again
+        first.
         """
         attempts = self._open_attempts.values()
         is_accepted = any(attempt.is_accepted for attempt in attempts)
@@ -272,11 +275,13 @@ class PendingAction(PendingRequest):
         return self._refusal.text if self._refusal else self._obstacle or self.why_unanswered()
 
     def give_up(self, why: NoAnswer | None = None) -> None:
-        """End with an error. Without `why`, the caller's time is over."""
+        """End the request with an error. `why` is the reason, or None if the call has timed out."""
         self._fail(why or self.explain())
 
     def _fail(self, why: NoAnswer | str) -> None:
-        """End as not done if every attempt was refused for good, otherwise as unknown."""
+        """End the request with `OutcomeUnknown` if an attempt may have been executed, otherwise
+        with `NotDone`.
+        """
         if not (self._open_attempts or self._unconfirmed_skip):
             self.finish(NotDone("not done: ").because(why))
             return

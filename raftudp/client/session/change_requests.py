@@ -1,23 +1,24 @@
 """Asks replicas for the next changes of keys, for watches.
 
 Any replica can answer, but a follower learns of a commit a few milliseconds after the leader. So a
-session with few watches asks the leader, unless that has failed it. Other sessions stay with a
-random replica as long as it answers, which spreads their load. If a replica is silent, behind or
-does not have the changes, the next one is asked. If its answer is late, it is also asked for its
-status. A replica that gives it is busy, and the session stays with it: moving on would spread the
-overload.
+session with few watches asks the leader, unless the leader has failed to serve one of them. Other
+sessions stay with a random replica as long as it answers, which spreads their load. If a replica is
+silent, behind or does not have the changes, the next one is asked. If its answer is late, it is
+also asked for its status. A replica that reports its status is busy, and the session stays with it:
+moving on would spread the overload.
 
-When a replica announces its end or falls silent, the others may have new addresses too, as in a
-rollout. So the search for the leader runs, which asks three servers at once, and the watches go to
-a server that has answered since then.
+When a replica announces its shutdown or falls silent, the others may have new addresses too, as in
+a rollout. So the search for the leader runs, which asks three servers at once, and the watches go
+to a server that has answered since then.
 
 The watches of etcd's API and of a queue's first idle worker prefer the leader in any session.
 
 A large revision comes in many answers of one replica. They are joined here, so callers see only
 whole revisions. If that replica fails meanwhile, the next one is asked for the whole revision.
 
-Equal requests that leave together share one message and its result. So 100 watches of one key cost
-the replica as much as one. If the first request is cancelled, the others ask by themselves.
+Identical requests that are sent together share one message and its result. So 100 watches of one
+key cost the replica as much as one. If the first request is cancelled, the others ask by
+themselves.
 """
 
 from __future__ import annotations
@@ -108,7 +109,9 @@ CAUSES: Final = {
 
 
 class WatchedServers:
-    """Which server a session asks for changes, and how fast."""
+    """The state that a session's watches share: which servers answer them, and how fast their
+    requests may be sent.
+    """
 
     def __init__(self, requests: PendingRequests, random: Random) -> None:
         self._requests = requests
@@ -175,15 +178,13 @@ class WatchedServers:
         return probed_us
 
     def note_silence(self, server: KnownServer, now_us: int) -> None:
-        """Called when the server has answered neither a request for changes nor the question for
-        its status.
-        """
+        """Record that `server` has answered neither a watch request nor a status probe."""
         if not self.is_silent(server):
             self._lost_us = now_us
         self._silent_us[server.address] = now_us
 
     def note_end(self, server: KnownServer, now_us: int) -> None:
-        """Move all watches away from a server that has announced its end."""
+        """Move all watches away from a server that has announced its shutdown."""
         self._lost_us = now_us
         for request in self._requests:
             if isinstance(request, PendingChanges):
@@ -198,7 +199,9 @@ class WatchedServers:
         return (server.answered_us or 0) >= self._lost_us and server.ended_process is None
 
     def note_hello(self, found: KnownServer, now_us: int) -> None:
-        """Soon move the `searching` requests to a server that has answered the search."""
+        """Handle the answer of `found` to the leader search. After `MOVE_US`, watch requests that
+        still wait at an unconfirmed server choose a server again, if `found` can serve them.
+        """
 
         def move(_now_us: int) -> None:
             for request, server in list(self.searching.items()):
@@ -216,7 +219,7 @@ class WatchedServers:
 
 
 class PendingChanges(PendingRequest):
-    """A request for changes."""
+    """An unfinished request of a watch for the next changes of its keys."""
 
     def __init__(
         self,
@@ -279,7 +282,9 @@ class PendingChanges(PendingRequest):
         self._is_time_over = False
 
     def _join_equal(self) -> bool:
-        """Wait for the result of an equal request, if there is one."""
+        """Share the result of an identical request that is being sent at the same time. Returns
+        whether there is such a request.
+        """
         self._may_share = False
         name = self.wanted._replace(watch=None), round(self._timeout_us / EQUAL_WITHIN_US)
         first = self._watched.leaving.setdefault(name, self)
@@ -335,7 +340,9 @@ class PendingChanges(PendingRequest):
         self._release_equals()
 
     def _release_equals(self) -> None:
-        """Let the equal requests ask by themselves. They may have no time left to wait again."""
+        """Make the requests that share this request's result send their own messages. They ask for
+        an immediate answer, because their deadlines may be near.
+        """
         equals, self._equals = self._equals, []
         for equal in equals:
             equal._first, equal.wanted = None, equal.wanted._replace(wait_ms=0)
@@ -397,8 +404,10 @@ class PendingChanges(PendingRequest):
         return max(wait_ms, min(wait_ms * factor, half_left_ms, WATCH_WAIT_MS_MAXIMUM))
 
     def _timed_out(self, server: KnownServer, probed_us: int | None) -> None:
-        """Called when the answer is late. `probed_us`: when the server was asked for its status, if
-        it was.
+        """Resend the request after its answer has timed out. Another server is chosen if `server`
+        has ignored a status probe or belongs to another cluster.
+
+        `probed_us` is the time of that probe, or None if none was sent.
         """
         assert self.response_timer is not None
         theirs = server.told_cluster
@@ -418,7 +427,8 @@ class PendingChanges(PendingRequest):
         self.repeat()
 
     def _choose(self) -> KnownServer | None:
-        """The leader, the server that answered last, or a random one that was not asked in this
+        """Choose the server to ask: the leader if it is preferred, else the server that answered
+        last, else a random server. Returns None if all have failed this request in the current
         round.
         """
         roster, current = self.requests.roster, self._watched.current
@@ -448,8 +458,8 @@ class PendingChanges(PendingRequest):
         return search.serving if wanted.prefers_leader or wanted.range is not None else None
 
     def _ask_later(self, now_us: int) -> None:
-        """Called when each server was asked. End the request if none can help, or begin another
-        round.
+        """Schedule another round after all servers were asked without success, or end the request
+        if no server can help.
         """
         roster = self.requests.roster
         self._rounds += 1
@@ -464,7 +474,7 @@ class PendingChanges(PendingRequest):
             self.repeat_later(now_us)
 
     def _avoid(self, server: KnownServer) -> None:
-        """Called when the server does not help now. The next message goes to another one."""
+        """Stop waiting for `server`, and skip it for the rest of this request's current round."""
         if self._watched.current is server:
             self._watched.current = None
         if self._leader is server:
@@ -489,12 +499,16 @@ class PendingChanges(PendingRequest):
         self._late_at, self._late_count, self._due_us = None, 0, 0
 
     def _is_asking(self, server: KnownServer) -> bool:
-        """Whether no other server was chosen since this one was asked."""
+        """Whether `server` is the server that this request currently waits for or will be resent
+        to.
+        """
         timer = self.response_timer
         return server is (self._late_at or self._held_from if timer is None else timer.server)
 
     def receive(self, source: AnswerSource, answer: Answer, now_us: int) -> None:
-        """Process changes. Raises DecodeError."""
+        """Process a replica's answer to the watch request. Raises DecodeError if its changes are
+        malformed.
+        """
         server, after = self.requests.roster.server_of(source), self.wanted.after
         self._watched.answered_us = now_us
         # An answer with changes comes before it is due, and counts as prompt. Otherwise a busy
@@ -559,7 +573,9 @@ class PendingChanges(PendingRequest):
     def refused(
         self, source: AnswerSource, answer: RequestRefused, _number: int, now_us: int
     ) -> None:
-        """Ask another server, also if this one does not know of a recovery yet."""
+        """Handle a refusal, normally by asking another server. The request fails if the refusal is
+        permanent, a restore is in progress, or the cluster was recovered since the watch began.
+        """
         server, theirs = self.requests.roster.server_of(source), source.cluster
         if server is None:
             return
@@ -587,7 +603,11 @@ class PendingChanges(PendingRequest):
             self._lose(self.requests.roster.cluster)
 
     def give_up(self, why: NoAnswer | None = None) -> None:
-        """End with an error. Without `why`, the caller's time is over."""
+        """End the request with an error. `why` is the reason, or None if the call has timed out.
+
+        If the timeout is due only to a busy or lagging server, the result is empty instead, except
+        for a watch of etcd's API.
+        """
         if not self._is_time_over:  # only this request may be cancelled
             self._release_equals()
         # A follower that is behind catches up. The other replicas may be full or out of reach.
@@ -609,7 +629,7 @@ class PendingChanges(PendingRequest):
         return (server.answered_us or -1) > max(self.submitted_us, self._due_us)
 
     def _end_without_changes(self) -> None:
-        """End the request with an empty result."""
+        """End the request with an empty result, or with `NoAnswer` for a watch of etcd's API."""
         # An overload does not end a watch. It asks again, perhaps at another server if this one has
         # answered no watch at all.
         if self._watched.answered_us < self.submitted_us:

@@ -457,7 +457,9 @@ class Session:
         return None if self.roster.cluster is None else self.roster.cluster.cluster_id
 
     def is_pacing(self, server: str, now_us: int) -> bool:
-        """See `RequestTransport.is_pacing`. Any thread may call this."""
+        """Whether the transport is pacing what it sends to `server`; see
+        `RequestTransport.is_pacing`. Any thread may call this.
+        """
         return self._transport.is_pacing(server, now_us)
 
     def handle_timer(self, now_us: int) -> None:
@@ -513,8 +515,8 @@ class Session:
         return any(pending.waits_for_leader for pending in self._requests.by_handle.values())
 
     def _give_up_leader(self, since_us: int) -> None:
-        """Called when no leader is possible: end the operations that need one, before their
-        deadlines.
+        """End the operations that need a leader before their deadlines, because the cluster can't
+        elect one.
         """
         why = self.roster.explain(since_us)
         self._requests.give_up(why, lambda pending: pending.is_for_leader)
@@ -558,8 +560,10 @@ class Session:
         return bool(self._endings)
 
     def abandon(self, why: str, *, releases_locks: bool = False) -> None:
-        """End all operations, with this reason. With `releases_locks`, the session must still be
-        run while `is_ending_locks`.
+        """End all operations with an error that gives `why` as the reason.
+
+        With `releases_locks`, writes that may take or release a lock continue in the background.
+        The caller must then keep running the session while `is_ending_locks` is true.
         """
         reason = NoAnswer(why, "closed")
         self._read_ahead.clear()

@@ -1,7 +1,7 @@
 """Repeats a request once if its answer is late, long before the request times out.
 
-Nothing else learns of the repetition: no window shrinks, and no server is doubted. See
-raftudp/core/congestion/README.md#early-repetitions.
+The repetition does not count as a timeout: no window shrinks, and no server is suspected of having
+failed. See raftudp/core/congestion/README.md#early-repetitions.
 """
 
 from __future__ import annotations
@@ -91,7 +91,9 @@ class EarlyRequests:
         return NEVER  # the replica expects this request, and says so if it does not come
 
     def repeat(self, server: KnownServer, delivery: Delivery, now_us: int) -> None:
-        """Send a request again, if that is of use and the budget allows it."""
+        """Resend a request before its timeout, if a copy can help and the repetition budget allows
+        it. A write is resent as a probe, which is never executed.
+        """
         request, sent_us = delivery.request, delivery.progress_us
         # A request that was cancelled before it left may have ended as "not done".
         if request is None or delivery.is_under_way or not delivery.may_have_arrived:

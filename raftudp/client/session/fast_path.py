@@ -54,7 +54,7 @@ class _Route(NamedTuple):
 
 
 class _Request:
-    """The only pending request."""
+    """The request that is pending on the fast path. There is at most one at a time."""
 
     __slots__ = (
         "asked_us",
@@ -97,7 +97,9 @@ class _Request:
 
 
 def _executed(answer: Answer, writes: WriteSession, sequence: int) -> Executed | None:
-    """The result of a command, if the answer has its valid receipt and nothing else."""
+    """Decode the result of the command with this sequence number. Returns None unless `answer`
+    holds exactly one result, which is valid and reports that this command was executed.
+    """
     if type(answer) is messages.CalledBatch and len(answer.answers) == 1:
         answer = answer.answers[0]
     if (
@@ -165,7 +167,9 @@ class FastPathSession(Session):
         )
 
     def _find_path(self) -> _Route | None:
-        """Return a path if the latest answer came from the leader. No request may be pending."""
+        """Enable the fast path and return its route, if the latest answer came from the leader and
+        the write session is idle. Otherwise return None. No request may be pending.
+        """
         source, leader, writes = self._source, self._search.serving, self._writes.idle_session()
         if (
             source is None
@@ -191,8 +195,8 @@ class FastPathSession(Session):
         return outgoing
 
     def take_request(self, now_us: int) -> tuple[str, Cluster | None, messages.Request] | None:
-        """The request of the fast path, if it was not sent yet: for which server, the cluster to
-        name, and the message.
+        """Mark the fast path's request as sent, and return the leader's address, the cluster to
+        name, and the message. Returns None if there is no unsent request.
         """
         path, request = self._path, self._request
         if path is None or request is None or request.asked_us is not None:
@@ -228,9 +232,9 @@ class FastPathSession(Session):
         self._source = source
 
     def take_usual_answer(self, sender: SenderIdentity, answer: Answer, now_us: int) -> bool:
-        """Complete the request of the fast path if this is its answer. Returns whether it is.
+        """Complete the fast path's request if `answer` is its successful result, and return True.
 
-        Otherwise nothing has changed. Then call `receive_answer`.
+        Otherwise change nothing and return False. The caller must then call `receive_answer`.
         """
         path, request = self._path, self._request
         if path is None or request is None or request.asked_us is None or sender != path.sender:
@@ -290,7 +294,9 @@ class FastPathSession(Session):
         super().abandon(why, releases_locks=releases_locks)
 
     def _leave(self) -> None:
-        """Pass the request to the ordinary session, which continues as if it had sent it."""
+        """Leave the fast path. A pending request passes to the ordinary `Session`, which continues
+        as if it had started that request itself.
+        """
         path, request = self._path, self._request
         self._path = self._request = None
         self.is_quiet = False

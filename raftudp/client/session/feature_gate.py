@@ -1,8 +1,8 @@
-"""Decides whether the cluster supports a write, and asks the leader to make it so.
+"""Decides whether the cluster supports a write, and asks the leader to enable a missing feature.
 
-A write waits until the log has its feature level, or uses the state machine. Once that is so, it is
-so for every later leader of the recovery epoch. The level shows that no member runs an older
-version, which could not apply the command.
+A write waits until the cluster has the feature level that the write needs, and has enabled the
+user's state machine if the write needs that. Both then hold for every later leader of the recovery
+epoch. The level shows that no member runs an older version, which could not apply the command.
 
 The leader reports both when it opens a session. So a request is needed only for the cluster's first
 use of a state machine, or after an update.
@@ -61,7 +61,9 @@ class FeatureGate:
         self.has_machine |= opened.machine_version is not None
 
     def request_for(self, operation: Operation, submitted_us: int) -> FeatureRequest | None:
-        """The request that this write must wait for. None if it can be sent."""
+        """Return the request for a feature that `operation` must wait for, starting that request if
+        necessary. Returns None if the write can be sent now.
+        """
         if (level := level_of(operation)) > self.level:
             if type(operation) is Increment:
                 return self._ask_level(level, submitted_us)
@@ -90,7 +92,9 @@ class FeatureGate:
         return self._asked[level]
 
     def _ask_level(self, level: int, submitted_us: int) -> FeatureRequest:
-        """Ask whether the log has this level, unless that question is pending."""
+        """Return the pending query of whether the cluster has reached feature level `level`,
+        starting one if necessary.
+        """
         if level not in self._questions or self._questions[level].is_ended:
             self._questions[level] = LevelQuestion(self._submission(submitted_us), level, self)
         return self._questions[level]

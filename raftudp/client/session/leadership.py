@@ -1,4 +1,5 @@
-"""Finds the leader. It is searched while a request needs it, and hints are followed.
+"""Finds the leader. The search runs while a request needs the leader, and follows the servers'
+hints about who leads.
 
 A hint only says where to ask. A server counts as the leader if it says so itself, or if it is
 already known and the previous leader names it. Both can be wrong. The server then refuses the
@@ -132,14 +133,16 @@ class LeaderSearch:
         return None if self._is_doubted and not self._is_busy else self.open_leader
 
     def want(self, now_us: int) -> None:
-        """Called when a request needs the leader: start a search, unless one is running."""
+        """Start a leader search, unless one is running or a serving leader is known."""
         if self._round_timer is None and self.serving is None:
             if self.leader is None:  # a new client can arrive in the middle of a handover
                 self._note_no_leader(now_us)
             self._ask_round(now_us)
 
     def doubt(self, server: KnownServer, now_us: int) -> None:
-        """Called when the server did not answer a request."""
+        """Record that `server` did not answer a request. If it is the leader, start a search to
+        verify that it still leads.
+        """
         self._roster.went_unanswered(server)
         if server is self.leader:
             self.verify(now_us)
@@ -157,7 +160,9 @@ class LeaderSearch:
             self._ask(server, now_us)
 
     def confirm(self, server: KnownServer | None) -> None:
-        """Called when the server did something that only a leader can do."""
+        """Stop doubting the known leader if it is `server`, which has just done something that only
+        a leader can do.
+        """
         if server is not None and server is self.leader:
             self._is_doubted = self._is_busy = False
             self._rounds = 0
@@ -167,7 +172,9 @@ class LeaderSearch:
     def refused(
         self, server: KnownServer, reason: RefusalReason, hint: LeaderHint, now_us: int
     ) -> None:
-        """Called when the server refused a request that a leader would accept."""
+        """Handle the refusal of a request that a leader would accept. If `server` is the known
+        leader, stop using it as the leader and search again.
+        """
         leader = self.leader
         if leader is None:
             return
@@ -196,8 +203,9 @@ class LeaderSearch:
             self._pause(now_us)
 
     def receive_foreign(self, server: KnownServer, now_us: int) -> None:
-        """Called when the server belongs to another cluster or to an older epoch, as the roster has
-        recorded.
+        """Handle an answer from a server of another cluster or an older recovery epoch, which the
+        roster has already recorded. Stop using the server as the leader, and count its Hellos as
+        answered.
         """
         self.abandon(server, now_us)
         answered = self._hellos_to(server)
@@ -229,7 +237,10 @@ class LeaderSearch:
         self._round_timer = self._timers.schedule(now_us + spread_us, self._ask_round)
 
     def _ask_round(self, now_us: int) -> None:
-        """Ask the next few servers, and a leader that did not answer, until a leader is known."""
+        """Run one round of the search: send a Hello to the next few servers and to the doubted
+        leader, if any, and schedule the next round. The search ends when a leader serves, or none
+        is needed or possible.
+        """
         self._round_timer = None
         self._hints_left = HINTS_PER_ROUND
         if self.serving is not None or not self._is_wanted():
@@ -277,12 +288,14 @@ class LeaderSearch:
         return None if asked is None else asked.server
 
     def _hellos_to(self, server: KnownServer) -> list[int]:
-        """The unanswered Hellos to this address, also from before the roster dropped the server."""
+        """The request numbers of the unanswered Hellos to the address of `server`, including those
+        sent before the roster dropped the server.
+        """
         return [n for n, asked in self._asked.items() if asked.server.address == server.address]
 
     def receive_refusal(self, request: int, reason: RefusalReason, now_us: int) -> None:
-        """Called when a server says that no leader is possible. Others may know better, so wait
-        until all have answered or had time to.
+        """Record a server's refusal of a Hello, which means that no leader is possible. Other
+        servers may know better, so the search continues until all have answered or had time to.
         """
         server = self._roster.server_at(self._asked.pop(request).server.address)
         self._roster.note_refusal(server, reason, LeaderHint("", ""))
@@ -341,8 +354,11 @@ class LeaderSearch:
             self._follow(answer.leader, now_us)
 
     def _claimed(self, server: KnownServer, is_news: bool) -> None:
-        """Called when the server says that it leads. A leader that still answers is not replaced,
-        because the other server may have lost leadership without knowing.
+        """Handle a server's claim to be the leader. `is_news` means that its process has changed,
+        or that it was not open to clients before.
+
+        A leader that still answers is not replaced, because `server` may have lost leadership
+        without knowing.
         """
         if server is self.leader:
             self._is_busy = self._is_doubted

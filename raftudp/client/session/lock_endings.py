@@ -1,11 +1,11 @@
 """Continues the writes of a lock whose caller waits no longer, so that no lock stays taken.
 
-A write that wants a lock may be under way when its caller gives up. It may still take the lock.
-So the session continues to ask for its outcome, and then deletes the key. It names the revision of
-exactly this write, and does so only in the recovery epoch of the write: in a later one, the
-revision can be that of another client's lock.
+A write that wants a lock may be under way when its caller gives up. It may still take the lock. So
+the session continues to ask for its outcome, and then deletes the key. The deletion is conditional
+on the revision of exactly this write, and is sent only in the recovery epoch of the write: in a
+later one, the revision can be that of another client's lock.
 
-A release goes on as well.
+A write that releases a lock also continues without its caller.
 """
 
 from __future__ import annotations
@@ -28,7 +28,9 @@ def wants_lock(operation: object) -> TypeGuard[PutWithTtl]:
 
 
 class LockEndings:
-    """The writes that go on without a caller, by handle."""
+    """Tracks the writes that take or release a lock and must continue after their callers have
+    given up.
+    """
 
     def __init__(self) -> None:
         self.releases: dict[int, int] = {}
@@ -69,5 +71,7 @@ class LockEndings:
             self._next.append(Transaction(((write.key, value.revision),), (), (write.key,)))
 
     def epoch_changed(self) -> None:
-        """Called when the cluster was recovered, so the revisions mean nothing any more."""
+        """Discard the queued lock releases after a recovery, because their revisions may now
+        identify other clients' locks.
+        """
         self._next.clear()

@@ -85,7 +85,9 @@ class PendingLockWait(PendingRequest):
         self._server = self._unconfirmed = None
 
     def receive(self, source: AnswerSource, answer: Answer, now_us: int) -> None:
-        """Process the answer. Raises DecodeError."""
+        """Process the answer to the `LockWait`, or to the Hello that checks whether its server
+        leads. Raises DecodeError if a page of changes is malformed.
+        """
         server, after = self._server, self._wanted.after
         match answer:
             case LockTurn():
@@ -109,7 +111,9 @@ class PendingLockWait(PendingRequest):
     def refused(
         self, _source: AnswerSource, answer: RequestRefused, _number: int, now_us: int
     ) -> None:
-        """Ask again if that can help."""
+        """Handle a refusal: retry the request, or fail it if the refusal is permanent or a restore
+        is in progress.
+        """
         server, reason = self._server, answer.reason
         if server is None or self.response_timer is None:  # an early repetition is refused too
             return

@@ -23,7 +23,7 @@ TRIES_MAXIMUM: Final = 3
 
 
 class MemberDiscovery:
-    """The member discovery of one session."""
+    """Sends the status requests from which one session learns the members' names and addresses."""
 
     def __init__(self, requests: PendingRequests, timers: Timers) -> None:
         self._requests = requests
@@ -37,14 +37,17 @@ class MemberDiscovery:
         self._name_tries = 0
 
     def leader_changed(self) -> None:
-        """Called when there is a leader. The next `flush` asks it."""
+        """Make the next `flush` ask the new leader for the member list, if the client was given
+        fewer than `ENOUGH_SERVERS` servers.
+        """
         if self._is_needed:
             self._end()
             self._is_due = True
 
     def has_no_leader(self, server: KnownServer) -> None:
-        """Called when this server answered that it knows no leader. The next `flush` asks it for
-        the names of the others, if one is missing.
+        """Handle the answer of `server` that it knows no leader. If the name of any server is
+        unknown, the next `flush` asks `server` for the member list, at most `TRIES_MAXIMUM` times
+        per session.
         """
         is_named = all(known.name is not None for known in self._roster.servers.values())
         if not is_named and self._name_tries < TRIES_MAXIMUM:

@@ -58,12 +58,16 @@ class HighWaterMark:
         return max(self.highest, self.before_recovery)
 
     def epoch_changed(self, *, is_same_cluster: bool) -> None:
-        """Called when the cluster was recovered or replaced."""
+        """Reset the mark for a new recovery epoch. The old mark is kept in `before_recovery`,
+        unless the cluster was replaced by another.
+        """
         self.highest, self.before_recovery = 0, self.minimum if is_same_cluster else 0
 
 
 class StaleRead:
-    """Decides which answers one stale read accepts, and whom it asks after one that is too old."""
+    """Decides which answers a stale read accepts, and which server it asks after an answer that is
+    too old.
+    """
 
     __slots__ = ("_asked", "_mark", "_minimum", "_terms", "behind")
 

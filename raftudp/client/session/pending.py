@@ -84,19 +84,25 @@ class PendingRequests:
         return window
 
     def __iter__(self) -> Iterator[PendingRequest]:
-        """All requests, without the writes. They may end during the iteration."""
+        """Iterate over the pending requests, except writes. Requests that end during the iteration
+        are skipped.
+        """
         pending = list(self.by_handle.values())
         return (one for one in pending if isinstance(one, PendingRequest) and not one.is_ended)
 
     def give_up(self, why: NoAnswer, is_affected: Callable[[PendingOperation], bool]) -> None:
-        """End operations with an error: first the writes, because they may wait for a request."""
+        """End the operations that `is_affected` selects with an error. Writes end first, because
+        they may be waiting for one of the other requests.
+        """
         pending = filter(is_affected, self.by_handle.values())
         for one in sorted(pending, key=lambda one: isinstance(one, PendingRequest)):
             if not one.is_ended:
                 one.give_up(why)
 
     def send_once(self, server: str, message: Callable[[int], Request], now_us: int) -> int:
-        """Send a question that no caller waits for. Returns the number that `message` got."""
+        """Send a request once, without waiting for its answer. `message` builds the request from a
+        new request number, which is returned.
+        """
         number = next(self.numbers)
         self.transport.send(server, message(number), now_us)
         return number
@@ -108,7 +114,9 @@ class PendingRequests:
             self.send_once(server.address, Status, now_us)
 
     def flush(self, now_us: int) -> None:
-        """Send what waits, as far as the windows allow."""
+        """Send the waiting requests, as far as their send windows allow. Start a leader search if a
+        request needs it.
+        """
         for window in self._windows.values():
             if window.has_work:
                 taken = window.take_repetitions(now_us) + window.take_new(now_us)
@@ -124,7 +132,9 @@ class PendingRequests:
 
 
 class Submission:
-    """Where and when an operation was submitted."""
+    """The context of a submitted operation: its session's pending requests, its handle, and the
+    time of submission.
+    """
 
     __slots__ = ("handle", "requests", "time_us")
 
@@ -135,7 +145,7 @@ class Submission:
 
 
 class PendingOperation(ABC):
-    """A request or a write, until it ends."""
+    """The base class of a session's unfinished requests and writes."""
 
     handle: int | None
     is_ended: bool
@@ -147,16 +157,20 @@ class PendingOperation(ABC):
         return self.is_for_leader
 
     def extend_deadline(self, _now_us: int, /) -> bool:
-        """Called at the operation's deadline. Returns whether the deadline was extended."""
+        """Extend the operation's expired deadline if it deserves more time, and return whether it
+        was extended. By default it is not.
+        """
         return False
 
     @abstractmethod
     def give_up(self, why: NoAnswer | None = None) -> None:
-        """End with an error. Without `why`, the caller's time is over."""
+        """End the operation with an error. `why` is the reason, or None after a timeout."""
 
 
 class PendingRequest(PendingOperation):
-    """One request, until it ends. A new one waits in its window, or else is in the queue."""
+    """An unfinished request other than a write. A new request waits in its send window, or is
+    queued for the next `flush` if it has no window.
+    """
 
     handle: int
     is_ended = False
@@ -213,10 +227,12 @@ class PendingRequest(PendingOperation):
 
     @abstractmethod
     def epoch_changed(self) -> None:
-        """Called when the cluster was recovered."""
+        """Restart or end the request if a recovery of the cluster affects it."""
 
     def leader_changed(self) -> None:
-        """Ask the new leader, if the previous one did not answer. Only if `waits_for_leader`."""
+        """Resend the request to the new leader if it still waits for another server. The session
+        calls this only if `waits_for_leader` is true.
+        """
         timer = self.response_timer
         if timer is not None and timer.server is not self.requests.search.leader:
             self.enqueue()
@@ -239,7 +255,7 @@ class PendingRequest(PendingOperation):
                 self.window.cancel_repetition(self)
 
     def repeat(self) -> None:
-        """Like `enqueue`, for a request that was late or refused, when its window allows it."""
+        """Resend a request that timed out or was refused, as soon as its send window allows."""
         if self.window is None:
             self.enqueue()
         else:
@@ -257,7 +273,9 @@ class PendingRequest(PendingOperation):
         self.requests.response_timers.later(repeat, now_us, self._refusals)
 
     def note_refusal(self, server: KnownServer, reason: RefusalReason) -> None:
-        """Record whether a refusal means overload."""
+        """Record whether `server` refused the request because of overload, and shrink the send
+        window if so.
+        """
         self.overloaded_server = server if reason is RefusalReason.OVERLOADED else None
         if self.overloaded_server is not None and self.window is not None:
             self.window.shrink()
@@ -289,7 +307,7 @@ class PendingRequest(PendingOperation):
         return self.requests.roster.explain_silence(self.directed_to)
 
     def give_up(self, why: NoAnswer | None = None) -> None:
-        """End with an error. Without `why`, the caller's time is over."""
+        """End the request with an error. `why` is the reason, or None if the call has timed out."""
         if why is None and self.window is not None and self.tries:
             self.window.shrink()
         if why is None:

@@ -1,6 +1,8 @@
-"""Large answers of replicas up to version 0.4, for `status`, `why` and `backup`.
+"""Fetches the parts of large answers from replicas up to version 0.4, for `status`, `why` and
+`backup`.
 
-They send parts only when they get an acknowledgement, so the client must repeat it.
+Such replicas send parts only in response to an acknowledgement, so the client must repeat its
+acknowledgements.
 """
 
 from __future__ import annotations
@@ -35,7 +37,9 @@ class _Reminder:
 
 
 class PulledParts:
-    """The answers of one session that are not complete yet."""
+    """Repeats the acknowledgements of a session's incomplete answers, so that replicas up to
+    version 0.4 send the remaining parts.
+    """
 
     def __init__(
         self,
@@ -51,7 +55,9 @@ class PulledParts:
         self._reminders: dict[TransferKey, _Reminder] = {}
 
     def pull(self, server: str, key: TransferKey, now_us: int) -> None:
-        """Called when a part has arrived. Ask for the next ones."""
+        """Schedule the acknowledgement of a part that has arrived, which makes the server send any
+        remaining parts.
+        """
         if key not in self._receiver:
             self._unacknowledged.add((server, key[0]), key[1], 0, now_us)
             ended = self._reminders.pop(key, None)

@@ -169,7 +169,7 @@ class PendingQuestion(PendingRequest):
     def refused(
         self, source: AnswerSource, answer: RequestRefused, _number: int, now_us: int
     ) -> None:
-        """Ask again if that can help."""
+        """Handle a refusal: retry the request if that can help, or else end it with an error."""
         roster, timer, reason = self.requests.roster, self.response_timer, answer.reason
         if timer is None or roster.server_of(source) not in (None, timer.server):
             return  # another server was asked since
@@ -209,7 +209,9 @@ class PendingQuestion(PendingRequest):
         self.repeat_later(now_us)
 
     def epoch_changed(self) -> None:
-        """Start a question about the data again."""
+        """Resend the request under a new number after a recovery, if it concerns the store and was
+        already sent.
+        """
         if self._stale_read:
             self._stale_read.end_search()
         if self.kind.scope is Scope.STORE and self.response_timer is not None:
@@ -252,7 +254,7 @@ def expect_answers(
 
 
 class PendingGet(PendingQuestion):
-    """The read of one key. It shares its message with others."""
+    """An unfinished read of one key. Several such reads can share one `Read` message."""
 
     def __init__(
         self, submission: Submission, get: Get, batches: GetBatches, number: int | None = None
@@ -269,7 +271,7 @@ class PendingGet(PendingQuestion):
             self._stale_read = StaleRead(self.requests.seen_keys, self.requests.terms)
 
     def send(self, now_us: int) -> None:
-        """Join the other gets for the same server."""
+        """Choose a server, and add this get to the batch that `GetBatches.flush` sends there."""
         if self._stale_read and self._stale_read.behind:
             server = self._other_server(self._stale_read, now_us)
         else:

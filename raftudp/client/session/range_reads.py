@@ -63,8 +63,8 @@ class PendingRange(PendingQuestion):
     The first page is asked for alone, and names the revision. The replica then sends the others
     without waiting for the client.
 
-    Only a few long reads run at a time. While they do, another one first asks for a few keys. If
-    there are more, it waits for its turn and begins again.
+    Only a few long reads run at a time. When that limit is reached, a new read first asks for a few
+    keys. If its range has more, the read waits for its turn and begins again.
     """
 
     _for_etcd = True
@@ -128,7 +128,9 @@ class PendingRange(PendingQuestion):
         return len(self._items) + self._sunk_count
 
     def renumber(self) -> None:
-        """Ignore the pages that are still on their way."""
+        """Give the read a new request number, so that pages still on their way are ignored, and
+        discard pages that arrived out of order.
+        """
         super().renumber()
         self._early.clear()
 
@@ -169,7 +171,7 @@ class PendingRange(PendingQuestion):
     # ---- answers
 
     def receive(self, source: AnswerSource, answer: wire.Answer, now_us: int) -> None:
-        """Process a page, and those that have waited for it."""
+        """Process a page, and any following pages that arrived before it."""
         timer = self.response_timer
         server = self.requests.roster.server_of(source) or (timer.server if timer else None)
         if type(answer) is not wire.RangePage:
@@ -200,7 +202,7 @@ class PendingRange(PendingQuestion):
         return self._revision in (0, page.revision)
 
     def _keep(self, answer: wire.RangePage) -> None:
-        """Take the keys of a page that has some."""
+        """Add the keys of a non-empty page to the result, or pass them to `wanted.sink`."""
         (_, keys, records), sink = answer.page, self.wanted.sink
         self._start = keys[-1] + b"\0"
         if self.wanted.size_bytes:
@@ -247,7 +249,9 @@ class PendingRange(PendingQuestion):
         return self._more and has_room and not self._is_stopped and (limit is None or count < limit)
 
     def _is_very_long(self, first: wire.RangePage) -> bool:
-        """Whether this read counts as very long. Only etcd's ranges are counted."""
+        """Whether this read of a whole range needs more than `VERY_LONG_READ_PAGES` pages,
+        estimated from its first page.
+        """
         count = min(first.page.total, self.wanted.fetch.limit or first.page.total)
         is_whole = self.wanted.size_bytes is None and self.window is not None
         return is_whole and count > VERY_LONG_READ_PAGES * len(first.page.keys)
@@ -324,7 +328,7 @@ class PendingRange(PendingQuestion):
 
 
 class PendingList(PendingRange):
-    """The keys with a prefix, as `Item`s."""
+    """An unfinished listing of the keys with a prefix. Its result is a `Listing` of `Item`s."""
 
     _for_etcd = False
 

@@ -47,7 +47,9 @@ class _Paused:
 
 
 class ReadAhead:
-    """The paused watches of one session. It does not keep a watch from being freed."""
+    """Reads and buffers changes for a session's watches while their consumers are busy. It holds
+    only weak references to the watches.
+    """
 
     def __init__(
         self,
@@ -71,7 +73,9 @@ class ReadAhead:
         self._timer: Timer | None = None
 
     def take(self, handle: int, request: ListKeys | ReadChanges) -> Changes | None:
-        """Called when a consumer asks. Returns the answer, if it was read already."""
+        """Register a request of a watch's consumer, and stop reading ahead for that watch. Returns
+        the buffered changes if they answer the request, otherwise None.
+        """
         assert request.watch is not None
         self.asked[handle] = request
         paused = self._paused.pop(ref(request.watch), None)
@@ -92,7 +96,9 @@ class ReadAhead:
             paused.handle = None
 
     def complete(self, handle: int, value: Value | ClientError) -> bool:
-        """Called when a request in `asked` has ended. Returns whether a consumer waits for it."""
+        """Process the result of a request in `asked`. Returns True if the result must go to the
+        watch's consumer, and False if the request was reading ahead.
+        """
         asked = self.asked.pop(handle)
         if isinstance(asked, _Paused):
             self._add(asked, value)
@@ -148,7 +154,9 @@ class ReadAhead:
             paused.is_new = False
 
     def clear(self) -> None:
-        """Forget all that was read, and read no more: the session ends, or its epoch has."""
+        """Discard all buffered changes and stop reading ahead, because the session is closing or
+        the cluster was recovered.
+        """
         for paused in self._paused.values():
             self._stop(paused)
         self._paused.clear()

@@ -150,7 +150,7 @@ def not_sent(waiting_count: int) -> NoAnswer:
 
 
 def overloaded(server: KnownServer) -> NoAnswer:
-    """The error of a call that was refused as overload until its time ended."""
+    """Build the error for a call that timed out after an overloaded `server` had refused it."""
     return _overload(f"{server.name or server.address} is overloaded, and refused the request")
 
 

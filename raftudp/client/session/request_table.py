@@ -1,6 +1,7 @@
-"""The table of requests: for each message, its answer, who gives it, and what it is about.
+"""The table of request types, with the answer types, receiver and scope of each.
 
-A row is all that a session needs for a new question. `refusals` says what each refusal means.
+A new request type that changes nothing needs only a row here. The module `refusals` says what each
+refusal means.
 """
 
 from collections.abc import Callable
@@ -13,7 +14,7 @@ from raftudp.formats.wire import client_messages as wire
 
 
 class Receiver(Enum):
-    """Who is asked, if the caller names no server."""
+    """The server that a request goes to if the caller names none."""
 
     LEADER = auto()
     """The request goes to the leader, or to any server if its `stale` field is set."""

@@ -59,7 +59,9 @@ class Delivery:
 
     @property
     def duration_us(self) -> int:
-        """How long the request's parts took. 0 unless it has parts, and all were acknowledged."""
+        """The microseconds from the start of a request's transfer to the acknowledgement of its
+        last part. 0 if the request was not split, or some parts are unacknowledged.
+        """
         return 0
 
     @property
@@ -125,7 +127,9 @@ class _PartedDelivery(Delivery):
 
 
 class RequestTransport:
-    """Sends the requests of one client, and puts its answers together."""
+    """Sends one client's requests, splitting large ones into parts, and reassembles answers that
+    arrive in parts.
+    """
 
     def __init__(
         self,
@@ -220,7 +224,9 @@ class RequestTransport:
                 sender.acknowledge(answer, now_us)
 
     def _add_parts(self, out: list[Outgoing], now_us: int) -> int:
-        """Queue the parts that may be sent now. Returns when to call it again."""
+        """Append the request parts that may be sent now to `out`. Returns the time at which this
+        method must be called again.
+        """
         clusters, due_us = self._clusters, NEVER
         for server, sender in self._senders.items():
             if sender:

@@ -96,7 +96,7 @@ class ResponseTimer:
         self._check(now_us)
 
     def wait_until(self, when_us: int) -> None:
-        """Check at this time for an answer."""
+        """Schedule the next check of the request's timeout for `when_us`."""
         self._timer = self._shared.timers.schedule(when_us, self._check)
 
     def _check(self, now_us: int) -> None:
@@ -122,10 +122,12 @@ class ResponseTimer:
             on_timeout()
 
     def _may_be_arriving(self, now_us: int) -> bool:
-        """Whether to wait on, because the parts that arrive may be those of the answer.
+        """Whether to postpone the timeout, because parts that are arriving from the server may
+        belong to this request's answer.
 
-        Usually that is not necessary: the request is repeated, and the replica ignores it. But a
-        watch would go to another replica, and one up to version 0.4 would send all parts again.
+        Usually a timeout is harmless: the request is repeated, and the replica ignores the copy.
+        But a watch would move to another replica, and a replica up to version 0.4 would send all
+        parts again.
         """
         transport, address = self._shared.transport, self.server.address
         if not transport.is_receiving_from(address, now_us - self._wait_us):

@@ -94,7 +94,9 @@ class KnownServer:
 
     @property
     def is_answering(self) -> bool:
-        """Whether the server has missed no request since its latest answer, and is not ending."""
+        """Whether the server has missed no request since its latest answer, and has not announced
+        its shutdown.
+        """
         return not self.unanswered_count and self.ended_process is None
 
     def has_fallen_silent(self, now_us: int) -> bool:
@@ -192,10 +194,11 @@ class Roster:
         return refusal is None
 
     def note_open(self, cluster: Cluster | None) -> None:
-        """Called when a server says that its cluster is open to clients. If the session's own
-        cluster is lost, this one replaces it, as a recovery epoch replaces an earlier one.
+        """Record that a server has reported `cluster` as open to clients. If the session's own
+        cluster was reported lost, `cluster` will replace it, as a new recovery epoch would.
 
-        Without a report of the loss, the addresses may be wrong: the session keeps its cluster.
+        Without a report of the loss, the session keeps its cluster, because the addresses may be
+        wrong.
         """
         if self.cluster is None or cluster is None:
             return
@@ -279,8 +282,8 @@ class Roster:
             self._note(server, _CONDITIONS_OF_REFUSALS[reason])
 
     def forget_process(self, server: KnownServer) -> None:
-        """Called when another process has this server's address now. The next Hello finds out
-        which.
+        """Forget the process ID of `server`, for example after a restart. The answer to the next
+        Hello supplies the current ID.
         """
         if server.process is not None:
             self._by_process.pop(server.process, None)
@@ -318,7 +321,7 @@ class Roster:
         return self.server_at(address)
 
     def note_names(self, membership: Membership) -> None:
-        """Name the servers that have never answered."""
+        """Fill in the names of servers that have never answered from the member list."""
         for member in membership.members:
             server = self.servers.get(member.address)
             if server is not None and server.name is None:
@@ -345,7 +348,7 @@ class Roster:
         self._add_members_if_needed()
 
     def note_end(self, server: KnownServer, process: bytes) -> None:
-        """Record that this process of the server has announced its end."""
+        """Record that this process of the server has announced its shutdown."""
         server.ended_process = process
         self._add_members_if_needed()
 
@@ -410,7 +413,9 @@ class Roster:
         self._undecodable = now_us, f"{text}. Upgrade the client, or report this bug in raftudp"
 
     def with_undecodable(self, error: NoAnswer, since_us: int) -> NoAnswer:
-        """The error, or a better one if an undecodable answer has arrived since `since_us`."""
+        """Return an error that describes an undecodable answer, if such an answer has arrived since
+        `since_us`. Otherwise return `error`.
+        """
         if self._undecodable is None or self._undecodable[0] < since_us:
             return error
         return NoAnswer(self._undecodable[1], error.reason)

@@ -31,7 +31,9 @@ def rising_term(cluster: Cluster, term: int) -> int:
 
 
 class Terms:
-    """Learns terms from the statuses of servers, if `is_followed`."""
+    """Tracks the Raft terms in the servers' status answers. It is inactive until `is_followed` is
+    set.
+    """
 
     def __init__(self, roster: Roster) -> None:
         self._roster = roster
@@ -69,7 +71,9 @@ class Terms:
             self._told[server.address] = term
 
     def is_outdated(self, server: KnownServer) -> bool:
-        """Whether this server has missed an election, and a reachable one has not."""
+        """Whether the last term that `server` reported is lower than the highest known term, and
+        another server has reported that highest term recently (see `REACHABLE_US`).
+        """
         cluster, told = self._roster.cluster, self._told.get(server.address)
         if cluster is None or told is None or told >= self.latest.get(cluster.cluster_id, 0):
             return False

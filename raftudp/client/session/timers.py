@@ -101,7 +101,9 @@ class Deadlines:
         self._time_of: dict[int, int] = {}
 
     def __iter__(self) -> Iterator[int]:
-        """All waiting operations, in order of submission."""
+        """Iterate over the handles of the operations, in the order in which their deadlines were
+        added.
+        """
         return iter(self._time_of)
 
     def __contains__(self, handle: int) -> bool:

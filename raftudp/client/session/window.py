@@ -51,7 +51,9 @@ T = TypeVar("T")
 
 
 class RequestWindow(Generic[T]):
-    """The requests of one kind, from their submission to their end."""
+    """A send window: limits how many requests of one kind are in flight or resent, and queues the
+    rest.
+    """
 
     def __init__(self, timers: Timers, size: int, size_maximum: int) -> None:
         self._timers = timers
@@ -134,12 +136,16 @@ class RequestWindow(Generic[T]):
                 self._size -= 1
 
     def cancel_repetition(self, request: T) -> None:
-        """Called when the request is sent for another reason, for example to a new leader."""
+        """Cancel the queued repetition of a request that is being sent anyway, for example to a new
+        leader.
+        """
         if self._repetitions:
             self._repetitions.pop(request, None)
 
     def shrink(self) -> None:
-        """Called when the cluster could not serve a request."""
+        """Shrink the window by `SIZE_LOST` requests, but not below its minimum, because the cluster
+        could not serve a request.
+        """
         self._size = max(self._size - SIZE_LOST, min(SIZE_MINIMUM, self._first_size))
 
     def remove(self, request: T, *, is_answered: bool) -> None:
@@ -200,7 +206,7 @@ class RequestWindow(Generic[T]):
         return taken
 
     def _take_next(self, now_us: int) -> T:
-        """The oldest request, with two exceptions.
+        """Remove and return the next request to send: the oldest, with two exceptions.
 
         If callers give up while they wait, the oldest request is about to be given up too, and the
         replica would work for nobody. So such requests are sent only if no other one waits.

@@ -213,7 +213,9 @@ class PendingWrite(PendingOperation):
                 raise AssertionError("no caller waits for the opening of a session")
 
     def value_of_call(self, answer: Called) -> Value | OutcomeUnknown:
-        """The result for the caller. If it is invalid, a repetition would not help."""
+        """Convert a `Called` answer to the result for the caller. Returns `OutcomeUnknown` if the
+        result could not be encoded or decoded, because repeating the write would not help.
+        """
         if not is_keyspace_operation(self.operation):
             if isinstance(self.operation, PutWithTtl):
                 taken = LockTaken(True, answer.revision, self.request_id)
@@ -236,7 +238,7 @@ class PendingWrite(PendingOperation):
         )
 
     def give_up(self, why: NoAnswer | None = None) -> None:
-        """End as not done or unknown."""
+        """End the write with `NotDone`, or `OutcomeUnknown` if a replica may have accepted it."""
         if why is None and self.latest is not None:
             self.window.shrink()
         self.writes.finish(self, self.writes.error_of(self, why))
@@ -316,7 +318,7 @@ class WriteSession:
         self.pending[sequence] = write
 
     def next_idle_sequence(self) -> int:
-        """The next sequence number, if no other write is pending."""
+        """Allocate the next sequence number for the fast path. No write may be pending."""
         assert not self.pending
         sequence = self._first_incomplete = self.next_sequence
         self.next_sequence += 1
@@ -329,7 +331,9 @@ class WriteSession:
 
 
 class Writes:
-    """Writes that share a session. `flush` sends the waiting ones."""
+    """Sends and retries the writes that share a replicated session, and replaces the session when
+    it expires.
+    """
 
     def __init__(self, client_id: bytes, requests: PendingRequests, random: Random) -> None:
         self._requests = requests
@@ -387,7 +391,9 @@ class Writes:
 
     @property
     def is_crowded(self) -> bool:
-        """Whether the session may have no room for a renewal."""
+        """Whether pending and waiting writes need more than half of the session's available
+        sequence numbers, so that a renewal might have to wait.
+        """
         waiting_count = self.renewals.waiting_count + self.others.waiting_count
         return self._current.room() - waiting_count < SESSION_OUTSTANDING_MAXIMUM // 2
 
@@ -397,7 +403,9 @@ class Writes:
         return self._gate.level
 
     def has_session(self, client_id: bytes) -> bool:
-        """Whether answers for this client ID are for these writes."""
+        """Whether `client_id` identifies the current session, or an earlier session with pending
+        writes.
+        """
         return client_id in self._sessions
 
     def submit(self, handle: int, operation: Operation, now_us: int) -> None:
@@ -617,10 +625,11 @@ class Writes:
         attempt.response_timer = expect(leader, attempt.delivery, tries, timed_out, now_us)
 
     def _may_wait_in_line(self, attempt: Attempt, now_us: int) -> bool:
-        """Whether a late attempt in parts is probably waiting behind others at the leader.
+        """Whether a timed-out `Write` of several datagrams is probably still queued at the leader,
+        and should not be resent yet.
 
-        The leader has acknowledged it, and answers in the order of arrival. On a slow link that can
-        take seconds, and repeating all such attempts would take more of the link than they did.
+        The leader has acknowledged its parts, and answers in the order of arrival. On a slow link
+        that can take seconds, and the copies would use more bandwidth than the original messages.
         """
         delivery = attempt.delivery
         if not delivery.duration_us or delivery.progress_us < self._answered_up_to_us:
@@ -655,8 +664,8 @@ class Writes:
                 self._queue(write)
 
     def leader_changed(self) -> None:
-        """Called when the leader has changed: send it everything that the previous one did not
-        answer.
+        """Queue the unanswered writes that were sent to a previous leader, so that they go to the
+        new leader.
         """
         leader = self._search.leader
         for attempt in list(self._attempts.values()):
@@ -698,8 +707,8 @@ class Writes:
             self._quiet_since_us = server.answered_us or 0
 
     def receive_calls(self, source: AnswerSource, answers: Sequence[Called]) -> None:
-        """Process answers of the user's own state machine, or receipts of key commands. They take
-        the place of results.
+        """Process answers of the user's own state machine, or receipts of key commands. For these
+        commands, the replica sends a `Called` instead of a `WriteResult`.
         """
         server = self._roster.server_of(source)
         self._search.confirm(server)
@@ -744,11 +753,11 @@ class Writes:
                 assert_never(result.outcome)
 
     def _session_expired(self, write: PendingWrite) -> None:
-        """Called when the session has expired. This copy of the write was not executed, but another
-        one may have been.
+        """Handle a write that was rejected because its session has expired.
 
-        If there is no other copy, the write is sent again in a new session. So a client that was
-        idle for long notices nothing.
+        If another copy of the write may have been executed, the write ends with `SessionExpired`.
+        Otherwise it is sent again in a new session, so a client that was idle for long notices
+        nothing.
         """
         session = write.session
         if session is None:
@@ -867,7 +876,9 @@ class Writes:
         )
 
     def error_of(self, write: PendingWrite, why: NoAnswer | None) -> ClientError:
-        """The error for a caller that waits no longer. Without `why`, its time is over."""
+        """Build the error for a write whose caller stops waiting. `why` is the reason, or None if
+        the call has timed out.
+        """
         if why is not None:
             return self._failed(write, "can't be completed", why)
         if write in self._held:
@@ -979,7 +990,9 @@ class Writes:
 
 
 def _names_revision(operation: Operation) -> bool:
-    """Whether a key must have a certain revision. Revision 0 means that it is absent."""
+    """Whether `operation` is conditional on a key's revision. Revision 0 does not count, because it
+    only means that the key is absent.
+    """
     match operation:
         case Transaction(expected):
             return any(isinstance(content, int) and content for _, content in expected)

@@ -1,4 +1,4 @@
-"""The drivers of views and their mirrors for asyncio."""
+"""Typed views and their mirrors for `AsyncClient`."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class AsyncTypedMirror(TaskMirror[str, T]):
 
     @property
     def errors(self) -> Mapping[str, str]:
-        """As `TypedMirror.errors`."""
+        """The keys whose stored value does not fit the type, each with the reason."""
         self._start_if_possible()
         return self._form.errors.copy()
 
@@ -89,7 +89,9 @@ class AsyncTypedView(ViewCalls[T]):
         after: str | int | None = None,
         timeout: float | None = None,
     ) -> AsyncTypedWatch[T]:
-        """All keys, or only `key`, and then each change. See `Client.watch`."""
+        """Return a watch that yields the view's current keys, or only `key`, and then each change.
+        See `Client.watch`.
+        """
         return AsyncTypedWatch(self._watch(key, after, timeout), self._keys)
 
     def mirror(

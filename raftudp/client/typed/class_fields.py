@@ -57,7 +57,9 @@ def parts_of(value: Any) -> list[tuple[Any, Any]] | None:
 
 
 def contents_of(value: Any, ignored: frozenset[Any] = frozenset()) -> object:
-    """A hashable copy of the stored parts of a value. `ignored` has pairs of class and field."""
+    """A hashable copy of the stored parts of a value. The fields in `ignored`, given as pairs of
+    class and field name, are left out.
+    """
     kind: Any = type(value)
     if kind in SCALARS:
         return value

@@ -23,7 +23,9 @@ class PathStep(NamedTuple):
 
 
 def hints_at(kind: Any, path: Iterable[PathStep]) -> list[Any]:
-    """The types that are allowed at the end of a path."""
+    """Return the types that the annotations of `kind` allow for the field or item that `path`
+    selects.
+    """
     hints = [*_alternatives(kind)]
     for step in path:
         hints = [one for hint in hints for part in _part(hint, step) for one in _alternatives(part)]

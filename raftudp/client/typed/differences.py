@@ -29,7 +29,7 @@ from raftudp.client.typed.declared_types import PathStep
 
 
 class ValueDifference(NamedTuple):
-    """A part of a value that has not come back as it was."""
+    """A field or item that differs between a value and the copy that was decoded from its JSON."""
 
     path: tuple[PathStep, ...]
     written: Any

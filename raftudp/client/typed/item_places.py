@@ -1,7 +1,7 @@
-"""Finds the JSON of each item of a collection.
+"""Matches the items of a collection with the elements of its JSON array.
 
-Positions don't tell: a set has none, and a class may sort or filter a list. So the array is read
-again without the class that owns it, and equal items belong together.
+Positions are not reliable: a set has no order, and a class may sort or filter a list. So the array
+is decoded again without the class that owns it, and items are matched by equality.
 """
 
 from __future__ import annotations

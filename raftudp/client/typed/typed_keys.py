@@ -31,7 +31,7 @@ class TypedKeys(Generic[T]):
         self._form = ValueFormat(kind)
 
     def full(self, key: str) -> bytes:
-        """The key in the store."""
+        """Return the key as it is stored: `key` in bytes, after the view's prefix."""
         return self.prefix + key_bytes(key)
 
     def short(self, key: bytes) -> str:
@@ -112,8 +112,8 @@ class TypedKeys(Generic[T]):
 
 
 def _copy_of(value: object) -> object:
-    """Take a snapshot of a value, which differs after a change in place. JSON is much faster, but
-    not every value has one.
+    """Take a snapshot of a value, which differs after a change in place. The snapshot is the
+    value's JSON if it can be encoded, because that is much faster than `state_of`.
     """
     try:
         return msgspec.json.encode(value)

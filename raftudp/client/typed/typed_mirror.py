@@ -63,9 +63,9 @@ class TypedForm(MirrorForm[str, T]):
 
 
 class TypedMirror(ThreadMirror[str, T]):
-    """As `Mirror`, with the short keys and the type of a view. If a value does not fit the type,
-    that is logged, and the key keeps its last good value. All readers share the objects, so don't
-    change them.
+    """A `Mirror` of a typed view: its keys lack the view's prefix, and its values are decoded. A
+    value that does not fit the type causes a warning in the log, and its key keeps the last valid
+    value. All readers share the decoded objects, so don't change them.
     """
 
     _form: TypedForm[T]

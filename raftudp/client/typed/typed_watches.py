@@ -16,7 +16,7 @@ W = TypeVar("W", bound=WatchState)
 
 
 class TypedChange(NamedTuple, Generic[T]):
-    """As `Change`, from the watch of a view."""
+    """A change from the watch of a typed view. It is like `Change`, but its value is decoded."""
 
     key: str
     """The key, without the prefix of the view."""
@@ -54,7 +54,7 @@ class TypedWatch(_Decoding[Watch, T]):
         self.close()
 
     def close(self) -> None:
-        """End the iteration, also one that waits in another thread."""
+        """End the iteration, even if another thread is waiting for the next change."""
         self._watch.close()
 
     def __iter__(self) -> Self:
@@ -74,7 +74,7 @@ class AsyncTypedWatch(_Decoding["AsyncWatch", T]):
         await self.close()
 
     async def close(self) -> None:
-        """End the iteration, also one that waits in another task."""
+        """End the iteration, even if another task is waiting for the next change."""
         await self._watch.close()
 
     def __aiter__(self) -> Self:

@@ -1,7 +1,8 @@
 """Carries the fields that a type does not know from the old JSON of a key to the new one.
 
-A newer version of the program may have written them. They follow a name, or an item that is the
-same object or an equal one. Any other item is new, and has none.
+A newer version of the program may have written them. Old and new parts of a value are matched by
+field name or dict key, and items of collections by identity or equality. An unmatched item counts
+as new, and gets no unknown fields.
 """
 
 from __future__ import annotations
@@ -77,7 +78,7 @@ class UnknownFields:
         self._whole = self._collect(value, parse_exactly(data), ()) if may_have_some else None
 
     def added_to(self, value: object, data: bytes) -> bytes:
-        """The JSON of the new value with the unknown fields."""
+        """Return `data`, the JSON of the new `value`, with the old value's unknown fields added."""
         if self._whole is None:
             return data
         copy = self._form.read(data)
@@ -143,8 +144,9 @@ class UnknownFields:
         *,
         keeps_arrays: bool,
     ) -> None:
-        """Find the additions to `parsed`. With `keeps_arrays`, put the stored JSON of unchanged
-        collections into it.
+        """Record in `_additions` the unknown fields that must be copied from `old` to `parsed`, the
+        JSON of the new `value`. With `keeps_arrays`, unchanged collections in `parsed` are replaced
+        by their stored JSON.
         """
         while is_root_model(value):
             value, path = value.root, (*path, PathStep(value, "root"))

@@ -74,7 +74,7 @@ class ValueFormat:
         return data if self.kind is bytes else self._from_json(data)
 
     def write(self, value: Any) -> bytes:
-        """The bytes from which `read` returns the value, without a loss of data."""
+        """Encode `value` as bytes for `read`. Raises ValueError if data would be lost."""
         if self.kind is bytes:
             if isinstance(value, str):
                 raise TypeError("it is text. Encode it, or use a view of str")
@@ -162,7 +162,9 @@ class ValueFormat:
 
 
 def parse_exactly(data: bytes) -> Any:
-    """Parsed JSON that `msgspec.json.encode` writes again with all digits of its numbers."""
+    """Parse JSON, keeping floats as raw text so that `msgspec.json.encode` writes them again with
+    all their digits.
+    """
     return json.loads(data, parse_float=msgspec.Raw, parse_constant=msgspec.Raw)
 
 

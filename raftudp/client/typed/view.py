@@ -1,4 +1,4 @@
-"""What `view` returns: the logic of both clients, and the blocking driver."""
+"""Typed views of a prefix: the logic that both clients share, and the blocking `TypedView`."""
 
 from __future__ import annotations
 
@@ -122,9 +122,9 @@ class TypedView(ViewCalls[T]):
     ) -> T | None:
         """Replace the value by `function(value)`, and return it. See `Client.update`.
 
-        Stored fields that the type does not know are kept, except in a changed copy of an item of
-        a list or set. None after a change in place raises `InvalidValue`, unless the value is now
-        empty.
+        Stored fields that the type does not know are kept, except in a changed copy of an item of a
+        list or set. If `function` changes the value in place and returns None, `InvalidValue` is
+        raised, unless the value is now empty.
         """
         return run_blocking(self._update, key, function, keep_lease, timeout)
 
@@ -139,7 +139,9 @@ class TypedView(ViewCalls[T]):
         after: str | int | None = None,
         timeout: float | None = None,
     ) -> TypedWatch[T]:
-        """All keys, or only `key`, and then each change. See `Client.watch`."""
+        """Return a watch that yields the view's current keys, or only `key`, and then each change.
+        See `Client.watch`.
+        """
         return TypedWatch(self._watch(key, after, timeout), self._keys)
 
     def mirror(

@@ -1,4 +1,4 @@
-"""The drivers of watches and mirrors for asyncio."""
+"""Watches and mirrors for `AsyncClient`."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class AsyncWatch(WatchState):
         await self.close()
 
     async def close(self) -> None:
-        """End the iteration, also one that waits in another task."""
+        """End the iteration, even if another task is waiting for the next change."""
         self._key.is_closed = True
         if self._asked is not None:
             self._asked.cancel()

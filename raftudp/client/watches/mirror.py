@@ -1,4 +1,6 @@
-"""A copy of the keys under a prefix that updates itself: the logic, and the blocking driver."""
+"""Mirrors, which are self-updating copies of the keys under a prefix: the logic that both clients
+share, and the blocking `Mirror`.
+"""
 
 from __future__ import annotations
 
@@ -49,7 +51,7 @@ _LOG: Final = logging.getLogger(__name__)
 
 
 class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
-    """The logic of both kinds of mirrors. A driver runs `_follow` in a thread or a task."""
+    """The base of blocking and asyncio mirrors. A subclass runs `_follow` in a thread or a task."""
 
     _has_tried: threading.Event | asyncio.Event
     """An event that is set when the mirror's thread or task has first loaded the contents, or has
@@ -82,7 +84,9 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
         self._reset()
 
     def _reset(self) -> None:
-        """Begin without contents. The locks of a parent process may be locked for ever."""
+        """Empty the mirror, and give it a new watch and new thread locks. Locks inherited from a
+        parent process may stay locked for ever.
+        """
         self._watch = self._start_watch()
         self._is_closed = threading.Event()
         self._lock = threading.Lock()
@@ -130,7 +134,9 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
 
     @abstractmethod
     def _require_current(self) -> None:
-        """Called before each read. After a fork, start again. Raises ClientError."""
+        """Prepare the mirror for a read, restarting it after a fork. Raises ClientError if it has
+        no contents to read after the restart.
+        """
 
     # ---- reading
 
@@ -260,7 +266,9 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
                     self._end_attempt(None)
 
     def _end_attempt(self, failure: ClientError | None) -> None:
-        """Called after each attempt to read changes, or all contents."""
+        """Record the outcome of an attempt to read from the replicas, and wake the callers that
+        wait for the first attempt. `failure` is None on success.
+        """
         self._failure = failure
         if failure is None:
             self._is_restarting = False
@@ -334,7 +342,8 @@ async def _is_complete(probe: WatchState, shown: Position, wanted: Position) -> 
 def _pause_after(error: NoAnswer | NotDone, earlier: ClientError | None) -> float:
     """Log a failure. Returns the seconds until the replicas are asked again.
 
-    They are also asked after a final error: the client may begin anew, or get another key.
+    The mirror retries even after a permanent error, because the program may call `begin_anew`, or
+    the key file may change.
     """
     if isinstance(error, NoAnswer) and error.reason == "closed":
         return 0.0  # by `begin_anew`. If the client was closed, the next call says so

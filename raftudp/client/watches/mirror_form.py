@@ -27,7 +27,9 @@ NO_VALUE: Final = NoValue.NO_VALUE
 class MirrorForm(ABC, Generic[K, V]):
     @abstractmethod
     def key(self, given: str | K) -> K:
-        """A reader's key, as the mirror has it. Raises InvalidRequest."""
+        """Convert a caller's key to the form in which the mirror stores keys. Raises InvalidRequest
+        if the key is invalid.
+        """
 
     @abstractmethod
     def likely_meant(self, key: K, prefix: bytes) -> K:
@@ -35,7 +37,9 @@ class MirrorForm(ABC, Generic[K, V]):
 
     @abstractmethod
     def convert(self, changes: list[Change], is_new: bool, /) -> list[tuple[K, V | NoValue]]:
-        """The changes to apply. With `is_new`, they replace all contents."""
+        """Convert a watch's changes to pairs of key and value, with `NO_VALUE` for an absent key.
+        `is_new` means that the changes replace all contents of the mirror.
+        """
 
 
 class PlainForm(MirrorForm[bytes, bytes]):

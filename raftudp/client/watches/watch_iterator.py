@@ -1,4 +1,4 @@
-"""What `watch` returns: the logic of both clients, and the blocking driver."""
+"""Watches of a prefix: the logic that both clients share, and the blocking `Watch`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from raftudp.formats.wire.forks import fork_count
 
 
 class WatchState(NotCopied, ABC):
-    """The logic of both kinds of watches. A driver adds `_ask` and `close`."""
+    """The base of `Watch` and `AsyncWatch`. A subclass adds `_ask` and `close`."""
 
     def __init__(self, progress: WatchProgress, timeout_s: float) -> None:
         self._progress = progress
@@ -118,7 +118,7 @@ class Watch(WatchState):
         self.close()
 
     def close(self) -> None:
-        """End the iteration, also one that waits in another thread."""
+        """End the iteration, even if another thread is waiting for the next change."""
         self._key.is_closed = True
         outcome = self._outcome
         if outcome is not None and self._fork_count == fork_count():
