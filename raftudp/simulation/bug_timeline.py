@@ -1,4 +1,4 @@
-"""The page of `raftudp simulate --plant BUG --timeline FILE`."""
+"""Builds the timeline that `raftudp simulate --plant BUG --timeline FILE` shows."""
 
 from __future__ import annotations
 

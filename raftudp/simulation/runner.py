@@ -64,7 +64,9 @@ def run_seed(settings: Settings, seed: int) -> RunResult | Failed:
 
 
 def run_world(world: World) -> RunResult | Failed:
-    """Like `run_seed`, for a caller that reads the events of the run afterwards."""
+    """Run `world`, and return its result or its failure. The caller can read the events of the run
+    from `world` afterwards.
+    """
     try:
         return world.run()
     except Exception as error:  # every failure of a run is a result here
@@ -109,7 +111,8 @@ def run_seeds(
 
 @contextmanager
 def _pool(jobs: int) -> Iterator[ProcessPoolExecutor]:
-    """Worker processes. They are ended if the caller leaves early, or if this process is killed.
+    """Provide a pool of `jobs` worker processes. The workers are terminated if the block raises an
+    exception, or if this process is killed.
 
     They start without the working directory in their import path. Otherwise a user's file such as
     `queue.py` would replace a module of the standard library. After the start they get the import
@@ -141,7 +144,7 @@ def _start_worker(parent: int) -> None:
 
 
 def _settle() -> None:
-    """Exclude the objects of the program itself from garbage collection."""
+    """Collect garbage once, and exclude all remaining objects from later collections."""
     gc.collect()
     gc.freeze()
 

@@ -165,9 +165,9 @@ class Settings(NamedTuple):
 
 
 class DrawnFaults(NamedTuple):
-    """The faults that a seed drew.
+    """The faults of one run and their parameters, chosen at random from its seed.
 
-    They are a random subset, so that each fault also occurs alone.
+    The faults are a random subset of the allowed ones, so that each fault also occurs alone.
     """
 
     faults: tuple[str, ...]

@@ -122,7 +122,7 @@ cache, because they apply the same commands.
 
 
 class Counts(NamedTuple):
-    """What happened in one run, or in several."""
+    """Counters of the events in one run, or their sums over several runs."""
 
     leaders: int = 0
     commits: int = 0
@@ -210,7 +210,7 @@ class RunResult(NamedTuple):
 
 
 class World:
-    """One run of one seed."""
+    """A simulated cluster with its network, clients, faults and checks, for one run of one seed."""
 
     def __init__(self, settings: Settings, seed: int, *, keep_all_events: bool = False) -> None:
         self.settings, self.seed = settings, seed
@@ -339,7 +339,9 @@ class World:
         return draw_faults(self.settings, self.seed, random)
 
     def _draw_keys(self) -> KeyRing | None:
-        """The keys that encrypt all messages. None if the seed wants none."""
+        """Generate the keys that encrypt all messages. Returns None if this run has no
+        encryption.
+        """
         if not self.drawn_faults.wants_encryption:
             return None
         return KeyRing.parse(self._random.randbytes(32).hex())
@@ -374,7 +376,9 @@ class World:
             self.end_all()
 
     def end_all(self) -> None:
-        """End the programs of all callers."""
+        """End the coroutines of administrators, restores, the job service and clients of etcd's
+        API.
+        """
         self.administrators.end_all()
         self.restores.end_all()
         self.service.end_all()
@@ -406,7 +410,9 @@ class World:
         nemesis.stop()
 
     def _run_steady_phase(self, random: Random) -> None:
-        """Cause only harmless faults. The leader must stay."""
+        """Run the cluster with only the `HARMLESS` faults, and check that its leader does not
+        change.
+        """
         links, self.network.links, self.network.is_faulty = self.network.links, None, False
         with self.steady_leader.required():
             if self.crowds:
@@ -535,7 +541,9 @@ class World:
         return operator
 
     def _new_environment(self, servers: Iterable[str]) -> CallerEnvironment:
-        """The environment of one caller that knows these servers."""
+        """Create the environment for one simulated client, with the addresses of the named
+        `servers`.
+        """
         is_outdated = "updates" in self.drawn_faults.faults and self._random.random() < 0.4
         return CallerEnvironment(
             servers=tuple(map(address_of, servers)),
@@ -699,9 +707,11 @@ class World:
             replay.check(model.calls(), of_epoch)
 
     def _search(self, done: list[Done]) -> SearchResult | None:
-        """Run the full linearizability search, if the seed drew it.
+        """Run the full linearizability search on the operations in `done`. Raises Violation if they
+        are not linearizable.
 
-        It cannot explain runs with a recovery, because that may lose acknowledged writes.
+        Returns None if the search is not enabled for this run, or if the run has several epochs: a
+        recovery may lose acknowledged writes.
         """
         if not self.drawn_faults.wants_search or len(self.checks.epoch_records) > 1:
             return None

@@ -1,1 +1,3 @@
-"""Programs that use the real `AsyncClient` in a simulated cluster. See README.md."""
+"""Programs that use the real `AsyncClient` in a simulated cluster. See
+raftudp/simulation/applications/README.md.
+"""

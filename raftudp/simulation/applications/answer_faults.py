@@ -17,7 +17,9 @@ KINDS: Final = ("late", "repeated", "forgotten")
 
 
 class AnswerFaults:
-    """Keeps some answers, until their client has begun another operation."""
+    """Holds back or copies some answers, for delivery after their client has begun another
+    operation.
+    """
 
     def __init__(self, random: Random, pods: Pods) -> None:
         self._random, self._pods = random, pods
@@ -31,7 +33,9 @@ class AnswerFaults:
         """
 
     def lets_pass(self, packet: AnswerPacket) -> bool:
-        """Whether the client gets this answer now. Otherwise it must repeat its request."""
+        """Choose at random whether an answer gets a fault, and return whether the client receives
+        the answer now. Otherwise the client must repeat its request.
+        """
         answer = packet.answer
         is_result = isinstance(answer, Called | CalledBatch | ReadAnswer | WriteAnswer)
         if not (self.share and is_result and self._random.random() < self.share):
@@ -45,7 +49,9 @@ class AnswerFaults:
         return kind == "repeated"
 
     def take_kept(self, process: bytes) -> list[AnswerPacket]:
-        """The answers that were kept for this client."""
+        """Remove and return the delayed and duplicated answers for the client with this process
+        ID.
+        """
         return self._kept.pop(process, [])
 
     def _forget_receipt(self, answer: Called) -> None:

@@ -32,7 +32,7 @@ def check_service(records: Records, models: Mapping[Cluster, Model], newest: Clu
 
 
 def _jobs(keys: ModelKeys, *prefixes: bytes) -> set[str]:
-    """The names of the jobs in these parts of the queue."""
+    """The names of the jobs whose keys start with one of `prefixes`."""
     return {item.value.decode() for key, item in keys.items() if key.startswith(prefixes)}
 
 

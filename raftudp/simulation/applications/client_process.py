@@ -33,7 +33,7 @@ _CLIENT_LOG: Final = logging.getLogger("raftudp.client")
 
 
 class _SimulatedLink(SimulatedCaller):
-    """What `AsyncClient` needs of a `Link`."""
+    """A replacement for the `Link` of an `AsyncClient` that uses the simulated network."""
 
     is_forked = False
     socket = SimpleNamespace(fileno=lambda: -1)
@@ -111,7 +111,9 @@ class _LatestMessage(logging.Handler):
 
 
 class ClientProcess:
-    """Runs one program. An exception that the program raises ends the simulated run."""
+    """A simulated process that runs one program with an `AsyncClient`. An exception that the
+    program raises ends the simulated run.
+    """
 
     def __init__(
         self,

@@ -47,11 +47,13 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
 
     @property
     def now_us(self) -> int:
-        """The time of the simulation. Only `close` goes beyond it."""
+        """The simulated time in microseconds, plus the time that `close` has skipped to end
+        tasks.
+        """
         return self._schedule.now_us + self._skipped_us
 
     def pause(self, duration_us: int) -> None:
-        """Run nothing for this time. It replaces an earlier pause."""
+        """Pause the loop for `duration_us` from now, in place of any earlier pause."""
         self._paused_until_us = self.now_us + duration_us
         self._wake_at(self._paused_until_us)
 
@@ -152,8 +154,9 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         return task
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
-        """An error in a callback ends the run. The reports of the garbage collector are left out,
-        because their time does not depend on the seed.
+        """Re-raise the exception of a callback, which ends the run, unless the loop is closing.
+        Reports from the garbage collector are ignored, because the seed does not determine their
+        time.
         """
         if "handle" in context and not self._is_closing:
             raise context["exception"]

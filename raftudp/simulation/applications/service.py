@@ -80,7 +80,7 @@ class Service:
         new_environment: Callable[[], CallerEnvironment],
         are_claims_exclusive: Callable[[], bool],
     ) -> None:
-        """The service adds its processes to `callers`."""
+        """Create the service. Its processes add themselves to `callers` to receive messages."""
         self._schedule, self._random, self._checks, self._pods = schedule, random, checks, pods
         self._callers, self._new_environment = callers, new_environment
         self._are_claims_exclusive = are_claims_exclusive
@@ -134,7 +134,7 @@ class Service:
             self._start_worker(self.workers.pop(worker))
 
     def start_producers(self) -> None:
-        """Add jobs and change the counter, until `stop_producers`."""
+        """Start the processes that add jobs and change the counter until `stop_producers`."""
         self._is_producing = True
         self._producers = [self._start("producer", self._produce) for _ in range(PRODUCERS)]
 
@@ -150,17 +150,21 @@ class Service:
         return process
 
     def pause_workers(self, duration_us: int) -> None:
-        """Let all workers stand still. 0 ends the pause."""
+        """Pause all worker processes for `duration_us`. A duration of 0 ends the pause."""
         for worker in self.workers:
             worker.pause(duration_us)
 
     def disturb_answers(self) -> None:
-        """Make answers late, repeated and forgotten until `heal`. One more producer starts."""
+        """Delay and duplicate some answers, and drop some receipts at the replicas, until `heal`.
+        Also starts a producer that increments the counter with one request at a time.
+        """
         self._answer_faults.share = FAULTY_ANSWERS_SHARE
         self._producers.append(self._start("producer", partial(self._repeat, self._add_in_a_row)))
 
     def start_with_faults(self) -> None:
-        """Like `start`. Workers are killed, stopped and paused at random times, until `heal`."""
+        """Start the workers and producers, and kill, stop or pause workers at random times until
+        `heal`. In half of the runs, also call `disturb_answers`.
+        """
         self.start(self._random.choice(TTLS_S))
         if self._random.random() < 0.5:
             self.disturb_answers()

@@ -1,6 +1,7 @@
-"""No component of a replica has work or a deadline that it did not announce.
+"""Checks that no component of a replica has work or a deadline that the replica would miss.
 
-Other traffic would hide a forgotten alarm. So each part is asked after each iteration.
+Other traffic would wake the replica and so hide a forgotten alarm. Therefore the components are
+checked after each event-loop iteration.
 """
 
 from __future__ import annotations
@@ -11,7 +12,9 @@ from raftudp.simulation.checks.violations import Violation
 
 
 def check_announced(server: str, replica: Replica, state: ReplicatedState, now_us: int) -> None:
-    """Check a replica after an iteration at this time. `state` is its store."""
+    """Raise Violation if a replica has overlooked work, or has a deadline without an alarm, after
+    its event-loop iteration at `now_us`. `state` is the replica's state machine.
+    """
     wakes_us = replica.next_deadline()
     for alarm in replica.alarms:
         deadline_us = alarm.deadline_us()

@@ -45,7 +45,9 @@ CAMPAIGNING = (Role.PRE_CANDIDATE, Role.CANDIDATE, Role.LEADER)
 
 
 class Checks:
-    """Sees every step of every instance, and keeps the last states of dead ones."""
+    """Checks the safety rules after every step of every server instance. The last state of an
+    instance is kept after the instance has ended.
+    """
 
     def __init__(self, now_us: Callable[[], int] = lambda: 0, *, rules: bool = True) -> None:
         """Create the checks of one run. `now_us` returns the simulated time.
@@ -105,7 +107,7 @@ class Checks:
         return Moment(None, 0) if newest is None else Moment(newest.cluster, len(newest.committed))
 
     def epoch_record(self, cluster: Cluster | None) -> EpochRecord | None:
-        """What was seen in this cluster and recovery epoch. None if nothing was."""
+        """The record of this cluster and recovery epoch, or None if there is no such record."""
         return None if cluster is None else self._epoch_records.get(cluster)
 
     # ---- events of a run
@@ -128,7 +130,8 @@ class Checks:
         seen.check_recovered(identity, kept, pending)
 
     def resume(self, identity: ServerId, state: State) -> None:
-        """Called when an instance continues in a new process, with its durable state only.
+        """Reset the records of an instance that continues in a new process, with only its durable
+        state.
 
         Votes that were neither durable nor sent are removed from the records.
         """
@@ -158,7 +161,9 @@ class Checks:
         self._may_be_created.add(cluster_id)
 
     def before_step(self, identity: ServerId, read: ReadRequested) -> None:
-        """Called when a server is about to receive a read request."""
+        """Record what is committed when a server receives a read request, so that its read index
+        can be checked later.
+        """
         self._instances[identity].reads[read.token] = self.moment()
 
     def after_step(self, state: State, outputs: Outputs) -> None:
@@ -359,7 +364,7 @@ class Checks:
     # ---- logs
 
     def _check_base(self, seen: InstanceState, epoch_record: EpochRecord, outputs: Outputs) -> None:
-        """Check the new base of a log.
+        """Check a log whose start has moved because of compaction or an installed snapshot.
 
         The removed entries must be committed, and the snapshot must match them.
         """
@@ -420,7 +425,7 @@ class Checks:
     def _check_origin(
         self, epoch_record: EpochRecord, state: State, index: Index, entry: Entry
     ) -> None:
-        """A new entry must first appear in the log of the leader of its term.
+        """Check that a new entry first appears in the log of the leader of its term.
 
         The first membership of a cluster or epoch is the exception.
         """
@@ -516,8 +521,8 @@ class Checks:
         )
 
     def _check_reads(self, seen: InstanceState, grants: list[ReadGrant]) -> None:
-        """The read index must cover everything that was committed anywhere when the read was
-        requested.
+        """Check that each granted read index is committed, and covers everything that was committed
+        anywhere when the read was requested.
         """
         for grant in grants:
             moment, mine = seen.reads.pop(grant.token), seen.state.cluster
@@ -543,7 +548,7 @@ class Checks:
     # ---- durability
 
     def after_write(self, identity: ServerId, outputs: Outputs) -> None:
-        """Called when the writes of a step are durable now."""
+        """Record that the writes in `outputs` are now durable at the server `identity`."""
         self._instances[identity].write(outputs)
 
     def before_send(self, addressed: AddressedMessage) -> None:
@@ -551,20 +556,24 @@ class Checks:
         self._instances[addressed.sender].check_promise(addressed)
 
     def lose_entries_after(self, identity: ServerId, index: Index) -> None:
-        """Called when a disk lost the log entries after `index` without an error."""
+        """Record that a server's disk has silently lost the log entries after `index`."""
         seen = self._instances[identity]
         del seen.durable[index - seen.durable_base :]
 
     # ---- state machines
 
     def after_apply(self, identity: ServerId, machine: ReplicatedState) -> None:
-        """Called when a replica applied an entry."""
+        """Compare a replica's state machine with those of the other replicas, if the index that it
+        has just applied is a multiple of `DIGEST_INTERVAL`.
+        """
         index = machine.last_applied
         if index % DIGEST_INTERVAL == 0:
             self.compare_digest(identity, machine)
 
     def compare_digest(self, identity: ServerId, machine: ReplicatedState) -> None:
-        """Replicas that applied the same entries must have equal state machines."""
+        """Raise Violation if `machine` differs from the state machine that another replica had at
+        the same log index and epoch.
+        """
         epoch_record = self.epoch_record(self._instances[identity].state.cluster)
         assert epoch_record is not None, "only a bound replica applies anything"
         state = machine.save_machine()

@@ -57,7 +57,7 @@ def changes(before: Membership, after: Membership) -> list[MemberChange]:
 
 @dataclass(slots=True)
 class EpochRecord:
-    """The record of one epoch."""
+    """The leaders, log entries and memberships that the checks have seen in one recovery epoch."""
 
     cluster: Cluster
     parent: EpochRecord | None = None

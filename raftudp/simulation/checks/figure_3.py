@@ -61,7 +61,9 @@ class Breach(NamedTuple):
 
 
 class Figure3:
-    """Remembers the leaders and the committed entries of one cluster."""
+    """Checks the five properties of figure 3 of the Raft paper for one cluster. Remembers the
+    leaders and committed entries of earlier steps.
+    """
 
     def __init__(self) -> None:
         self._leaders: dict[Term, tuple[str, Sequence[Entry]]] = {}

@@ -28,7 +28,9 @@ class IncompleteEntries:
         """
 
     def before_message(self, state: State, received: object) -> None:
-        """Called when a server is about to get a message, or a `Run` of several pieces."""
+        """Update `counts` for a message that a server is about to receive, if the message is a
+        piece of a large log entry or a `Run` of such pieces.
+        """
         piece = message_of(received)
         if type(piece) is not EntryPiece:
             return
@@ -42,11 +44,16 @@ class IncompleteEntries:
             self.counts["pieces_of_other_sizes"] += 1
 
     def note_end(self, state: State) -> None:
-        """Called when the process of this server ends."""
+        """Count the end of a server's process in `crashes_with_pieces`, if the server holds a
+        partly received log entry.
+        """
         self.counts["crashes_with_pieces"] += bool(state.replication.incoming_entries._entries)
 
     def after_step(self, state: State, outputs: Outputs, had_pieces: bool) -> None:
-        """Check that the pieces are within the limit, and that none is of an accepted entry."""
+        """Check that a server's partly received log entries fit its memory limit, and that the
+        server keeps no pieces of an entry that it acknowledges. `had_pieces` says whether it held
+        any pieces before this step.
+        """
         if had_pieces:
             self.counts["terms_with_pieces"] += outputs.hard_state is not None
             self.counts["snapshots_with_pieces"] += outputs.installed is not None

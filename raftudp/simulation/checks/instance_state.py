@@ -81,7 +81,7 @@ class InstanceState:
         return self.durable_base + len(self.durable)
 
     def write(self, outputs: Outputs) -> None:
-        """Called when the writes of a step are durable now."""
+        """Record that the term, vote, snapshot and log changes in `outputs` are now durable."""
         if outputs.hard_state is not None:
             self._check_vote(outputs.hard_state)
             self.hard_state = outputs.hard_state
@@ -93,7 +93,7 @@ class InstanceState:
         self.durable.extend(outputs.entries)
 
     def _check_vote(self, new: HardState) -> None:
-        """A durable vote is final within its term."""
+        """Raise Violation if `new` changes a vote that is already durable for the same term."""
         old = self.hard_state
         if old is not None and old.voted_for is not None and old.current_term == new.current_term:
             if new.voted_for != old.voted_for:
@@ -119,7 +119,7 @@ class InstanceState:
         )
 
     def _equals_durable_state(self, kept: RecoveredState) -> bool:
-        """Whether a disk returned exactly what is durable here.
+        """Whether the state `kept`, which was read from a disk, equals the recorded durable state.
 
         Other checks look at entries that a snapshot includes.
         """
@@ -132,7 +132,7 @@ class InstanceState:
         )
 
     def restart(self, state: State) -> None:
-        """Called when the instance's process was restarted. Only the durable state is left."""
+        """Reset the record of the instance's volatile state after a restart of its process."""
         self.state, self.role, self.term = state, Role.EMPTY, state.current_term
         self.cluster, self.commit_index, self.base = state.cluster, 0, NOTHING
         self.delivered_index = state.delivered_index
@@ -140,10 +140,10 @@ class InstanceState:
         self.reads.clear()
 
     def check_promise(self, addressed: AddressedMessage) -> None:
-        """Everything that a message promises must be durable before the message is sent.
+        """Raise Violation if a message is sent before the state that it promises is durable.
 
-        That is a vote, or an acknowledgement. A leader promises that no other server leads in its
-        term, not even itself after a crash.
+        Votes and acknowledgements are such promises. A leader also promises that no other server
+        leads in its term, not even itself after a crash.
         """
         message = addressed.message
         if isinstance(message, (AppendEntries, EntryPiece)):

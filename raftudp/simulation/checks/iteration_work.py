@@ -1,4 +1,4 @@
-"""No iteration of a replica does more work than its budget allows."""
+"""Checks that each event-loop iteration of a replica stays within its work budget."""
 
 from __future__ import annotations
 

@@ -82,7 +82,8 @@ class Verdict(NamedTuple):
 
 
 def check(operations: Iterable[Recorded], *, states_maximum: int = STATES_MAXIMUM) -> Verdict:
-    """Check a history, in any order. Each key may take up to `states_maximum` configurations.
+    """Check whether a history is linearizable. `operations` may be in any order. The search visits
+    at most `states_maximum` states for each key.
 
     Revisions are checked first, if there are any.
     """
@@ -286,7 +287,8 @@ class _Search:
         self._writers[problem.becomes[i]] += 1
 
     def _place_observers(self) -> list[int]:
-        """Place the candidates that fit and change nothing (rule 1). Return the other candidates.
+        """Append to the order each operation that may come next, agrees with the current value and
+        changes nothing (rule 1 of this module). Return the other operations that may come next.
 
         One pass is enough: an operation that was invoked later cannot return before the start of
         one that was seen earlier.
@@ -309,7 +311,9 @@ class _Search:
         return self._problem.requires[i] in (_NONE, value) and self._problem.refuses[i] != value
 
     def _is_new(self) -> bool:
-        """Whether this configuration, or a better one (rule 5), is new. Marks it as visited."""
+        """Whether neither the current search state nor a better one (rule 5 of this module) was
+        visited before. Marks a new state as visited.
+        """
         value = self._value
         if not (self._observers[value] or self._refusers[value] or self._wanted[value]):
             value = _OTHER  # rule 3
@@ -343,7 +347,9 @@ class _Search:
         return direct + helped
 
     def _unnoticed(self, candidates: list[int]) -> list[int]:
-        """The candidates that may be placed before any write (rule 4)."""
+        """The writes among `candidates` whose values no remaining operation can observe. They may
+        be ordered directly before any other write (rule 4 of this module).
+        """
         if self._refusers_left:
             return []
         requires, becomes = self._problem.requires, self._problem.becomes
@@ -351,8 +357,8 @@ class _Search:
         return [i for i in blind if not (self._observers[becomes[i]] or self._wanted[becomes[i]])]
 
     def _chains(self, i: int, deadline: int) -> Iterator[tuple[int, ...]]:
-        """Sequences of unknown operations after which a candidate fits that does not fit now (rule
-        5).
+        """Yield sequences of operations with unknown outcomes that change the current value so that
+        operation `i` can come next (rule 5 of this module).
 
         One operation is enough to replace a refused value. A required value comes from the last
         operation of a chain. Each operation of the chain needs the one before it, and no value
@@ -378,7 +384,9 @@ class _Search:
                     unfinished.append((problem.requires[u], (u, *chain)))
 
     def _unused(self, number: int, deadline: int) -> int:
-        """The first unknown operation of a class that may be used now, or `_NONE`."""
+        """The first unused operation in the group `_Problem.classes[number]`, if it was invoked by
+        `deadline`. Otherwise `_NONE`.
+        """
         members, used = self._problem.classes[number], self._used_of_class[number]
         if used < len(members) and self._problem.invoked[members[used]] <= deadline:
             return members[used]
@@ -387,7 +395,9 @@ class _Search:
     # ---- explanations
 
     def _note(self, candidates: list[int]) -> None:
-        """Nothing fits here: save this order if it is the longest so far."""
+        """Save the current order of operations for the failure message, if it has the most
+        completed operations so far.
+        """
         placed = len(self._order) - self._used_bits.bit_count()
         if placed > self._best[0]:
             self._best = (placed, list(self._order), self._value, candidates)

@@ -91,7 +91,9 @@ class MemberCalls:
             raise Violation(CHECK, f"{call.name} was reported as {what}, but never was")
 
     def judge(self) -> None:
-        """At the end of a run: each change must have a call that may have caused it."""
+        """Check, at the end of a run, that a recorded call may have caused each committed removal
+        or re-admission of a member's name.
+        """
         for epoch_record in self._checks.epoch_records:
             for (_, _, before), (index, _, after) in pairwise(epoch_record.memberships):
                 if index > epoch_record.inherited_index + 1:

@@ -53,11 +53,11 @@ class MembershipChecks:
         """
 
     def died(self, identity: ServerId) -> None:
-        """Called when an instance has ended. Its data is lost, or is only on its disk."""
+        """Record the time at which an instance ended. Its data is lost, or is only on its disk."""
         self._died_us[identity] = self._now_us()
 
     def returned(self, identity: ServerId) -> None:
-        """Called when an instance continues with the data of its disk."""
+        """Record that an instance is running again, with the data from its disk."""
         self._died_us.pop(identity, None)
 
     # ---- when a membership is appended
@@ -142,14 +142,16 @@ class MembershipChecks:
 
 
 def _check_one_step(before: Membership, new: Membership, found: list[MemberChange]) -> None:
-    """At most one member may differ, including its address."""
+    """Check that two consecutive memberships differ in at most one member, addresses included, and
+    that no instance directly replaces another.
+    """
     touched = {member.name for member in {*before.members} ^ {*new.members}}
     if len(touched) > 1 or any(change.kind == "SWAP" for change in found):
         raise Violation("memberships", f"one step from {before} to {new}")
 
 
 def check_vacated(before: Membership, new: Membership) -> None:
-    """A member without a running replica keeps the ID of its last instance."""
+    """Check that a member without a running replica keeps the ID of its last instance."""
     for member in new.members:
         old = before.member(member.name)
         if old is not None and member.vacated != (

@@ -1,4 +1,4 @@
-"""A healthy majority keeps its leader: slowness and load are no reasons for an election."""
+"""Checks that a healthy majority keeps its leader in spite of slowness and load."""
 
 from __future__ import annotations
 
@@ -25,7 +25,9 @@ class SteadyLeader:
             self._is_required = False
 
     def check(self, server: str, event: TraceEvent) -> None:
-        """Check one event."""
+        """Raise Violation if a server steps down or starts an election within a `required`
+        block.
+        """
         if self._is_required and event.action in (Action.STEP_DOWN, Action.TIMEOUT):
             what = "steps down" if event.action is Action.STEP_DOWN else "starts an election"
             raise Violation(

@@ -26,7 +26,7 @@ class Stuck(Exception):
 
 
 class Crash(Exception):
-    """A simulated process ends here."""
+    """Raised to crash a simulated process at the current line."""
 
 
 def first_difference(one: bytes, other: bytes) -> str:

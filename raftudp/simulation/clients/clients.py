@@ -144,8 +144,9 @@ class CallerEnvironment:
 
 
 class _RecordingSession(FastPathSession):
-    """Notes which epoch has ended each operation. A session may hold an answer back, and process it
-    with another server's answer or at a timeout.
+    """A client session that records which recovery epoch answered each operation. The record is
+    needed because a session may hold an answer back, and process it with another server's answer or
+    at a timeout.
     """
 
     def __init__(self, *arguments: Any, **settings: Any) -> None:
@@ -191,7 +192,7 @@ class SimulatedCaller(ABC):
         self._start_process()
 
     def _start_process(self) -> None:
-        """Run as a new process, which knows nothing of the previous one."""
+        """Give this caller a new process ID, encryption state and session, as after a restart."""
         self._process = self._random.randbytes(16)
         self._sender_name = PREVIOUS_CLIENT_NAME if self._runs_previous_release else CLIENT_NAME
         self._origin = EARLIER_ORIGINS.get(self._sender_name, Origin)((self.name, 0), self._process)
@@ -217,7 +218,9 @@ class SimulatedCaller(ABC):
 
     @abstractmethod
     def _complete(self, handle: int, value: Value | ClientError, cluster: Cluster | None) -> None:
-        """Called when an operation has ended. `cluster` is the epoch that answered, or None."""
+        """Handle the result of a finished operation. `cluster` is the epoch that answered, or
+        None.
+        """
 
     # ---- sending and receiving
 
@@ -308,8 +311,9 @@ class SimulatedClient(SimulatedCaller):
         large_share: float,
         machine: TestedMachine | None = None,
     ) -> None:
-        """Start the client. `checks` tell the current state of the run. `large_share` is the
-        fraction of large values. `machine` gets half of the operations.
+        """Start the client. `checks` provides the current epoch and commit index. `large_share` is
+        the fraction of values that are large. If `machine`, the user's own state machine, is given,
+        about half of the operations go to it.
         """
         super().__init__(name, environment)
         self._name = name.encode()
@@ -383,7 +387,8 @@ class SimulatedClient(SimulatedCaller):
         return handle
 
     def _start_again(self, cluster_id: bytes) -> None:
-        """Open a new session.
+        """Switch to the cluster `cluster_id`, with a new session if the client used a cluster
+        before.
 
         After a total loss there is a new cluster, which accepts new sessions only.
         """
@@ -416,7 +421,7 @@ class SimulatedClient(SimulatedCaller):
         return Put(key, value)
 
     def _choose_with_ttl(self, value: bytes) -> SimulatedOperation:
-        """Write, renew or read a key that may expire at any time."""
+        """Return a random write, renewal or read of a key that has a time to live."""
         random = self._random
         key = LEASED_PREFIX + b"%d" % random.randrange(3)
         _, revision = self._known.get(key, (b"", 0))
@@ -462,7 +467,9 @@ class SimulatedClient(SimulatedCaller):
         return least + int(luck * luck * (most - least))
 
     def _guess(self) -> bytes | None:
-        """A value that the key may have."""
+        """Choose the expected value for a compare-and-set: a value that this client recently sent,
+        or None for an absent key.
+        """
         if not self._last_values or self._random.random() < 0.2:
             return None
         return self._random.choice(self._last_values)
@@ -512,7 +519,7 @@ class SimulatedClient(SimulatedCaller):
         )
 
     def _learn(self, operation: SimulatedOperation, value: Value | ClientError) -> None:
-        """Remember a few values and keys, for what later operations expect."""
+        """Remember values and revisions from a result, for the conditions of later operations."""
         if isinstance(operation, Put | CompareAndSet) and isinstance(value, Written | Swapped):
             self._last_values = [*self._last_values[-7:], operation.value]
         if isinstance(operation, Put | PutWithTtl) and isinstance(value, Written):
@@ -529,7 +536,7 @@ class SimulatedClient(SimulatedCaller):
 
 
 def enlarged(value: bytes, size_bytes: int) -> bytes:
-    """The value, filled up with text that differs at each place and from that of other values.
+    """Pad `value` to `size_bytes` with pseudo-random text that is derived from `value`.
 
     So a piece that is in the wrong place or in the wrong message changes the result.
     """
@@ -544,9 +551,8 @@ def _may_add_data(operation: SimulatedOperation) -> bool:
 
 
 def _encode_large(request: Request) -> bytes:
-    """Encode a request that may be too large for one datagram.
-
-    Smaller ones need no bytes in these runs.
+    """Encode a write request that may be too large for one datagram. Returns empty bytes for all
+    other requests, which the simulated network carries as objects.
     """
     if isinstance(request, Write) and sum(map(len, request.commands)) > SMALL_BYTES:
         return encode_request(request)

@@ -30,7 +30,9 @@ from raftudp.simulation.clients.clients import LEASED_PREFIX, Done
 
 
 def recorded(done: Iterable[Done]) -> list[Recorded]:
-    """The operations to check. Reads without an answer are left out, and keys that may expire."""
+    """Convert finished operations to a history for the linearizability search. Reads without an
+    answer, keys that may expire, and calls of the user's state machine are left out.
+    """
     clients: dict[str, int] = {}
     return [
         each

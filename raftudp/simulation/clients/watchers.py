@@ -91,7 +91,7 @@ class Watcher(SimulatedCaller):
         self._settle()
 
     def _continue_elsewhere(self) -> None:
-        """Another process continues at the position of this one."""
+        """Simulate a new client process that resumes the watch at its current position."""
         self._start_process()
         self._handle = 0
         self._progress = WatchProgress(self._prefix, self._progress.position)

@@ -80,7 +80,9 @@ class SimulatedFile:
     # ---- faults
 
     def lose(self, survives: Callable[[int], bool]) -> None:
-        """The power fails: each sector that was not synced is either written or not."""
+        """Simulate a power failure. Each unsynced sector is kept only if `survives` returns true
+        for its number.
+        """
         for sector in sorted(self.dirty):
             if survives(sector):
                 self._harden(sector)
@@ -182,7 +184,7 @@ class SimulatedFiles:
     # ---- faults
 
     def operate(self) -> None:
-        """Called before each change and each sync. Raises the planned error if it is due."""
+        """Count one change or sync of the disk, and raise the planned error if it is due."""
         if self._operations_left is not None:
             if self._operations_left == 0:
                 if not self._fails_for_good:
@@ -191,12 +193,15 @@ class SimulatedFiles:
             self._operations_left -= 1
 
     def stop_after(self, operations: int) -> None:
-        """The power fails after this number of operations."""
+        """Let `operations` more changes or syncs succeed, and raise `PowerLost` for all later
+        ones.
+        """
         self._operations_left, self._fails_with = operations, PowerLost()
         self._fails_for_good = True
 
     def fail_after(self, operations: int, code: int) -> None:
-        """Fail after this number of operations.
+        """Let `operations` more changes or syncs succeed, and then raise OSError with the errno
+        `code`.
 
         A full disk fails from then on. An input/output error happens once.
         """
@@ -209,7 +214,9 @@ class SimulatedFiles:
         self._operations_left = None
 
     def lose_power(self, random: Random) -> None:
-        """The power fails. What was not durable is kept in part, or not at all."""
+        """Simulate a power failure, which loses a random part of the unsynced writes and directory
+        changes.
+        """
         if self._history:
             kept = random.randrange(len(self._history) + 1)
             if kept < len(self._history):

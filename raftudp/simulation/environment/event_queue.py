@@ -36,13 +36,13 @@ class EventQueue:
         heappush(self._events, (max(when_us, self.now_us), self._booked, action, arguments))
 
     def after(self, wait_us: int, action: Callable[..., None], *arguments: Any) -> None:
-        """Schedule a call after this time."""
+        """Schedule a call of `action` in `wait_us` simulated microseconds."""
         self.at(self.now_us + wait_us, action, *arguments)
 
     def run_until(self, end_us: int) -> int:
-        """Run all events that are due until `end_us`, and set the time to it.
+        """Run all events that are due by `end_us`, and advance the simulated time to `end_us`.
 
-        Returns their number.
+        Returns the number of events that ran.
         """
         events, made = self._events, 0
         while events and events[0][0] <= end_us:

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 
 class Uplink(NamedTuple):
-    """The uplink of each host."""
+    """The delay, rate, queue length and loss of the link on which a host sends its packets."""
 
     rtt_us: int
     """The round trip between two hosts, while their queues are empty."""

@@ -26,7 +26,7 @@ class SimulatedClock:
         self._since_us, self._base_us, self._rate_ppm = world_us, base_us, rate_ppm
 
     def read(self, world_us: int) -> int:
-        """The time of this clock."""
+        """The time that this clock shows at the simulated time `world_us`, in microseconds."""
         return self._base_us + (world_us - self._since_us) * self._rate_ppm // MILLION
 
     def when(self, own_us: int) -> int:

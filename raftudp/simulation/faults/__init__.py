@@ -1,1 +1,1 @@
-"""What decides when a fault occurs, and whom it hits."""
+"""Fault injection: chooses when each fault occurs, and which servers it affects."""

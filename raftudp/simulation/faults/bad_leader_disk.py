@@ -1,4 +1,6 @@
-"""The fault `bad-leader-disk`: the leader's disk hangs or is very slow, until after a handover."""
+"""The fault `bad-leader-disk`: the leader's disk hangs or is very slow for 12 to 18 s, which can
+make the leader transfer its leadership.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +26,9 @@ leader transfers its leadership because of its disk.
 def slow_down_leader_disk(
     schedule: EventQueue, random: Random, pods: Pods, extra_sync_us: dict[str, int]
 ) -> int:
-    """Begin the fault. Returns the number of microseconds until the nemesis should start."""
+    """Make the leader's disk hang or sync slowly for a random period. Returns the number of
+    microseconds until the other faults should start, or 0 if there is no leader.
+    """
     leaders = [one for one in pods.running() if one.state.role is Role.LEADER]
     if not leaders:
         return 0

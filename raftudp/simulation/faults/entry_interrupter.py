@@ -22,8 +22,9 @@ LASTS_US: Final = 4_000_000
 
 
 class EntryInterrupter:
-    """Holds back some pieces of a leader's entries, and causes one fault when a follower reports
-    the others. The pieces arrive in the middle of a later entry, or at the end.
+    """Holds back some pieces of a leader's large log entries, and causes one fault after a follower
+    reports the other pieces. The held pieces are delivered during the transfer of a later entry, or
+    after `LASTS_US`.
     """
 
     def __init__(
@@ -33,7 +34,9 @@ class EntryInterrupter:
         network: Network,
         cause_fault: Callable[[str, str], None],
     ) -> None:
-        """`cause_fault` is called with the names of the leader and the follower."""
+        """Start intercepting packets. `cause_fault` is called with the names of the leader and the
+        follower.
+        """
         self._schedule = schedule
         self._random = random
         self._network = network

@@ -40,7 +40,9 @@ UNCOMMITTED_MAXIMUM: Final = 40
 
 
 class LateUpgrade:
-    """Writes to each leader whose log is below the serving level, until `stop`."""
+    """Simulates a rolling upgrade from an old feature level. Until `stop`, appends commands to the
+    log of each leader whose level is below `SERVING_LEVEL`.
+    """
 
     def __init__(
         self, schedule: EventQueue, random: Random, pods: Pods, *, may_advance: bool
@@ -65,7 +67,7 @@ class LateUpgrade:
             self._schedule.after(self._random.randint(0, duration_us), self._update, name)
 
     def stop(self) -> None:
-        """Write no more."""
+        """Stop appending commands to the leaders' logs."""
         self._is_active = False
 
     def _update(self, name: str) -> None:

@@ -32,7 +32,7 @@ BOUNDARIES_MAXIMUM: Final = 12
 
 
 class Nemesis:
-    """The faults of one seed."""
+    """Injects the faults that were chosen for a run, at random times until `stop`."""
 
     def __init__(
         self,
@@ -115,7 +115,9 @@ class Nemesis:
     # ---- faults
 
     def _crash(self, processes: list[Process]) -> None:
-        """Crash one process at some point, unless its data is needed then."""
+        """Schedule a crash of a random process. The crash is skipped if the cluster cannot afford
+        to lose that process's data.
+        """
         victim = self._choose_process(processes)
         victim.crash_after = self._random.randrange(BOUNDARIES_MAXIMUM)
 
@@ -192,7 +194,7 @@ class Nemesis:
         self._slow_down(self._extra_sync_us, victims, SYNC_US_MAXIMUM)
 
     def _slow_down_links(self, processes: list[Process]) -> None:
-        """Slow down all servers, or some followers.
+        """Delay the messages of all servers, or of some followers, for a random period.
 
         If only the leader's messages are suddenly late, the others can't tell that from its death.
         """
@@ -203,14 +205,16 @@ class Nemesis:
         self._slow_down(self._network.extra_delay_us, victims, ROUND_TRIP_US_MAXIMUM // 2)
 
     def _slow_down(self, extra_us: dict[str, int], victims: list[Process], most_us: int) -> None:
-        """Begin a slow period, unless there is one of this kind."""
+        """Add a delay of up to `most_us` to `extra_us` for each of `victims`, for a random period.
+        Does nothing while `extra_us` still has earlier delays.
+        """
         if not extra_us:
             added_us = self._random.choice((most_us // 4, most_us // 2, most_us))
             extra_us.update((victim.name, added_us) for victim in victims)
             self._schedule.after(self._random.randint(*SLOW_PERIOD_US), extra_us.clear)
 
     def _jump(self, processes: list[Process]) -> None:
-        """One clock jumps, or all do.
+        """Make the clock of one server, or the clocks of all servers, jump ahead.
 
         If all jump, every follower misses its leader at once, and elections collide.
         """
@@ -239,7 +243,9 @@ class Nemesis:
         victim.stop(leaves=False)
 
     def _resize_paths(self, processes: list[Process]) -> None:
-        """Change the path between two servers, or all paths from and to one server."""
+        """Change the largest datagram size of the path between two servers, or of all paths from
+        and to one server.
+        """
         sizes, one = self._network.path_sizes, self._choose_process(processes).name
         assert sizes is not None
         if self._random.random() < 0.5:
@@ -304,7 +310,9 @@ class Nemesis:
                     self._network.cut(other, one)
 
     def _choose_process(self, processes: list[Process]) -> Process:
-        """A random process. In half of all cases it is the leader."""
+        """Choose a random process. In half of the calls, only leaders are considered, if there are
+        any.
+        """
         leaders = [p for p in processes if p.replica.latest_status.leader == p.identity]
         return self._random.choice(
             leaders if leaders and self._random.random() < 0.5 else processes

@@ -1,1 +1,3 @@
-"""Runs of many minutes, in which long times to live meet faults. See README.md."""
+"""Runs of many simulated minutes that test long times to live under faults. See
+raftudp/simulation/long_times/README.md.
+"""

@@ -48,7 +48,7 @@ class Forecast(NamedTuple):
 
 @dataclass
 class LongTimer:
-    """What is known about one key, counter or lease."""
+    """The expected and observed lifetime of one key, counter or lease with a long time to live."""
 
     kind: Literal["key", "counter", "lease"]
     number: int
@@ -70,7 +70,9 @@ class LongTimer:
 
 
 class ExpiryBounds:
-    """The earliest and the latest end of each timer."""
+    """Tracks the earliest and latest allowed expiry of each `LongTimer`, and checks stores and
+    answers against these bounds.
+    """
 
     def __init__(self, schedule: EventQueue, *, has_drift: bool) -> None:
         self._schedule = schedule
@@ -85,7 +87,9 @@ class ExpiryBounds:
         """
 
     def _shortest_us(self, measured_us: int) -> int:
-        """The true time that the fastest clock of a server needs for a duration."""
+        """The simulated microseconds in which the fastest possible server clock advances by
+        `measured_us`.
+        """
         return measured_us * 10 // 11 if self._has_drift else measured_us
 
     def _longest_us(self, measured_us: int) -> int:
@@ -111,7 +115,9 @@ class ExpiryBounds:
 
     @contextmanager
     def replacing(self, timers: Sequence[LongTimer]) -> Iterator[None]:
-        """During a restore or a recovery, these timers may vanish, come back, or begin again."""
+        """Suspend the expiry checks for a block that runs a restore or a recovery, in which
+        `timers` may vanish, come back, or restart.
+        """
         known, self._is_replacing = len(self.timers), True
         yield
         self._is_replacing = False
@@ -126,7 +132,9 @@ class ExpiryBounds:
         return timer.began.led_us + allowed_us + TOLERANCE_US - self.now.led_us
 
     def observe(self, store: KeyValueStore) -> None:
-        """Check a store that has applied all committed entries."""
+        """Raise Violation if a timer has expired early or is overdue in `store`, which must have
+        applied all committed entries.
+        """
         if self._is_replacing:
             return
         for timer in self.timers:

@@ -40,7 +40,7 @@ WAIT_S_MAXIMUM: Final = 120
 
 
 def random_long_run(seed: int) -> Counts:
-    """A run whose seed also draws the conditions and the events."""
+    """Call `long_run` with conditions and events that are chosen at random from `seed`."""
     random = Random(f"long times {seed}")
     conditions = [one for one in CONDITIONS if random.random() < 0.5]
     events = random.choices(EVENTS, (3, 3, 2, 2, 2, 2, 1), k=random.randint(1, 10))
@@ -58,7 +58,9 @@ def long_run(conditions: Sequence[str], events: Sequence[str], seed: int) -> Cou
 
 
 class LongWorld(ScriptedWorld):
-    """Three replicas with slow heartbeats. All times of expiry are the real ones."""
+    """A simulated cluster of three replicas with slow heartbeats, for runs of many minutes. Times
+    to live are not shortened for the simulation.
+    """
 
     def __init__(self, conditions: Sequence[str], seed: int) -> None:
         self._conditions = tuple(conditions)
@@ -110,7 +112,9 @@ class LongWorld(ScriptedWorld):
     # ---- observing
 
     def _working_leader(self) -> Process | None:
-        """The leader that has made the latest commit, unless a fault hinders it."""
+        """The leader that has made the latest commit. None unless that leader and another replica
+        in its term are running, and are neither paused nor isolated.
+        """
         newest = self.checks.newest
         if newest is None:
             return None
@@ -191,8 +195,8 @@ class LongWorld(ScriptedWorld):
         self._isolated = ""
 
     def _do_restart(self) -> None:
-        """Restart all replicas. Replicas with disks crash at once. Others stop one after the
-        other.
+        """Restart all replicas. Replicas with disks all crash at the same time. Replicas without
+        disks stop gracefully, one after the other.
         """
         for process in self.pods.running():
             if process.disk is None:

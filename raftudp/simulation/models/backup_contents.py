@@ -31,7 +31,9 @@ class Contents:
 
 
 def contents_of(slices: Iterable[object]) -> Contents:
-    """What these slices contain. Slices without data are ignored."""
+    """Collect the keys, leases and state machine from the decoded parts of a backup. Parts without
+    such data are ignored.
+    """
     contents = Contents()
     for one in slices:
         if isinstance(one, RecordsSlice):

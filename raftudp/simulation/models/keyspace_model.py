@@ -38,7 +38,9 @@ class Execution(NamedTuple):
 
 
 def select(keys: ModelKeys, key: bytes, end: bytes) -> ModelItems:
-    """The visible keys of a range."""
+    """The items of `keys` in the etcd-style range from `key` to `end`, sorted by key. Internal
+    keys, below `raftudp/`, are left out.
+    """
     return tuple(
         keys[each]
         for each in sorted(keys)
@@ -103,7 +105,9 @@ class KeyspaceModel:
             self.note_moment(index)
 
     def note_change(self, key: bytes, index: int, value: bytes | None) -> None:
-        """Called when any command has changed a key."""
+        """Record that the command at log index `index` has set `key` to `value`, or has deleted the
+        key if `value` is None.
+        """
         revision, before = index + self.offset, self.keys.pop(key, None)
         if value is not None:
             counted = before if self._is_enabled else None
@@ -205,7 +209,9 @@ class KeyspaceModel:
         return any(since < index <= up_to for index in self.expiries.get(lease, ()))
 
     def was_replaced(self, lease: int, first: int, last: int) -> bool:
-        """Whether a restore had ended a lease at all log indexes from `first` to `last`."""
+        """Whether a restore ended `lease` at or before the log index `first`, and no restore
+        brought the lease back up to the log index `last`.
+        """
         is_ended = False
         for one in self.switches:
             if one.index <= last and lease in one.returning_leases:

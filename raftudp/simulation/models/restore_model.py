@@ -58,11 +58,13 @@ class Switched:
 
     @property
     def rule(self) -> LeaseRule:
-        """The value of `--leases`."""
+        """The restore's rule for leases, as chosen by `raftudp restore --leases` or its default."""
         return self.begin.keeping.leases
 
     def keeps(self, key: bytes) -> bool:
-        """Whether an earlier key outlasts the restore."""
+        """Whether `key` existed before the restore, and is kept instead of being replaced or
+        deleted.
+        """
         if key not in self.earlier:
             return False
         is_held = self.earlier[key].lease in self.living and self.rule is not LeaseRule.BACKUP
@@ -136,7 +138,7 @@ class Switched:
 
 
 def logins_value(signed_out: list[int]) -> bytes:
-    """A record of logins in which these sessions have ended."""
+    """Encode the JSON value of a logins key that lists the sessions `signed_out` as ended."""
     return json.dumps({"counters": [], "signed_out": sorted({*signed_out})}).encode()
 
 
@@ -148,7 +150,9 @@ def _with_sign_outs(earlier: KeyValue, saved: KeyValue, revision: int) -> dict[b
 
 
 class RestoreModel:
-    """Executes the four commands of a restore, and knows what is refused meanwhile."""
+    """Models the log commands that begin, upload, finish and cancel a restore, and decides which
+    requests a pending restore refuses.
+    """
 
     def __init__(
         self,
@@ -178,7 +182,9 @@ class RestoreModel:
         return self._closings[-1][1]
 
     def refuses(self, operation: commands.Operation) -> bool:
-        """Whether a pending restore refuses the next command of the log. Notes revoked tokens."""
+        """Whether a pending restore refuses `operation`, the next command in the log. Also records
+        the deletion of an access token, which the restore must not undo.
+        """
         if self._pending is None:
             return False
         if not self._is_closed and self._only_releases(operation, self._pending.keeping):
@@ -272,7 +278,7 @@ class RestoreModel:
             self._closings.append((index, is_closed))
 
     def was_ever_closed(self, up_to: int) -> bool:
-        """Whether reads were refused at some log index up to this one."""
+        """Whether a restore made the store refuse reads at any log index up to `up_to`."""
         return any(is_closed and index <= up_to for index, is_closed in self._closings)
 
     def check_open(self, first: int, last: int, read: object) -> None:

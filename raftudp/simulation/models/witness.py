@@ -400,7 +400,9 @@ def check_history(models: Mapping[Cluster, Model], done: Sequence[Done]) -> None
 
 
 def revisions_told(models: Mapping[Cluster, Model], done: Sequence[Done]) -> Iterator[Told]:
-    """The revisions in the answers, after `check_history`."""
+    """Yield the revision and times of each successful key operation in `done`, for `check_rising`.
+    The operations must have passed `check_history`.
+    """
     for one in done:
         if one.cluster is None:
             continue
@@ -425,7 +427,9 @@ def _values_written(operation: Operation | Get | AskMachine) -> tuple[bytes, ...
 def _check_write(
     model: Model, done: Done, value: Written | Deleted | Swapped | Transacted | Renewed
 ) -> int:
-    """Check a write, and return the index of its entry."""
+    """Check a successful write's timing, revision and result against the committed log. Returns the
+    log index of the write.
+    """
     before, after = done.committed_before, done.committed_after
     index = model.indexes.get(value.request_id, 0)
     found = model.applied.get(index)
@@ -526,7 +530,9 @@ def check_changes(
     changes: Sequence[Change | KeyChange],
     model: Model,
 ) -> None:
-    """Raise Violation unless these are the changes of a prefix between two revisions."""
+    """Raise Violation unless `changes` are exactly the model's changes for `wanted`, which is a key
+    prefix, the revision after which they begin, and the revision at which they end.
+    """
     prefix, after, up_to = wanted
     first, last = model.index_at(after), model.index_at(up_to)
     if any(first < one.index <= last and one.ends_watch(prefix) for one in model.restores.switches):

@@ -47,13 +47,15 @@ class EncryptedPacket(NamedTuple):
 
 
 def message_in(packet: object) -> AddressedMessage | None:
-    """The message between servers that a packet has, or None."""
+    """The server-to-server message in `packet`, or None for a client's request or answer."""
     content = packet.content if isinstance(packet, EncryptedPacket) else packet
     return content if isinstance(content, AddressedMessage) else None
 
 
 class Network:
-    """Carries packets between names. Calls `deliver(destination, packets)` when packets arrive."""
+    """Carries packets between named hosts. Calls `deliver(destination, packets)` when packets
+    arrive.
+    """
 
     def __init__(
         self,
@@ -194,8 +196,8 @@ class Network:
             )
 
     def release(self, source: str | None = None) -> None:
-        """Release held messages at random times from now on: those of one sender, which has just
-        died, or all.
+        """Schedule held-back messages for delivery at random later times: the messages from
+        `source`, or all if `source` is None.
         """
         kept: list[HeldPacket] = []
         for held in self._held_packets:
@@ -235,7 +237,7 @@ class Network:
         self._clogged.clear()
 
     def heal(self) -> None:
-        """End all faults."""
+        """End all network faults, except the limits on datagram sizes in `path_sizes`."""
         self.mend()
         self.release()
         self.links = self.intercept = None

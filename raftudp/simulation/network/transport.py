@@ -94,7 +94,7 @@ class PlainTransport:
         self._source = AnswerSource(address_of(process.name), nobody, process.process_id, None)
 
     def take_identity(self, identity: ServerId) -> None:
-        """Called when the process continues as another server, which belongs to no cluster."""
+        """Send further answers as the server `identity`, which belongs to no cluster yet."""
         self._source = self._source._replace(identity=identity, cluster=None)
 
     def send_messages(self, addressed: AddressedMessage) -> None:
@@ -135,7 +135,7 @@ class PlainTransport:
         self.send_answers([AnswerTo(received.origin, answer)])
 
     def _is_news(self, packet: RequestPacket) -> bool:
-        """Whether this packet was not handled before."""
+        """Mark a request packet as seen, and return whether this is its first arrival."""
         sender = (packet.request.origin.process, packet.number)
         if sender in self._opened:
             return False
@@ -161,7 +161,7 @@ class EncryptedTransport:
         )
 
     def take_identity(self, identity: ServerId) -> None:
-        """Called when the process continues as another server."""
+        """Send and receive further datagrams as the server `identity`."""
         self._transport.take_identity(identity)
 
     def send_batch(self, datagrams: Sequence[Datagrams]) -> None:
@@ -175,7 +175,7 @@ class EncryptedTransport:
         return server.name, 0
 
     def heard(self, server: ServerId, address: object, now_us: int) -> None:
-        """Ignored: servers keep their addresses here."""
+        """Do nothing: the address of a simulated server is always its name."""
 
     def heard_us(self) -> Sequence[tuple[str, int]]:
         """Empty, because this transport does not record when servers were heard."""

@@ -70,8 +70,8 @@ def _shortened(text: str) -> str:
 
 
 def message_label(message: Message) -> tuple[MessageKind, str]:
-    """The kind of a message, and the words on its arrow. An answer's kind is that of its request,
-    if that is known.
+    """The kind of a message, and the label of its arrow in the timeline. `Traffic` later gives an
+    answer the kind of its request, if the request is known.
     """
     match message:
         case messages.RequestPreVote():
@@ -93,8 +93,8 @@ def message_label(message: Message) -> tuple[MessageKind, str]:
 
 
 def piece_text(message: EntryPiece | EntryPiecesReceived) -> str:
-    """The label of a piece or of a report of pieces, such as `piece 1/3 of entry 5`, or `I have
-    pieces 1, 3-4 of entry 5`. People count from 1.
+    """The label for a piece of a large log entry, or for its acknowledgement, such as `piece 1/3 of
+    entry 5` or `I have pieces 1, 3-4 of entry 5`. Labels number the pieces from 1.
     """
     entry = f"of entry {message.previous_log_index + 1}"
     if isinstance(message, EntryPiece):
@@ -148,7 +148,7 @@ def message_text(message: Message) -> str:
 
 
 def is_refusal(message: Message) -> bool:
-    """Whether this is an answer that says no."""
+    """Whether `message` refuses a vote, a pre-vote or an `AppendEntries`."""
     if isinstance(message, messages.RequestVoteResponse | messages.RequestPreVoteResponse):
         return not message.vote_granted
     return isinstance(message, AppendEntriesResponse) and not message.success

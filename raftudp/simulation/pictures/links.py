@@ -19,8 +19,8 @@ class Links:
     def changes(
         self, at_us: int, servers: Sequence[str], is_cut: Callable[[str, str], bool]
     ) -> Iterator[Event]:
-        """The changes of links since the last call. A server is cut off if it can't talk with a
-        majority. Others may lack single links.
+        """Yield timeline events for the changes in connectivity since the last call. A server that
+        cannot reach a majority gets `cut_off`; a server that lacks only some links gets `link_cut`.
         """
         apart = {a: [b for b in servers if is_cut(a, b) or is_cut(b, a)] for a in servers}
         cut_off = {name for name in servers if 2 * len(apart[name]) >= len(servers)}

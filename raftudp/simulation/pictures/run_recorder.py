@@ -1,4 +1,6 @@
-"""Records what the events of a random run don't have: messages, timers, logs, cuts and pauses."""
+"""Records the messages, timers, logs, cut links and pauses of a random run for its timeline,
+because the run's trace events lack them.
+"""
 
 from __future__ import annotations
 
@@ -59,36 +61,40 @@ class RunRecorder:
         return Details(self._traffic.arrows(), self._samples.ramps, self._samples.logs)
 
     def send(self, source: str, destination: str, packet: object) -> None:
-        """Give a server's packet to the network."""
+        """Send a server's packet on the network, and record it if it goes to another server."""
         if addressed := message_in(packet):
             self._traffic.sent(self._schedule.now_us, addressed)
             self._observe_faults()
         self._network.send(source, destination, packet)
 
     def lost(self, packet: object) -> None:
-        """Called when the network drops a packet."""
+        """Record that the network has dropped `packet`, if it is a message between servers."""
         if addressed := message_in(packet):
             self._traffic.lost(self._schedule.now_us + LOST_AFTER_US, addressed)
 
     def arrived(self, process: Process, packets: Sequence[object]) -> None:
-        """Called when packets reach the address of a server, which may not be running."""
+        """Record the server-to-server messages in `packets` as arrived at `process`, or as lost if
+        that process is not running.
+        """
         record = self._traffic.arrived if process.is_alive else self._traffic.lost
         for addressed in filter(None, map(message_in, packets)):
             record(self._schedule.now_us, addressed)
 
     def observe(self, name: str) -> None:
-        """Called when a server has done something."""
+        """Sample the election timer, voting status and log of the server `name`, if it is
+        running.
+        """
         process = self._processes.get(name)
         if process is not None and process.is_alive:
             self._samples.observe(self._schedule.now_us, name, process.state, process.now_us())
 
     def ended(self, process: Process) -> None:
-        """Called when a process has ended."""
+        """Record the end of a server's process. Without a disk, its log is shown as empty."""
         self._paused.pop(process.name, None)
         self._samples.end(self._schedule.now_us, process.name, keeps_log=process.disk is not None)
 
     def violated(self, violation: Violation) -> None:
-        """Called when a check ends the run."""
+        """Record the step in which a safety check failed, and the state of that step's server."""
         self._faults += violation_events(self._schedule.now_us, violation)
         self.observe(violation.server)
 

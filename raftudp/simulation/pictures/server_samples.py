@@ -1,4 +1,4 @@
-"""Records the election timer and the end of the log of each server, whenever it is looked at."""
+"""Samples the election timer and the last log entries of each server, for the timeline."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class _Timer(NamedTuple):
 
 
 class ServerSamples:
-    """Timers and logs over time."""
+    """The election timers, logs and voting status of all servers over time, for the timeline."""
 
     def __init__(self) -> None:
         self.ramps: list[Ramp] = []
@@ -46,7 +46,10 @@ class ServerSamples:
         self._log_positions: dict[str, tuple[int, int, int]] = {}
 
     def observe(self, at_us: int, server: str, state: State, clock_us: int) -> None:
-        """Look at a server. A timer that has changed is taken to have started again just now."""
+        """Record a server's election timer, voting status and log at the timeline's time `at_us`.
+        `clock_us` is the server's own time. A changed timer is assumed to have restarted at
+        `at_us`.
+        """
         if (before := self._timers.get(server)) is not None:
             percent = before.percent_at(clock_us)
             if percent and at_us > before.at_us:

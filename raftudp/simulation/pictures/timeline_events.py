@@ -14,7 +14,9 @@ from raftudp.timeline import events as timeline
 
 
 def timeline_events(events: Iterable[TracedEvent]) -> list[timeline.Event]:
-    """What the servers did. Messages are left out: `traffic` has them."""
+    """Convert the servers' trace events and incidents to timeline events. Messages are left out,
+    because `Traffic` records them.
+    """
     found = []
     for at_us, server, what in events:
         if isinstance(what, TraceEvent):
@@ -37,7 +39,9 @@ def timeline_events(events: Iterable[TracedEvent]) -> list[timeline.Event]:
 
 
 def violation_events(at_us: int, violation: Violation) -> list[timeline.Event]:
-    """The step in which a check failed, and a mark for it."""
+    """The timeline events of the step in which a check failed, followed by an event for the
+    failure. Empty if the violation names no server.
+    """
     if not violation.server:
         return []
     happened = (*violation.trace, Incident("broken", f"the check “{violation.check}” fails"))

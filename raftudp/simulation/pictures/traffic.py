@@ -45,7 +45,9 @@ class _Journey:
 
 
 class Traffic:
-    """The messages of a scene or a run."""
+    """Records the messages between servers in a scene or a run, and turns them into timeline
+    arrows.
+    """
 
     def __init__(self) -> None:
         self._journeys: dict[int, _Journey] = {}
@@ -59,7 +61,9 @@ class Traffic:
         self._sent_before: set[Hashable] = set()
 
     def sent(self, at_us: int, addressed: AddressedMessage) -> None:
-        """Called when a message leaves its sender."""
+        """Record that a message was sent at `at_us`, and whether it is an answer or a
+        retransmission.
+        """
         journey = _Journey(addressed, at_us, *message_label(addressed.message), [])
         self._journeys[id(addressed)] = journey
         if _name_of(addressed.message).endswith(_ANSWER_SUFFIX):
@@ -81,7 +85,7 @@ class Traffic:
         return journey is not None and not journey.ends_us
 
     def arrived(self, at_us: int, addressed: AddressedMessage) -> None:
-        """Called when a message reaches its receiver."""
+        """Record that a message has reached its receiver at `at_us`."""
         if (journey := self._journeys.get(id(addressed))) is None:
             return
         if "lost" in journey.marks:  # that was a copy
@@ -93,7 +97,9 @@ class Traffic:
             self._unanswered[addressed.sender.name, addressed.receiver.name, name].append(journey)
 
     def lost(self, at_us: int, addressed: AddressedMessage) -> None:
-        """Called when the network drops a message, or its receiver is not running."""
+        """Record that a message was lost at `at_us`, unless a copy has already arrived or been
+        lost.
+        """
         journey = self._journeys.get(id(addressed))
         if journey is not None and not journey.ends_us:
             journey.marks.append("lost")
@@ -113,7 +119,9 @@ class Traffic:
                 answer.kind = request.kind
 
     def arrows(self) -> list[Arrow]:
-        """All messages that are no longer on their way."""
+        """The timeline arrows for all messages that have arrived or were lost, in the order of
+        sending.
+        """
         found = []
         for journey in self._journeys.values():
             sender, receiver, _, message = journey.addressed

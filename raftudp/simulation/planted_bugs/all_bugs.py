@@ -88,7 +88,9 @@ def all_planted_bugs() -> tuple[PlantedBug, ...]:
 
 
 def find_planted_bug(name: str) -> PlantedBug | None:
-    """The bug with this name, or None. It is reported by the name that was asked for."""
+    """The planted bug with this current or earlier name, or None. The returned bug carries
+    `name`.
+    """
     current = EARLIER_NAMES.get(name, name)
     found = (bug._replace(name=name) for bug in all_planted_bugs() if bug.name == current)
     return next(found, None)

@@ -61,7 +61,9 @@ def _run_all(self: WorkQueues, allowance: int, now_us: int) -> int:
 @also(Patch(iteration_work, "check_iteration", do_nothing))
 @replaces(WorkBudget, "__init__")
 def _grant_all(self: WorkBudget, now_us: int, share: int = 0) -> None:
-    """A replica does all work at once. Without the check of the budget, an election shows it."""
+    """A replica does all waiting work in one iteration. The check of the work budget is disabled,
+    so the bug shows as a needless election.
+    """
     _new_budget(self, now_us, _UNLIMITED)
 
 
@@ -75,7 +77,7 @@ def _apply_all(self: Applier, entries: Sequence[Entry], allowance: int, now_us: 
 @bug("no-turns", ["bystander"], settings=_CROWDS)
 @replaces(WorkQueues, "add")
 def _add_to_one_queue(self: WorkQueues, caller: Hashable, *job: Any, **options: Any) -> bool:
-    """All callers wait in one queue."""
+    """The requests of all clients wait in one queue, so a busy client delays the others."""
     return _add(self, None, *job, **options)
 
 
@@ -112,7 +114,9 @@ def _never_half(self: ReplicatedState) -> bool:
 @bug("interrupted-read-sees-writes", ["keyspace"], settings=_CROWDS)
 @replaces(keyspace_reads, "_count_at")
 def _count_now(store: KeyValueStore, start: bytes, end: bytes, place: Place) -> Stepwise[int]:
-    """A read counts the keys as they are in its last step."""
+    """A range read that takes several iterations counts the current keys, instead of the keys at
+    its revision.
+    """
     yield 1
     return store.records.count(start, end)
 
@@ -144,7 +148,9 @@ def _keep_reading(*_: object) -> None:
 @bug("watch-skips-forgotten-changes", ["watch"], script=watches_resume_late)
 @replaces(event_reads, "_skip_forgotten")
 def _skip_all(store: KeyValueStore, intervals: Sequence[Interval], place: Place) -> Stepwise[Place]:
-    """A watch from before the history continues where the history begins."""
+    """A watch that resumes before the retained history silently skips to the start of that
+    history.
+    """
     yield 1
     return Place(store.history.begins_after)
 
@@ -164,6 +170,6 @@ def _keep_no_name(self: ChangeHistory, key: bytes, revision: int, previous: byte
 def _skip_nothing(
     store: KeyValueStore, intervals: Sequence[Interval], place: Place
 ) -> Stepwise[Place]:
-    """A watch from before the history is lost, whether its keys have changed or not."""
+    """A watch that resumes before the retained history fails, even if its keys have not changed."""
     yield 1
     raise ChangesMissing(store.history.begins_after)

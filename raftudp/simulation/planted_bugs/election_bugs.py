@@ -138,7 +138,7 @@ def _pre_vote(state: State, message: Message) -> Message:
 @bug("higher-vote-taken-for-granted", ["election"], script="answers_of_a_later_term")
 @rewriting
 def _higher_vote(state: State, message: Message) -> Message:
-    """An answer from a higher term counts as a vote in the candidate's own."""
+    """A response from a higher term counts as a granted vote in the candidate's current term."""
     if isinstance(message, RequestVoteResponse) and message.term > state.current_term:
         return RequestVoteResponse(state.current_term, True)
     return message
@@ -216,7 +216,7 @@ def _lead_at_once(
 
 
 def _known_as(membership: Membership, identity: ServerId) -> ServerId:
-    """The member with the same name."""
+    """The member of `membership` that has the name of `identity`, or else `identity` itself."""
     named = (member for member in membership.identities() if member.name == identity.name)
     return next(named, identity)
 

@@ -99,7 +99,9 @@ def _check_cluster_only(self: Server, addressed: AddressedMessage, cluster: Clus
 
 
 def finish_blindly(self: _Recovery, content: MarkerContent) -> Recovered:
-    """A surviving replica continues, whatever the marker file says now."""
+    """Finish a recovery without checking that the marker file still has `content`. Two planted bugs
+    use this function.
+    """
     member = content.membership.members[0]
     while not self._has_adopted(content, member):
         self._tell(content, member)

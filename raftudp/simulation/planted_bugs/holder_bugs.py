@@ -42,7 +42,7 @@ _new_switch = Switch.__init__
 @bug("restore-replaces-leases-by-default", ["restore options"], script=schedules.leases_by_default)
 @replaces(RestorePlanner, "_leases")
 def _as_for_empty_cluster(*_: object, **__: object) -> LeaseDecision:
-    """A cluster in use gets `--leases backup`."""
+    """A restore always acts as with `--leases backup`, even in a cluster that is in use."""
     return LeaseDecision(LeaseRule.BACKUP)
 
 
@@ -56,7 +56,7 @@ def _with_all_leases(slices: object, _elapsed_ms: int) -> object:
 @bug("restore-ends-living-leases", ["holder"], script=schedules.long_switch)
 @replaces(Switch, "_keep_leases")
 def _keep_no_leases(_: Switch) -> Iterator[int]:
-    """A lock that was taken after the backup is free again."""
+    """A restore drops the current leases, which frees locks that were taken after the backup."""
     return iter(())
 
 
@@ -73,14 +73,16 @@ def _only_with_keys(self: Switch) -> Stepwise[None]:
 @bug("held-key-gets-new-revision", WRONG_DATA, script=EACH_KIND)
 @replaces(Switch, "_keep")
 def _write_again(self: Switch, key: bytes, record: bytes) -> None:
-    """The switch writes a kept key again, so the conditions of its holder fail."""
+    """A restore gives a kept key a new revision, so its holder's conditions on the key fail."""
     _keep(self, key, restamped([record], self._index, self._new.revision)[0])
 
 
 @bug("restored-lease-takes-held-key", WRONG_DATA, script=EACH_KIND)
 @replaces(Switch, "_keep")
 def _unless_leased(self: Switch, key: bytes, record: bytes) -> None:
-    """The key of an earlier leader replaces that of the present one."""
+    """A leased key from the backup replaces a key that the restore must keep, such as the key of an
+    application's current leader.
+    """
     if (saved := self._new.records.get(key)) is None or not lease_of(saved):
         _keep(self, key, record)
 
@@ -88,21 +90,23 @@ def _unless_leased(self: Switch, key: bytes, record: bytes) -> None:
 @bug("held-key-gets-saved-timer", ["store"], script=EACH_KIND)
 @replaces(Switch, "_keep")
 def _only_record(self: Switch, key: bytes, record: bytes) -> None:
-    """A kept key expires with the time to live that it had in the backup."""
+    """A key that a restore keeps expires with the time to live that it had in the backup."""
     self._new.adopt(key, record)
 
 
 @bug("living-lease-gets-old-keys", WRONG_DATA, script=EACH_KIND)
 @replaces(switch, "returns_with_lease")
 def _also_if_alive(key: bytes, lease: int, keeping: Keeping, **_: bool) -> bool:
-    """A key that its holder has released comes back, and never expires."""
+    """A restore brings back deleted keys of a lease that still exists, so a released key stays
+    while its former holder renews the lease.
+    """
     return kept_keys.returns_with_lease(key, lease, keeping, is_alive=False)
 
 
 @bug("restore-drops-leased-data", WRONG_DATA, script=EACH_KIND)
 @replaces(switch, "returns_with_lease")
 def _never(*_: object, **__: bool) -> bool:
-    """The backup's other leases come back without their keys."""
+    """The leases that a restore brings back from the backup lack their keys."""
     return False
 
 
@@ -124,8 +128,8 @@ def _always_live(self: Switch, *arguments: Any) -> None:
 @bug("leases-backup-keeps-leases", WRONG_DATA, script=schedules.only_a_prefix_stays)
 @replaces(Keeping, "has_living_leases")
 def _with_any_rule(_: Keeping) -> bool:
-    """Living leases are kept whatever the rule says. This also changes what the logs of earlier
-    releases mean.
+    """A restore keeps the current leases even with `--leases backup`. This also changes what the
+    logs of earlier releases mean.
     """
     return True
 
@@ -136,21 +140,23 @@ def _with_any_rule(_: Keeping) -> bool:
 @bug("kept-prefix-is-emptied", WRONG_DATA, script=schedules.only_a_prefix_stays)
 @replaces(Switch, "_keep_prefix")
 def _keep_no_keys(*_: object) -> Iterator[int]:
-    """`--keep` only leaves out the keys of the backup."""
+    """`restore --keep` omits the backup's keys under the prefix, but does not keep the current
+    keys.
+    """
     return iter(())
 
 
 @bug("backup-adds-to-kept-prefix", WRONG_DATA, script=schedules.only_a_prefix_stays)
 @replaces(switch, "has_kept_prefix")
 def _leave_nothing_out(*_: object) -> bool:
-    """A key that was deleted under a kept prefix comes back."""
+    """A restore brings back deleted keys under a prefix that `--keep` protects."""
     return False
 
 
 @bug("kept-prefix-loses-its-leases", ["store"], script=schedules.only_a_prefix_stays)
 @replaces(Switch, "_keep_prefix")
 def _without_leases(self: Switch, prefix: bytes) -> Stepwise[None]:
-    """A kept key names a lease that does not exist, so it never expires."""
+    """`restore --keep` keeps keys without their leases, so the keys never expire."""
     times = self._new.leases.times
     saved = dict(times.records.items())
     yield from _keep_prefix(self, prefix)
@@ -164,7 +170,7 @@ def _without_leases(self: Switch, prefix: bytes) -> Stepwise[None]:
 @bug("switch-loses-fencing-counter", ["token"], script=EACH_KIND)
 @replaces(Switch, "__init__")
 def _without_counter(self: Switch, *arguments: Any) -> None:
-    """The switch drops the counter of fencing tokens. Only the time of day keeps tokens rising."""
+    """A restore resets the counter of fencing tokens. Only the time of day keeps tokens rising."""
     _new_switch(self, *arguments)
     self._new.ttls.latest_token = 0
 
@@ -172,7 +178,7 @@ def _without_counter(self: Switch, *arguments: Any) -> None:
 @bug("switch-ignores-saved-fencing-counter", ["token"], script=falling_tokens)
 @replaces(Switch, "__init__")
 def _own_counter(self: Switch, present: KeyValueStore, *arguments: Any) -> None:
-    """The switch ignores the backup's counter of fencing tokens. Resources refuse new holders,
+    """A restore ignores the backup's counter of fencing tokens. Resources refuse new lock holders,
     because they have seen the tokens of the backup's cluster.
     """
     _new_switch(self, present, *arguments)
@@ -185,19 +191,25 @@ def _own_counter(self: Switch, present: KeyValueStore, *arguments: Any) -> None:
 @bug("renewals-wait-for-switch", ["holder"], script=schedules.long_switch)
 @replaces(WriteRequests, "answer_early")
 def _answer_no_commands(*_: object) -> None:
-    """No renewal is answered during a switch, so holders must give up by their own clocks."""
+    """A leader answers no lock renewal while it switches to restored data, so the locks expire by
+    their holders' clocks.
+    """
 
 
 @bug("reads-of-locks-wait-for-switch", ["holder"], script=schedules.long_switch)
 @replaces(Reads, "_answer_early")
 def _answer_no_reads(*_: object) -> None:
-    """No read is answered during a switch, so holders that use the HTTP gateway must give up."""
+    """A leader answers no read while it switches to restored data, so clients of the HTTP gateway
+    cannot renew their locks.
+    """
 
 
 @bug("leases-wait-for-inherited-switch", ["holder"], script=schedules.new_leader_in_switch)
 @replaces(UnappliedCommands, "knows_revision")
 def _only_if_applied(self: UnappliedCommands, index: int) -> bool:
-    """A new leader renews no lease during a switch, so etcd's clients must give up."""
+    """A new leader renews no lease while it switches to restored data, so etcd's clients must give
+    up their locks.
+    """
     return self._state_machine.last_applied >= index
 
 
@@ -213,8 +225,8 @@ def _always_known(_: SwitchLookahead) -> bool:
 @bug("expired-lock-is-renewed-early", ["renewal"], script=schedules.expiry_in_switch)
 @replaces(SwitchLookahead, "_execute")
 def _ignore_expired_keys(self: SwitchLookahead, operation: Operation, index: int) -> object:
-    """An expired lock is renewed during a switch, so its holder relies on a lock that the next
-    client gets.
+    """A leader renews an expired lock while it switches to restored data, so the holder relies on a
+    lock that the next client gets.
     """
     return None if isinstance(operation, ExpireKey) else _execute(self, operation, index)
 
@@ -222,20 +234,22 @@ def _ignore_expired_keys(self: SwitchLookahead, operation: Operation, index: int
 @bug("expired-lease-is-renewed-early", ["lease"], script=schedules.expiry_in_switch)
 @replaces(SwitchLookahead, "_execute")
 def _ignore_expired_leases(self: SwitchLookahead, operation: Operation, index: int) -> object:
-    """An expired lease is renewed during a switch."""
+    """A leader renews an expired lease while it switches to restored data."""
     return None if isinstance(operation, ExpireLease) else _execute(self, operation, index)
 
 
 @bug("deleted-lock-is-renewed-early", ["renewal"], script=schedules.locks_end_in_switch)
 @replaces(SwitchLookahead, "_execute")
 def _ignore_deletions(self: SwitchLookahead, operation: Operation, index: int) -> object:
-    """A lock that an administrator has deleted is renewed during a switch."""
+    """While it switches to restored data, a leader renews a lock that an administrator has
+    deleted.
+    """
     return None if isinstance(operation, Delete) else _execute(self, operation, index)
 
 
 @bug("replaced-lease-is-renewed-early", ["lease"], script=schedules.locks_end_in_switch)
 @replaces(SwitchLookahead, "__init__")
 def _ignore_rule(self: SwitchLookahead, *arguments: Any) -> None:
-    """A lease that `--leases backup` ends is renewed during the switch."""
+    """While it switches to restored data, a leader renews a lease that `--leases backup` ends."""
     _new_lookahead(self, *arguments)
     self._keeps_leases = True

@@ -29,7 +29,9 @@ _position_of = ChangeHistory.position_of
 )
 @replaces(KeyspaceRequests, "must_wait")
 def _never_wait(self: KeyspaceRequests) -> bool:
-    """Revisions are log indexes, so those of lost writes are used again."""
+    """Requests do not wait for the revisions to advance after a recovery, so the revisions of lost
+    writes are used again.
+    """
     return False
 
 
@@ -47,7 +49,7 @@ def _before_whole_revision(self: ChangeHistory, place: Place) -> int:
 )
 @replaces(ChangeHistory, "deleted_between")
 def _without_ranges(*_: object) -> None:
-    """The history knows nothing of a range that was deleted by whole blocks."""
+    """The history of changes omits the keys that a range deletion removed in whole blocks."""
 
 
 @bug(
@@ -65,7 +67,9 @@ def _load_without_index(self: KeyValueStore, loaded: RecordsSlice, **options: bo
 @bug("lease-rights-of-first-key", ["keyspace", "store", "result", "watch"], settings=QUIET)
 @replaces(Leases, "is_within")
 def _check_first_key(self: Leases, lease: int, prefixes: Prefixes) -> Stepwise[bool]:
-    """A command looks only at the first key of a lease."""
+    """The permission check for a lease compares only the lease's first key with the allowed
+    prefixes.
+    """
     yield 1
     return all(key.startswith(prefixes) for key in self.keys_of(lease, b"", 1)[0])
 
@@ -73,5 +77,5 @@ def _check_first_key(self: Leases, lease: int, prefixes: Prefixes) -> Stepwise[b
 @bug("shared-lease-ends-early", ["lease"], settings=QUIET._replace(seconds=10))
 @replaces(LeaseExpiry, "_wait_us")
 def _wait_too_short(self: LeaseExpiry, lease: TimeToLive) -> int:
-    """The leader takes the time to live for a number of tenths of a millisecond."""
+    """The leader lets a lease expire after a tenth of its time to live."""
     return lease.ttl_ms * 100

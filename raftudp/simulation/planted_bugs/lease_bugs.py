@@ -148,7 +148,9 @@ def _never_granted(*_: object) -> bool:
 @bug("token-read-before-its-removal", ["keyspace"], script=renewals_behind_a_long_command)
 @replaces(UnappliedCommands, "may_change_token")
 def _never_changed(*_: object) -> bool:
-    """The read of a token does not wait for a committed change of it."""
+    """The read of an access token does not wait until a committed change of that token is
+    applied.
+    """
     return False
 
 

@@ -52,7 +52,7 @@ def _all_ticks(self: LogClock, began_us: int) -> int:
 @bug("lifetime-tells-whole-time", [LIFETIME], script=_run("transfer"))
 @replaces(TtlExpiry, "left_us")
 def _whole_time(self: TtlExpiry, key: bytes, _now_us: int) -> int | None:
-    """The leader tells the time to live, and not what is left of it."""
+    """The leader reports the full time to live instead of the remaining time."""
     ttl = self._ttls.get(key)
     return None if ttl is None else self._wait_us(ttl)
 
@@ -60,7 +60,7 @@ def _whole_time(self: TtlExpiry, key: bytes, _now_us: int) -> int | None:
 @bug("long-time-without-margin", [EARLY], script=_run("transfer", under=["clocks"]))
 @replaces(TtlExpiry, "_wait_us")
 def _without_margin(_: TtlExpiry, ttl: TimeToLive) -> int:
-    """The leader assumes that all clocks have the same rate."""
+    """The leader adds no margin for clock drift to a time to live."""
     return ttl.ttl_ms * 1_000
 
 
@@ -89,14 +89,16 @@ def _as_after_recovery(self: ReplicatedState) -> list[ClockSlice]:
 def _from_first_tick(
     _: TimesToLive, saved: Sequence[bytes], index: int, *, has_windows: bool
 ) -> list[bytes]:
-    """The times of a backup count from the first tick, and not from the switch."""
+    """Restored times to live count from the start of the log's clock, instead of from the
+    restore.
+    """
     return _restarted(TimesToLive(LogClock()), saved, index, has_windows=has_windows)
 
 
 @bug("restore-restarts-kept-times", [LATE], script=_run("restore"))
 @replaces(KeyValueStore, "successor")
 def _restart_all(self: KeyValueStore, index: int) -> KeyValueStore:
-    """The keys and leases that a restore keeps get their whole time again."""
+    """A restore restarts the times to live of the keys and leases that it keeps."""
     self.clock.recovered_us = self.clock.reading_us
     return _successor(self, index)
 
@@ -111,7 +113,9 @@ def _despite_recovery(self: LogClock, began_us: int) -> int:
 @bug("tick-below-its-level", ["feature level"], script=_run("upgrade", under=["updates"]))
 @replaces(Ticks, "_is_needed")
 def _at_any_level(self: Ticks) -> bool:
-    """A leader ticks while members run the previous release."""
+    """A leader appends `Tick` commands while some members run the previous release, which cannot
+    read them.
+    """
     return any(expiry.may_have_long for expiry in self._expiries)
 
 

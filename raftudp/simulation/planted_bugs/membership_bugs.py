@@ -174,7 +174,7 @@ def _pre_campaign_anywhere(state: State, now_us: int) -> None:
 @bug("learner-refuses-vote", [STUCK], script="vote_of_a_learner")
 @replaces(election, "may_grant")
 def _no_vote_of_learners(state: State, candidate: ServerId, message: RequestVote) -> bool:
-    """A member that does not know yet that it is one refuses to vote."""
+    """A learner refuses to vote, although it may already be a member without knowing so."""
     return state.role is not Role.LEARNER and _may_grant(state, candidate, message)
 
 

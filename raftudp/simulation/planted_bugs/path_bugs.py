@@ -53,7 +53,7 @@ def _trust_the_buffer(transfer: EntryTransfer, index: Index) -> bool:
 @bug("lost-pieces-not-sent-again", [STUCK], script="lost_pieces")
 @replaces(SnapshotTransfer, "find_losses")
 def _forget_lost_pieces(transfer: SnapshotTransfer, now_us: int) -> None:
-    """A leader waits forever for the acknowledgement of a lost piece."""
+    """A leader waits forever for the acknowledgement of a lost snapshot piece."""
     transfer.flight._arrived_serial, transfer.flight._quiet_since_us = 0, now_us
 
 
@@ -79,7 +79,9 @@ def _keep_the_number(state: State, progress: Progress, own: OwnSnapshot) -> Cut:
 @bug("snapshot-follows-every-size", [STUCK], script="path_keeps_changing")
 @replaces(snapshotting, "_cut_for")
 def _grow_at_any_time(state: State, progress: Progress, own: OwnSnapshot) -> Cut:
-    """A transfer begins again with each new size, so it never ends while the size changes."""
+    """A snapshot transfer restarts at each change of the path's datagram size, so it never ends
+    while that size keeps changing.
+    """
     cut, progress.snapshot_cut = progress.snapshot_cut, None
     new = _cut_for(state, progress, own)
     return cut if cut is not None and cut.piece_bytes == new.piece_bytes else new
@@ -90,7 +92,9 @@ def _grow_at_any_time(state: State, progress: Progress, own: OwnSnapshot) -> Cut
 def _take_known_pieces(
     incoming: IncomingSnapshot, numbers: range, round_: int, ahead: int
 ) -> list[range]:
-    """A follower hands a whole run to its runtime if any of its pieces is new."""
+    """If any piece in a series of consecutive snapshot pieces is new, a follower loads the whole
+    series, including duplicates.
+    """
     return [numbers] if _receive(incoming, numbers, round_, ahead) else []
 
 

@@ -1,4 +1,4 @@
-"""Planted bugs in entries that travel in pieces, and in the joining of any pieces."""
+"""Planted bugs in the transfer of large log entries in pieces, and in the reassembly of pieces."""
 
 from __future__ import annotations
 
@@ -52,7 +52,9 @@ def _has_last_piece(self: Joiner) -> bool:
 @bug("overlapping-runs-kept-whole", ["memory"], script="overlapping_runs")
 @replaces(Joiner, "add")
 def _keep_whole_run(self: Joiner, numbers: range, data: bytes) -> list[range]:
-    """A run is kept whole, also if some of its pieces have arrived before."""
+    """A receiver stores a whole series of consecutive pieces, even if it already has some of
+    them.
+    """
     self._data[numbers.start] = data
     return self.arrived.add(numbers)
 
@@ -110,7 +112,9 @@ def _join_behind_anything(state: State, piece: EntryPiece, numbers: range) -> Me
 )
 @replaces(replication, "join_pieces")
 def _know_any_entry(state: State, piece: EntryPiece, numbers: range) -> Message:
-    """A follower takes any entry at that index for the one whose pieces arrive."""
+    """A follower that receives pieces of an entry assumes that it has the entry already if its log
+    has any entry at the same index.
+    """
     if state.log.holds(piece.previous_log_index + 1):
         piece = piece._replace(entry_term=state.log.term_at(piece.previous_log_index + 1))
     return _join_pieces(state, piece, numbers)
@@ -123,7 +127,9 @@ def _know_any_entry(state: State, piece: EntryPiece, numbers: range) -> Message:
 )
 @replaces(incoming_entries, "_joined")
 def _join_in_the_current_term(piece: EntryPiece, command: bytes) -> AppendEntries:
-    """A joined entry gets the term of its pieces, and not the one in which it was created."""
+    """An entry that is reassembled from pieces gets the sending leader's term, instead of the term
+    in which the entry was created.
+    """
     return _joined(piece._replace(entry_term=piece.term), command)
 
 
@@ -133,7 +139,9 @@ def _join_in_the_current_term(piece: EntryPiece, command: bytes) -> AppendEntrie
 @bug("dropped-pieces-not-noticed", [STUCK], script="dropped_pieces")
 @replaces(EntryTransfer, "pieces_arrived")
 def _trust_reports(self: EntryTransfer, report: EntryPiecesReceived, now_us: int) -> None:
-    """A leader takes a report for a promise, and never sends these pieces again."""
+    """A leader never resends the pieces of an entry that a follower has reported, even if the
+    follower has dropped them since.
+    """
     _pieces_arrived(self, report, now_us)
     for message in self._messages.values():
         message.missing = max(1, message.missing)
@@ -142,14 +150,18 @@ def _trust_reports(self: EntryTransfer, report: EntryPiecesReceived, now_us: int
 @bug("entry-not-cut-again", [STUCK], script="large_piece_after_the_path_shrank")
 @replaces(Progress, "resize")
 def _resize_only_new_messages(self: Progress, body_bytes: int, next_round: int) -> None:
-    """A leader repeats lost pieces in their first size, although the path has shrunk."""
+    """A leader resends lost pieces of an entry in their original size, although the path now
+    carries only smaller datagrams.
+    """
     self.body_bytes = body_bytes
 
 
 @bug("pieces-of-two-sizes-joined", ["log matching"], script="path_shrinks_within_an_entry")
 @replaces(incoming_entries, "is_cut_alike")
 def _ignore_sizes(piece: EntryPiece, other: EntryPiece) -> bool:
-    """A follower adds pieces to those that it has, although the leader has cut the entry again."""
+    """A follower mixes pieces of different sizes after the leader has split the same entry
+    again.
+    """
     return True
 
 
@@ -158,7 +170,7 @@ def _ignore_sizes(piece: EntryPiece, other: EntryPiece) -> bool:
 def _keep_the_timer(
     self: Server, addressed: AddressedMessage, message: AppendEntries | EntryPiece, now_us: int
 ) -> None:
-    """A piece does not postpone the follower's election."""
+    """Receiving a piece of a large entry does not reset the follower's election timer."""
     deadline_us = self._state.election.deadline_us
     _on_append_entries(self, addressed, message, now_us)
     if isinstance(message, EntryPiece):
@@ -174,5 +186,7 @@ def _only_count_pieces(
     report: EntryPiecesReceived,
     now_us: int,
 ) -> None:
-    """A leader that gets only reports of pieces believes that it has lost its quorum."""
+    """A leader does not count `EntryPiecesReceived` as contact with a follower, so it believes that
+    it has lost its quorum during a slow transfer.
+    """
     leadership.progress[follower].entries.pieces_arrived(report, now_us)

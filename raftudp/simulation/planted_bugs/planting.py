@@ -54,7 +54,9 @@ Patches: TypeAlias = tuple[Patch, ...]
 
 
 class PlantedBug(NamedTuple):
-    """A typical mistake in an implementation of Raft."""
+    """A deliberate bug: the patches that plant it, the runs that expose it, and the checks that
+    must catch it.
+    """
 
     name: str
     caught_by: tuple[str, ...]
@@ -81,7 +83,7 @@ class PlantedBug(NamedTuple):
 
 
 class Caught(NamedTuple):
-    """An intended check found the bug."""
+    """The result of `run_planted_bug` when a check in `PlantedBug.caught_by` found the bug."""
 
     check: str
     seed: int
@@ -91,7 +93,7 @@ class Caught(NamedTuple):
 
 
 class Missed(NamedTuple):
-    """No intended check found the bug."""
+    """The result of `run_planted_bug` when no check in `PlantedBug.caught_by` found the bug."""
 
     seeds: int
     otherwise: tuple[tuple[str, int], ...]
@@ -155,7 +157,9 @@ def bug(
     script: str | Callable[[int], object] | None = None,
     timeline_settings: Settings | None = None,
 ) -> Callable[[Patches], PlantedBug]:
-    """Turn the patches below into a `PlantedBug`. `script` may be the name of a script."""
+    """Return a decorator that turns patches, such as those from `replaces`, into a `PlantedBug`.
+    `script` is a function, or the name of a text script.
+    """
     run = schedule(script) if isinstance(script, str) else script
     script_name = script if isinstance(script, str) else ""
     return lambda changes: PlantedBug(
@@ -164,7 +168,9 @@ def bug(
 
 
 def replaces(owner: object, name: str) -> Callable[[Callable[..., object]], Patches]:
-    """The decorated function takes the place of this function, method or property."""
+    """Return a decorator that turns a function into a patch for the function, method or property
+    `name` of `owner`.
+    """
     kind = type(vars(owner)[name])
     is_wrapped = kind in (staticmethod, property)
     return lambda function: (Patch(owner, name, kind(function) if is_wrapped else function),)
@@ -176,7 +182,7 @@ def also(*others: Patch) -> Callable[[Patches], Patches]:
 
 
 def do_nothing(*_: object) -> None:
-    """A replacement for a function that only has effects."""
+    """Ignore all arguments. Planted bugs use this replacement to disable a function."""
 
 
 def always(*_: object, **__: object) -> bool:
@@ -194,7 +200,9 @@ the simulator sees the consequence of the bug.
 
 
 def rewriting(rewrite: Callable[[State, Message], Message]) -> Patches:
-    """The decorated function changes each message before the server handles it."""
+    """Return patches that pass each incoming message through `rewrite` before a server handles
+    it.
+    """
     receive_message = Server._receive_message
 
     def take_rewritten(server: Server, addressed: AddressedMessage, now_us: int) -> None:

@@ -56,7 +56,9 @@ def _take_for_latest_round(
     message: AppendEntriesResponse,
     now_us: int,
 ) -> None:
-    """An answer to an earlier round confirms the leader for the current one."""
+    """A response to an earlier heartbeat round counts as confirming the leadership in the current
+    round.
+    """
     _take_response(
         state, leadership, follower, message._replace(round=state.replication.round), now_us
     )

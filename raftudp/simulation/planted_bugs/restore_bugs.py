@@ -62,12 +62,14 @@ _wait_us = TtlExpiry._wait_us
 @bug("new-cluster-opens-empty", ["closed store"], script=schedules.kill_at_every_step_of_opening)
 @replaces(Server, "_open")
 def _without_placeholder(self: Server, request: OpenRequested, now_us: int) -> None:
-    """A cluster that a restore creates is an empty store until `BeginRestore`."""
+    """A cluster that a restore creates serves reads from its empty store until `BeginRestore`."""
     _open(self, request._replace(first_command=b""), now_us)
 
 
 def level_long_before_opening(seed: int) -> None:
-    """After a total loss, a leader of 0.11.0 gives a new cluster its level when it is elected."""
+    """Check that a new cluster refuses reads until it is opened, even if its log already has a
+    feature level. After a total loss, a leader of 0.11.0 sets that level when it is elected.
+    """
     with schedules.NewClusterWorld(seed, is_in_use=False) as world:
         operator = world.start_creation()
         world.run_until(lambda: any(one.state.cluster for one in world.pods.running()))
@@ -107,8 +109,8 @@ def _without_revoked(self: ReplicatedState) -> Sequence[object]:
 @bug("recovery-ignores-lost-switch", ["revision"], script=schedules.lost_switch)
 @replaces(state_machine, "beyond_lost_switch")
 def _only_by_clock(advance: object, *_: object) -> object:
-    """A recovery ignores the revisions of a switch that it has lost. Revisions fall, because the
-    lost switch was ahead of the time of day.
+    """A recovery that has lost the end of a restore ignores the revisions of that restore.
+    Revisions fall if the restore had moved them ahead of the time of day.
     """
     return advance
 
@@ -118,14 +120,16 @@ def _only_by_clock(advance: object, *_: object) -> object:
 )
 @replaces(ReplicatedState, "refuses")
 def _refuse_nothing(*_: object) -> bool:
-    """Writes are acknowledged after the present data was saved."""
+    """A pending restore refuses no writes, so writes are acknowledged after the cluster's data was
+    saved for replacement.
+    """
     return False
 
 
 @bug("restore-refuses-sign-out", ["restore refusal"], script=schedules.overtaken_restore)
 @replaces(ReplicatedState, "refuses")
 def _refuse_endings(self: ReplicatedState, operation: Any) -> bool:
-    """Access can't be ended during a restore."""
+    """A pending restore refuses the writes that end logins or mark tokens as revoked."""
     return _refuses(self, operation) or getattr(operation, "key", b"").startswith(ACCESS_PREFIX)
 
 
@@ -139,7 +143,7 @@ def _answer_reads(*_: object) -> bool:
 @bug("store-in-use-is-closed", ["restore refusal"], script=schedules.cancelled_restore)
 @replaces(read_requests, "refuses_read")
 def _refuse_lists(_state: object, read: object) -> bool:
-    """Lists are refused although the cluster has its earlier data."""
+    """A pending restore refuses key listings, although the cluster still has its earlier data."""
     return isinstance(read, RangePages)
 
 
@@ -150,14 +154,14 @@ def _refuse_lists(_state: object, read: object) -> bool:
 )
 @replaces(ReplicatedState, "_restore_slices")
 def _without_blocks(self: ReplicatedState) -> Sequence[object]:
-    """A snapshot lacks the blocks that have arrived."""
+    """A snapshot omits the blocks that a pending restore has uploaded."""
     return _restore_slices(self)[:1]
 
 
 @bug("snapshot-opens-closed-store", ["closed store"], script=schedules.restart_of_closed_store)
 @replaces(ReplicatedState, "_restore_slices")
 def _without_flag(self: ReplicatedState) -> Sequence[object]:
-    """A snapshot does not say that reads are refused."""
+    """A snapshot does not record that a pending restore refuses reads."""
     return [
         one if isinstance(one, RestoreBlock) else one._replace(is_closed=False)
         for one in _restore_slices(self)
@@ -167,7 +171,7 @@ def _without_flag(self: ReplicatedState) -> Sequence[object]:
 @bug("block-of-another-restore", ["restore outcome"], script=schedules.overtaken_restore)
 @replaces(ReplicatedState, "_apply_for_restore")
 def _of_any_restore(self: ReplicatedState, operation: Any, index: int) -> Stepwise[Outcome]:
-    """The blocks of a command that has lost its lock are mixed with those of another file."""
+    """A pending restore accepts blocks from another restore command, which has lost its lock."""
     if isinstance(operation, RestoreBlock) and self.restore is not None:
         operation = operation._replace(restore_id=self.restore.begin.restore_id)
     return _apply(self, operation, index)
@@ -176,7 +180,7 @@ def _of_any_restore(self: ReplicatedState, operation: Any, index: int) -> Stepwi
 @bug("begin-keeps-earlier-blocks", ["restore outcome"], script=schedules.overtaken_restore)
 @replaces(ReplicatedState, "_apply_for_restore")
 def _keep_blocks(self: ReplicatedState, operation: Any, index: int) -> Stepwise[Outcome]:
-    """A restore continues with the blocks of the one that it replaces."""
+    """A new restore keeps the uploaded blocks of the pending restore that it replaces."""
     earlier = dict(self.restore.blocks) if self.restore else {}
     outcome = yield from _apply(self, operation, index)
     if isinstance(operation, BeginRestore) and self.restore is not None:
@@ -188,7 +192,7 @@ def _keep_blocks(self: ReplicatedState, operation: Any, index: int) -> Stepwise[
 @bug("cancel-keeps-restore", ["restore outcome"], script=schedules.cancelled_restore)
 @replaces(ReplicatedState, "_drop_restore")
 def _drop_nothing(_: object) -> None:
-    """A command can finish a restore that was given up."""
+    """A cancelled restore stays pending, so its command can still finish it."""
 
 
 # ---- the switch
@@ -197,7 +201,7 @@ def _drop_nothing(_: object) -> None:
 @bug("switch-with-missing-block", ["restore outcome"], script=schedules.missing_block)
 @replaces(PendingRestore, "is_complete")
 def _close_gaps(self: PendingRestore, count: int) -> Stepwise[bool]:
-    """The switch uses the blocks that have arrived, although some are missing."""
+    """A restore finishes with the blocks that have arrived, although some are missing."""
     self.blocks = dict(enumerate(block for _, block in sorted(self.blocks.items())))
     yield 1
     return True
@@ -253,7 +257,9 @@ def _token_of_backup(
     command: SwitchRestore,
     index: int,
 ) -> None:
-    """Fencing tokens continue at that of the backup, also if the cluster is ahead."""
+    """After a restore, fencing tokens continue from the backup's latest token, even if the cluster
+    has given out higher tokens.
+    """
     _new_switch(self, present, restore, command, index)
     self._new.ttls.latest_token = command.latest_token
 
@@ -261,7 +267,7 @@ def _token_of_backup(
 @bug("revisions-below-the-backup", WRONG_DATA, script=EACH_KIND)
 @replaces(switch, "revisions_after")
 def _without_advance(present: Revisions, _restore: object, _clock: int, index: int) -> Revisions:
-    """The switch does not advance the revisions, so the clients of the backup's cluster see
+    """A restore does not advance the revisions, so the clients of the backup's cluster see
     revisions fall.
     """
     return present.after_restore(index, 0)
@@ -270,7 +276,9 @@ def _without_advance(present: Revisions, _restore: object, _clock: int, index: i
 @bug("restored-key-keeps-old-revision", WRONG_DATA, script=EACH_KIND)
 @replaces(switch, "restamped")
 def _as_in_backup(records: Sequence[bytes], index: int, revision: int | None) -> list[bytes]:
-    """The revision of a key falls, so an old condition on it holds again."""
+    """A restored key keeps its revision from the backup, so an outdated condition on the key holds
+    again.
+    """
     return restamped(records, index, None)
 
 
@@ -284,7 +292,9 @@ def _always_written(self: Switch, keys: Sequence[bytes], written: list[bytes]) -
 @bug("watch-passes-restore", ["watch"], script=EACH_KIND)
 @replaces(KeyValueStore, "successor")
 def _with_earlier_history(self: KeyValueStore, index: int) -> KeyValueStore:
-    """A watch goes on as if no key had changed, so its mirror keeps the earlier data."""
+    """A watch continues across a restore as if no key had changed, so its client keeps the earlier
+    data.
+    """
     new = _successor(self, index)
     new.history.changes.begins_after = self.history.begins_after
     return new
@@ -310,7 +320,9 @@ def _without_time(self: TtlExpiry, lease: TimeToLive) -> int:
 @also(Patch(RestoreSteps, "_save", lambda _: iter(())))
 @replaces(RestoreSteps, "_begin")
 def _save_first(self: RestoreSteps, *, expects_empty: bool) -> restore_steps.Procedure[bool]:
-    """The present data is saved while clients still write."""
+    """A restore saves the cluster's data before it blocks writes, so later writes are missing from
+    the saved copy.
+    """
     yield SavePresent()
     return (yield from _begin(self, expects_empty=expects_empty))
 
@@ -318,5 +330,5 @@ def _save_first(self: RestoreSteps, *, expects_empty: bool) -> restore_steps.Pro
 @bug("last-block-not-sent", ["whole file"], script=EACH_KIND)
 @replaces(restore_steps, "blocks_of")
 def _without_last(*arguments: Any) -> list[RestoreBlock]:
-    """The command forgets the block that is not full."""
+    """The restore command does not send the last block of its file."""
     return [*blocks_of(*arguments)][:-1]

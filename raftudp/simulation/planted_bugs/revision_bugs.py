@@ -21,20 +21,22 @@ _new_content = _Creation._new_content
 @bug("put-does-not-wait-for-advance", ["revision"], settings=DISASTERS)
 @replaces(KeyspaceRequests, "refusal_of_all")
 def _refuse_nothing(self: KeyspaceRequests) -> None:
-    """After a recovery only etcd's API waits, so plain writes get the revisions of lost ones."""
+    """After a recovery, only etcd's API waits for the revisions to advance, so plain writes reuse
+    the revisions of lost writes.
+    """
 
 
 @bug("new-cluster-begins-at-revision-1", ["revision"], settings=DISASTERS)
 @replaces(_Creation, "_new_content")
 def _in_first_epoch(self: _Creation, answers: dict[str, StatusAnswer], _: int = 0) -> MarkerContent:
-    """The cluster that replaces a lost one gives out its revisions again."""
+    """A cluster that is created after a total loss reuses the revisions of the lost cluster."""
     return _new_content(self, answers, FIRST_EPOCH)
 
 
 @bug("get-names-a-log-index", ["stale read", "result"], settings=DISASTERS)
 @replaces(Revisions, "of_record")
 def _without_offset(self: Revisions, record: bytes) -> int:
-    """A key has another revision for a get than for etcd's API."""
+    """A get returns a key's log index instead of the revision that etcd's API reports."""
     return index_of(record)
 
 

@@ -33,13 +33,17 @@ _remove = QueueKeys.remove
 @bug("claim-outlives-its-job", [STUCK], script=restore_of_claims)
 @replaces(JobSearch, "_check_lease")
 async def _trust_the_lease(_search: JobSearch) -> None:
-    """An idle worker keeps renewing a lease to which a restore has attached a claim."""
+    """An idle worker keeps renewing a lease to which a restore has attached a job's claim, so no
+    worker runs that job.
+    """
 
 
 @bug("lost-job-is-finished", ["finish"], script=failing_workers)
 @replaces(QueueKeys, "_is_valid")
 def _without_conditions(_queue: QueueKeys[Any], _claim: JobClaim) -> tuple[Compare, ...]:
-    """A worker finishes a job without a comparison, also after a long pause."""
+    """A worker finishes a job without checking that it still has the claim, even after a long
+    pause.
+    """
     return ()
 
 
@@ -73,7 +77,9 @@ async def _loop_after_failure(client: ClientBase, command: Increment, timeout_s:
 async def _remove_and_claim(
     queue: QueueKeys[Any], claim: JobClaim, offer: JobOffer | None, idle_lease: int | None
 ) -> tuple[bool, JobClaim | None]:
-    """A worker that also takes the next job removes its job without a comparison."""
+    """A worker that claims its next job removes its finished job without checking that it still has
+    that job's claim.
+    """
     if offer is not None:
         with suppress(LeaseNotFound):
             txn = Txn((), (*queue._deletions(claim), offer.txn))

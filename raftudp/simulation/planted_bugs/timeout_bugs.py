@@ -38,7 +38,9 @@ def _stay_silent(*_: object) -> None:
 @bug("sign-of-life-acknowledges", ["durability"], settings=_SLOW_SYNCS)
 @replaces(write_barrier, "sign_of_life")
 def _answer_at_once(answer: AppendEntriesResponse) -> AppendEntriesResponse:
-    """A follower with a slow disk sends its whole answer early, to keep its leader."""
+    """A follower with a slow disk acknowledges entries before they are durable, to keep its leader
+    from stepping down.
+    """
     return answer
 
 
@@ -52,14 +54,16 @@ def _wait_for_one_timeout(state: State, heard_us: int, now_us: int) -> bool:
 @bug("own-pause-taken-for-silence", _STEADY, script=slow_schedules.machine_stands_still)
 @replaces(timeouts, "discount_pause")
 def _count_the_pause(*_: object) -> None:
-    """A server that has stood still blames the others for the silence."""
+    """A server counts the time of its own pause as silence of the other servers."""
 
 
 @bug("timer-runs-while-vote-is-saved", [STUCK], script=slow_schedules.election_with_slow_syncs)
 @also(Patch(election, "is_late_vote", lambda *_: False))
 @replaces(transitions, "note_vote_saving")
 def _ignore_the_disk(*_: object) -> None:
-    """A candidate gives up before its request for votes has left."""
+    """A candidate's election timer runs while its vote is being saved, so the election times out
+    before the vote requests are sent.
+    """
 
 
 @bug("late-vote-ignored", [STUCK], script=slow_schedules.election_with_slow_voters)
@@ -95,5 +99,7 @@ def _expect_quick_answers(*_: object) -> None:
 @bug("challenge-replaced-too-soon", [STUCK], script=slow_schedules.round_trips_become_long)
 @replaces(newcomers, "_is_challenge_outdated")
 def _always_outdated(newcomer: Newcomer) -> bool:
-    """A leader draws a new challenge before the answer to the last one can arrive."""
+    """A leader sends a joining server a new challenge before the answer to the previous challenge
+    can arrive.
+    """
     return True

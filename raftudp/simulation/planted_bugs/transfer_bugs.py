@@ -52,7 +52,9 @@ def _forget_earlier_copy(self: OutgoingParts, transfer: int, part_bytes: int) ->
 def _resize_only_new_messages(
     self: PartSender, body_bytes: int, next_transfer: Callable[[], int], now_us: int
 ) -> dict[int, int]:
-    """A sender repeats lost parts in their first size, although the path has shrunk."""
+    """A sender resends lost parts of a message in their original size, although the path now
+    carries only smaller datagrams.
+    """
     self.body_bytes = body_bytes
     return {}
 
@@ -66,7 +68,9 @@ def _resize_only_new_messages(
 def _keep_the_transfer(
     self: PartSender, body_bytes: int, next_transfer: Callable[[], int], now_us: int
 ) -> dict[int, int]:
-    """A message that is cut again keeps its number, so its parts contradict the earlier ones."""
+    """A message that is split again into parts of another size keeps its transfer number, so the
+    new parts contradict the earlier parts.
+    """
     return _resize(self, body_bytes, iter([*self._messages]).__next__, now_us)
 
 
@@ -84,7 +88,9 @@ def _append_each_page(self: PendingRange, _: AnswerSource, page: RangePage, now_
 def _read_present_keys(
     state: ReplicatedState, view: View, wanted: RangePages, *, counts: bool
 ) -> Stepwise[RangePage]:
-    """Each page of a crowd's list has the keys of the moment at which it is read."""
+    """Each page of a `Crowd` client's key listing is read at the current revision, instead of the
+    revision of the first page.
+    """
     is_affected = not wanted.for_etcd and wanted.fetch.key.startswith(b"c")
     asked = wanted._replace(revision=0) if is_affected else wanted
     page = yield from _read(state, view, asked, counts=counts)

@@ -44,12 +44,16 @@ the feature level `SERVING_LEVEL`.
 @also(*UNGUARDED)
 @replaces(State, "floor")
 def _none_once_open(self: State) -> int:
-    """The leader of an upgraded cluster leaves the level to an administrator."""
+    """The leader of an upgraded cluster does not raise the log's feature level to its release's
+    minimum.
+    """
     return 0 if self.is_open else self.configuration.floor
 
 
 def level_of_the_leader_alone(seed: int, *, is_forced: bool = False) -> None:
-    """Only the leader supports the level that a client asks for."""
+    """Request a feature level that only the leader supports. With `is_forced`, request it as a
+    restore does.
+    """
     cluster = opened(seed=seed, level=FLOOR)
     state = cluster.machines["a"].state
     state.configuration = state.configuration._replace(level=FLOOR + 1)
@@ -63,7 +67,7 @@ def _no_obstacle(*_: object) -> None:
 
 
 def restore_beside_old_members(seed: int) -> None:
-    """Only the leader supports the level that a restore needs."""
+    """Request, as a restore does, a feature level that only the leader supports."""
     level_of_the_leader_alone(seed, is_forced=True)
 
 
@@ -74,7 +78,9 @@ def _no_obstacle_for_restores(*_: object) -> None:
 
 
 def restore_with_an_unheard_member(seed: int) -> None:
-    """The leader does not know the version of one of its two followers."""
+    """Check that a restore can raise the feature level while the leader does not know the level of
+    one of its two followers.
+    """
     cluster = opened(seed=seed, level=FLOOR + 1)
     state = cluster.machines["a"].state
     state.as_leader.progress[cluster.machines["c"].state.identity].level = None
@@ -93,7 +99,7 @@ def _as_for_all(state: State, level: int, now_us: int) -> object:
 
 
 def new_cluster_with_old_members(seed: int) -> None:
-    """Only the leader supports the level that it wants for a new cluster."""
+    """Open a new cluster with a request for a feature level that only the leader supports."""
     cluster = ScriptedCluster(("a", "b", "c"), seed, level=FLOOR)
     cluster.create_cluster()
     cluster.elect("a")
@@ -112,12 +118,16 @@ def _that_of_the_leader(state: State, *_: object) -> int:
 @bug("transaction-below-its-level", ["store", "watch", "keyspace"], settings=LATE)
 @replaces(entries, "is_valid_at")
 def _at_any_level(*_: object) -> bool:
-    """A replay executes commands that had no effect at the level of their time."""
+    """A replica executes old commands that must have no effect, because the log's feature level was
+    too low for them.
+    """
     return True
 
 
 def position_from_an_old_log(_seed: int) -> None:
-    """Revisions advance, a watch gets a log index as its position, and then the level rises."""
+    """Check that a watch position from an old feature level, which is a log index, keeps its
+    meaning when the level rises after the revisions have advanced.
+    """
     state, client = ReplicatedState(decode_command), bytes(16)
     state.apply_level(1, SERVING_LEVEL - 1)
     state.apply_command(2, 1, encode_command(Command(client, 0, 0, 0, OpenSession())))

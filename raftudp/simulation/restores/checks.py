@@ -1,4 +1,6 @@
-"""Compares what the commands have sent, saved and been told with the committed logs."""
+"""Checks the requests, files and results of simulated backup and restore commands against the
+committed logs.
+"""
 
 from __future__ import annotations
 
@@ -83,8 +85,8 @@ def _check_whole_file(command: RestoreCommand, switched: Switched) -> None:
 
 
 def _check_options(command: RestoreCommand, switched: Switched) -> None:
-    """Check that the switch has the options of its command, or the defaults that the manual
-    names.
+    """Check that a finished restore used the lease rule and kept prefixes of its command, or their
+    documented defaults.
     """
     options, rule = command.options, command.options.leases
     if rule is None:
@@ -101,7 +103,9 @@ def _check_options(command: RestoreCommand, switched: Switched) -> None:
 
 
 def _check_saved(command: RestoreCommand, switched: Switched, cluster: Cluster) -> None:
-    """Check that each value that the switch replaces is in the saved data."""
+    """Check that each value that a restore replaced is in the backup that the command saved
+    beforehand, or in the restored file.
+    """
     files = [command.file] if command.saved is None else [command.file, command.saved]
     safe = {(item.key, item.value) for file in files for item in file.contents.keys.values()}
     is_recovered = any(file.facts.cluster != cluster for file in command.fetched)
@@ -113,7 +117,9 @@ def _check_saved(command: RestoreCommand, switched: Switched, cluster: Cluster) 
 
 
 def with_restores(history: list[Recorded], commands: Iterable[SimulatedCommand]) -> list[Recorded]:
-    """The history for the linearizability search, in which a switch writes or deletes each key."""
+    """Return `history` with the restores added, for the linearizability search. Each restore counts
+    as a write or deletion of every key outside its kept prefixes.
+    """
     keys = sorted({one.key for one in history})
     joined = [*map(_without_revision_of_etcd, history)]
     first_process = 1 + max((one.process for one in history), default=0)
@@ -124,7 +130,7 @@ def with_restores(history: list[Recorded], commands: Iterable[SimulatedCommand])
 
 
 def _without_revision_of_etcd(one: Recorded) -> Recorded:
-    """Remove a revision of etcd from an operation's result."""
+    """Return the operation without its revision, if it read a value that was restored from etcd."""
     # A key from etcd keeps its old revision. The witness checks that.
     is_of_etcd = isinstance(one.result, bytes) and one.result.startswith(ETCD_NAME.encode())
     return one._replace(revision=None) if is_of_etcd else one

@@ -51,7 +51,9 @@ present data.
 
 @dataclass
 class SentCommand:
-    """One of the four log commands of a restore, as its sender knows it."""
+    """A log command that a simulated restore or cancellation has sent, with the result that its
+    sender received.
+    """
 
     operation: RestoreOperation
     invoked_us: int
@@ -164,14 +166,14 @@ class SimulatedCommand(CoroutineCaller):
 
 
 class BackupCommand(SimulatedCommand):
-    """`raftudp backup`."""
+    """A simulated process that runs `raftudp backup`."""
 
     async def _work(self) -> None:
         await self._fetch()
 
 
 class CancelCommand(SimulatedCommand):
-    """`raftudp restore --cancel`."""
+    """A simulated process that runs `raftudp restore --cancel`."""
 
     async def _work(self) -> None:
         await self._execute(CancelRestore())
@@ -200,7 +202,7 @@ class CommandOptions(NamedTuple):
 
 
 class RestoreCommand(SimulatedCommand):
-    """`raftudp restore FILE`."""
+    """A simulated process that runs `raftudp restore FILE`."""
 
     def __init__(
         self,
@@ -250,7 +252,9 @@ class RestoreCommand(SimulatedCommand):
         return LockProgress(RESTORE_LOCK, self.name.encode(), TTL_MS_MINIMUM, self._random)
 
     async def _hold_lock(self) -> None:
-        """Take the lock, or renew it if that is due."""
+        """Acquire `RESTORE_LOCK`, or renew it if a renewal is due. Raises BackupError after
+        `TIMEOUT_US` without success.
+        """
         schedule = self._schedule
         deadline_us = schedule.now_us + TIMEOUT_US
         while not self._lock.is_held or self._lock.due_us <= schedule.now_us:

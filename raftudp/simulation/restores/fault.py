@@ -53,7 +53,9 @@ _UserT = TypeVar("_UserT", bound=RestoreUser)
 
 
 class Restores:
-    """The backups and restores of one run. It does nothing until it is told to."""
+    """Starts and checks the backup and restore commands of one run. Creating this object starts
+    nothing.
+    """
 
     def __init__(
         self,
@@ -92,7 +94,9 @@ class Restores:
         return user
 
     def run(self, kind: Callable[[str, CallerEnvironment, Checks], _CommandT]) -> _CommandT:
-        """Start a command, always of the present version."""
+        """Start an administrator's command of the class `kind`. The command never runs the previous
+        release.
+        """
         environment = replace(self._new_environment(), runs_previous_release=False)
         command = kind(f"command-{len(self.commands)}", environment, self._checks)
         self._callers[command.name] = command
@@ -106,7 +110,9 @@ class Restores:
         return self._latest
 
     def file_from(self, source: Source) -> files.SimulatedBackup:
-        """An invented file, or one of the backups so far."""
+        """A backup file from `source`: generated data for etcd or another cluster, and otherwise a
+        random backup that was made earlier in this run.
+        """
         if source is Source.ETCD:
             return files.etcd_snapshot(self._random)
         if source is Source.OTHER_CLUSTER:  # its clock was ahead
@@ -122,7 +128,7 @@ class Restores:
 
     @property
     def is_running(self) -> bool:
-        """Whether a command has not ended."""
+        """Whether any backup, restore or cancellation command is still running."""
         return not all(one.has_finished for one in self.commands)
 
     # ---- random runs
@@ -192,7 +198,7 @@ class Restores:
     # ---- the end
 
     def stop(self) -> None:
-        """Begin no further restore."""
+        """Stop starting random backups and restores, and end the clients from `start_user`."""
         self._is_active = False
         for user in self._users:
             user.end()
@@ -205,7 +211,9 @@ class Restores:
 
     @property
     def unsettled(self) -> str:
-        """What the end of the run must wait for. Empty if there is nothing."""
+        """A description of the unfinished restore work that keeps the run from ending, or an empty
+        string.
+        """
         if self.is_running or self.is_pending:
             return "a restore has not ended"
         stores = [one.state_machine for one in self._pods.running()]

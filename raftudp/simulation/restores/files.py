@@ -76,13 +76,15 @@ def _shortened(one: Slice) -> Iterator[Slice]:
 
 
 def etcd_snapshot(random: Random) -> SimulatedBackup:
-    """A snapshot of etcd, as its reader gives it."""
+    """Generate a random etcd snapshot, in the decoded form that a restore reads."""
     facts = _facts(random)._replace(etcd=EtcdFacts(True, (), 1, 0, 0, False, (), (), 3, (), ""))
     return _invented(f"{ETCD_NAME}-{facts.revision}", facts, {}, random)
 
 
 def other_backup(random: Random, latest_token: int) -> SimulatedBackup:
-    """The backup of another cluster, in which a client held the lock."""
+    """Generate a random backup of another cluster, in which `LOCK` is held with the fencing token
+    `latest_token`.
+    """
     facts = _facts(random)._replace(latest_token=latest_token, leased_keys=2, dropped_keys=1)
     values = {
         LOCK: b"%d stranger" % latest_token,
@@ -109,7 +111,9 @@ def _facts(random: Random) -> BackupFacts:
 def _invented(
     name: str, facts: BackupFacts, values: dict[bytes, bytes], random: Random
 ) -> SimulatedBackup:
-    """A file with these values, and with some keys that the clients of the run use."""
+    """Build a backup from `values`, after adding `LEASED_KEY` and some keys that the run's clients
+    use.
+    """
     for key in (*random.sample(_CLIENT_KEYS, 8), LEASED_KEY):
         value = b"%b-%b" % (name.encode(), key)
         values[key] = enlarged(value, LARGE_VALUE_BYTES) if random.random() < 0.1 else value

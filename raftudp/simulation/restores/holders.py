@@ -31,7 +31,7 @@ RENEWAL_US: Final = 300_000
 
 
 class RenewingUser(KeyspaceUser):
-    """Takes a lock, and renews it."""
+    """The base class of simulated clients that acquire a lock and keep renewing it."""
 
     is_steady = False
     """Whether the client keeps renewing its lock until it loses the lock or the run ends. Otherwise
@@ -47,7 +47,7 @@ class RenewingUser(KeyspaceUser):
 
     @abstractmethod
     async def _act(self) -> None:
-        """Hold the lock once."""
+        """Try to acquire the lock, and keep renewing it for a while."""
 
     async def _keep(self, renew: Callable[[], Awaitable[bool]]) -> None:
         while not self._is_finishing and (self.is_steady or self._random.random() > 0.05):
@@ -118,7 +118,7 @@ class EtcdHolder(RenewingUser):
 
 
 class LoggingEtcdHolder(EtcdHolder):
-    """Like `EtcdHolder`, with `KeepLease`."""
+    """An `EtcdHolder` that renews its lease through the log, with `KeepLease` commands."""
 
     async def _renew_lease(self) -> bool:
         await self._renew(TTL_S, in_log=True)
@@ -126,7 +126,9 @@ class LoggingEtcdHolder(EtcdHolder):
 
 
 class LockHolder(RenewingUser):
-    """Has one of raftudp's locks for itself, and renews it as the Python client does."""
+    """A client that holds a raftudp lock that no other client competes for, and renews it as the
+    Python client does.
+    """
 
     @property
     def key(self) -> bytes:
@@ -144,7 +146,9 @@ class LockHolder(RenewingUser):
         return bool(await self._call(RenewTtl(self.key, value, TTL_MS)))
 
     async def _call(self, operation: ClientOperation) -> Value:
-        """Run an operation. Raises ClientError. Each answer is compared with the log later."""
+        """Run an operation, and return its result or raise ClientError. The results of key reads
+        and writes are recorded for a later comparison with the log.
+        """
         began, invoked_us, seen = self._checks.moment(), self._schedule.now_us, self._seen
         result = await self._result_of(operation)
         if isinstance(result, ClientError):

@@ -1,4 +1,6 @@
-"""The clients that only runs with restores have. They leave a check for each answer."""
+"""Clients that run only in simulations with restores. Their reads are checked against the committed
+log at the end of the run.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +29,7 @@ _ALL: Final = (b"\0", b"\0")
 
 
 class RestoreUser(CoroutineCaller):
-    """Makes one call after the other, until `end`."""
+    """The base class of clients that make one call at a time, with random pauses, until `end`."""
 
     _pause_us: int
 
@@ -55,7 +57,9 @@ class RestoreUser(CoroutineCaller):
 
 
 class Reader(RestoreUser):
-    """Reads all keys in several pages, or one key. Most of its reads are stale."""
+    """A client that reads one key or all keys, mostly with `stale=True`, and records a check for
+    each answer.
+    """
 
     _pause_us = 100_000
     has_read = False
@@ -79,7 +83,9 @@ class Reader(RestoreUser):
 def _check_read(
     read: ClientOperation, result: Value | ClientError, committed: int, model: Model
 ) -> None:
-    """Check that a read shows the keys of one moment, at which the store was open."""
+    """Check that a read returned the keys as they were at its revision, and that no restore
+    required the store to refuse the read.
+    """
     match result:
         case RestoreInProgress() if not model.restores.was_ever_closed(committed):
             raise Violation("restore refusal", f"{read} was refused by a store that has data")
@@ -100,7 +106,9 @@ def _check_read(
 
 
 class AccessGateway(RestoreUser):
-    """Writes what the gateways write for themselves."""
+    """A client that writes the internal keys of gateways: tokens, logins and registrations. Raises
+    Violation if a restore refuses any such write other than a new token.
+    """
 
     _pause_us = 400_000
 
@@ -121,7 +129,7 @@ class AccessGateway(RestoreUser):
 
 
 class TokenRevoker(RestoreUser):
-    """Revokes the token, and never adds it."""
+    """A client that repeatedly deletes the access token `TOKEN_KEY`."""
 
     _pause_us = 400_000
 

@@ -1,1 +1,3 @@
-"""Scripted schedules. They break simpler designs, and must pass with the current rules."""
+"""Scripted sequences of events that break simpler designs, and that the current design must
+pass.
+"""

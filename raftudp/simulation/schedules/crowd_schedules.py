@@ -1,4 +1,6 @@
-"""Schedules in which crowds meet a leader, a short history or a snapshot."""
+"""Schedules that test bursts of requests from `Crowd` clients: at the leader, with a short history
+of changes, and during snapshots.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +16,7 @@ from raftudp.simulation.world import SLICE_US
 
 
 def crowds_read_from_the_leader(seed: int) -> None:
-    """Crowds ask the leader for more than a second of work. The leader stays."""
+    """Check that the leader stays while `Crowd` clients send it more than a second of work."""
     with CrowdedWorld(3, seed) as world:
         world.create_cluster()
         world.start_clients()
@@ -24,8 +26,11 @@ def crowds_read_from_the_leader(seed: int) -> None:
 
 
 def watches_resume_late(seed: int) -> None:
-    """Crowds resume watches from before the history. One watched key exists only for a moment.
-    They resume several times, because only some watches begin before a deletion that is forgotten.
+    """Check watches that resume at revisions older than the retained history. One watched key
+    exists only for a moment.
+
+    The clients resume several times, because only some watches begin before a deletion that the
+    history has dropped.
     """
     with CrowdedWorld(3, seed) as world:
         world.create_cluster()
@@ -76,7 +81,9 @@ class CrowdedWorld(ScriptedWorld):
             self.schedule.run_until(self.schedule.now_us + SLICE_US)
 
     def send_snapshot_under_load(self) -> None:
-        """Cut a follower off until it needs a snapshot."""
+        """Cut a follower off until it needs a snapshot, and reconnect it while the leader applies
+        long commands and the follower serves a long read. Runs until a snapshot is installed.
+        """
         reader, *writers = self.crowds
         self._await_crowds()
         leader = self.leader

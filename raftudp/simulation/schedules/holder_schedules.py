@@ -1,4 +1,6 @@
-"""Schedules in which locks and leases meet a restore. They end with all checks of a random run."""
+"""Schedules that test locks and leases during a restore. Each ends with all checks of a random
+run.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +33,9 @@ ENDLESS: Final = 2**60
 
 
 class HolderWorld(RestoreWorld):
-    """A cluster in which only the schedule and the holders write."""
+    """A cluster for restore schedules in which only the schedule and clients that hold locks
+    write.
+    """
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed, is_in_use=False)
@@ -126,12 +130,12 @@ def leases_of_each_kind(
 
 
 def leases_by_default(seed: int) -> None:
-    """Like `leases_of_each_kind`, without `--leases`."""
+    """Run `leases_of_each_kind` with the default rule for leases, as without `--leases`."""
     leases_of_each_kind(seed, leases=None)
 
 
 def lease_runs_out_in_the_file(seed: int) -> None:
-    """The backup of another cluster is older than the time to live of its lease."""
+    """Restore a backup of another cluster that is older than the time to live of its lease."""
     with HolderWorld(seed) as world:
         file = world.restores.file_from(Source.OTHER_CLUSTER)
         world.restores.restore(file, keys_only=True, age_ms=HOUR_MS)
@@ -175,8 +179,8 @@ def new_leader_in_switch(seed: int) -> None:
 
 
 def new_leader_behind_the_old_one(seed: int) -> None:
-    """Only the leader finishes the switch, and it acknowledges a write. Its successor must not tell
-    an earlier revision.
+    """Check that revisions do not fall after a change of leader during a restore. Only the old
+    leader has switched to the restored data, and it has acknowledged a write since.
     """
     with HolderWorld(seed) as world:
         world.begin_switch(pause_us=3 * MILLION // 2)

@@ -1,4 +1,6 @@
-"""Schedules for parts that scripts do not reach: the files of a disk, and a client's watch."""
+"""Schedules for components that text scripts cannot test: the files of a disk, and a client's
+watch.
+"""
 
 from __future__ import annotations
 
@@ -55,9 +57,10 @@ def _disk_of(servers: ScriptedCluster, name: str) -> SimulatedFiles:
 
 
 def watch_continued_while_it_starts(_seed: int) -> None:
-    """A watch must have no position before it has yielded its contents.
+    """Check that a watch has no position before it has yielded its initial contents.
 
-    It has read them, and its consumer has not taken them. Now another process continues the watch.
+    The watch has read the contents, but its consumer has not taken them. Another process that
+    continues the watch must list the keys again.
     """
     watch = WatchProgress(b"", None)
     item = Item(b"key", b"value", 4)

@@ -1,4 +1,6 @@
-"""A schedule in which urgent reads meet commands that the leader has committed, but not applied."""
+"""A schedule that tests lease renewals and token reads while the leader has commands that are
+committed but not yet applied.
+"""
 
 from __future__ import annotations
 

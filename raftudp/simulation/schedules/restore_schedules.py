@@ -24,7 +24,7 @@ from raftudp.system.marker.content import MarkerState
 
 
 class Victim(Enum):
-    """What is killed."""
+    """The processes that a restore schedule kills."""
 
     COMMAND = auto()
     LEADER = auto()
@@ -54,11 +54,11 @@ class RestoreWorld(ScriptedWorld):
         return drawn._replace(disks=1.0, compaction=short, return_us=100_000, wants_search=True)
 
     def wait_for_commands(self) -> None:
-        """Let time pass until all commands have ended."""
+        """Run the simulation until all backup, restore and cancellation commands have ended."""
         self.run_until(lambda: not self.restores.is_running, step_us=10_000)
 
     def wait_for_next_holder(self) -> None:
-        """Let time pass until a client gets the lock."""
+        """Run the simulation until a client acquires the lock with a higher fencing token."""
         token = self._resource.highest_granted
         self.run_until(lambda: self._resource.highest_granted > token, step_us=10_000)
 
@@ -76,7 +76,9 @@ class RestoreWorld(ScriptedWorld):
         return command
 
     def kill(self, victim: Victim, end_command: Callable[[], None]) -> None:
-        """Kill the victim. Replicas come back with their disks."""
+        """Kill the restore command with `end_command`, or crash the leader or all replicas, as
+        `victim` says. Replicas restart with their disks.
+        """
         if victim is Victim.COMMAND:
             end_command()
             return
@@ -94,11 +96,13 @@ class NewClusterWorld(RestoreWorld):
     """Like `RestoreWorld`, but the cluster is left for a restore to create."""
 
     def create_cluster(self) -> None:
-        """Only start the replicas."""
+        """Start the replicas without creating a cluster, which `start_creation` does later."""
         self.pods.start_all()
 
     def start_creation(self) -> Operator:
-        """Start the first part of `restore`."""
+        """Start the first phase of `raftudp restore`, which creates the cluster and opens it for
+        the restore.
+        """
         operator = self.start_operator(creation(self.names))
         operator.opening = OpenForRestore
         return operator
@@ -113,8 +117,9 @@ class NewClusterWorld(RestoreWorld):
 
 
 def kill_at_every_step_of_opening(seed: int, victim: Victim = Victim.COMMAND) -> int:
-    """A restore creates one cluster for each step of the opening, with a kill at that step. Then it
-    is run again. Nothing may be read before its switch. Returns the number of steps.
+    """Kill `victim` at each step in which a restore opens a new cluster, with a fresh cluster for
+    each step, and repeat the restore. No read may succeed before the data is restored. Returns the
+    number of steps.
     """
     steps, is_last = 0, False
     while not is_last:
@@ -139,7 +144,7 @@ def kill_at_every_step_of_opening(seed: int, victim: Victim = Victim.COMMAND) ->
 
 
 def restore_of_each_kind(seed: int) -> None:
-    """Each kind of file is restored into a cluster in use."""
+    """Restore a file from each `Source` into a cluster that clients are using."""
     with RestoreWorld(seed) as world:
         for source in Source:
             world.restore(world.restores.file_from(source))
@@ -148,8 +153,8 @@ def restore_of_each_kind(seed: int) -> None:
 
 
 def falling_tokens(seed: int) -> None:
-    """A file with high fencing tokens is restored, and then one without any. The lock goes to
-    another holder after each.
+    """Check that fencing tokens keep rising when a backup with high tokens is restored, and then a
+    file without any. A client acquires the lock after each restore.
     """
     with RestoreWorld(seed, rate=4) as world:
         for source in (Source.OTHER_CLUSTER, Source.ETCD):
@@ -159,8 +164,8 @@ def falling_tokens(seed: int) -> None:
 
 
 def restart_during_restore(seed: int, *, is_in_use: bool = True) -> None:
-    """The command stands still. A follower loses its data and gets a snapshot, and then all
-    replicas restart. The command continues.
+    """Pause a restore command while a follower loses its data and gets a snapshot, and all replicas
+    restart. Then let the command continue.
     """
     with RestoreWorld(seed, is_in_use=is_in_use) as world:
         command = world.begin(Source.ETCD)
@@ -183,7 +188,9 @@ def restart_of_closed_store(seed: int) -> None:
 
 
 def overtaken_restore(seed: int) -> None:
-    """A command stands still and loses its lock. It continues while another file is restored."""
+    """Pause a restore command until it loses its lock, and let it continue while another file is
+    being restored.
+    """
     with RestoreWorld(seed) as world:
         world.begin(Source.ETCD).pause(3 * MILLION)
         world.begin(Source.OTHER_CLUSTER).pause(3 * MILLION)
@@ -192,7 +199,9 @@ def overtaken_restore(seed: int) -> None:
 
 
 def cancelled_restore(seed: int) -> None:
-    """A command stands still, and continues after an administrator has cancelled its restore."""
+    """Pause a restore command, and let it continue after an administrator has cancelled its
+    restore.
+    """
     with RestoreWorld(seed) as world:
         world.begin(Source.ETCD).pause(2 * MILLION)
         world.run_s(1)
@@ -202,7 +211,9 @@ def cancelled_restore(seed: int) -> None:
 
 
 def missing_block(seed: int) -> None:
-    """A faulty command asks for the switch without having sent all blocks."""
+    """Run a faulty restore command that asks to finish without having sent all blocks of its
+    file.
+    """
     with RestoreWorld(seed) as world:
         world.restores.restore(world.restores.file_from(Source.ETCD), omits_block=True)
         world.wait_for_commands()
@@ -210,8 +221,8 @@ def missing_block(seed: int) -> None:
 
 
 def revoked_token(seed: int) -> None:
-    """A token of the file is revoked during an interrupted restore. A follower gets a snapshot, and
-    then the restore is repeated.
+    """Check that an access token in a backup stays revoked if it is revoked during an interrupted
+    restore. A follower gets a snapshot, and then the restore is repeated.
     """
     with RestoreWorld(seed, is_in_use=False) as world:
         command = world.begin(Source.OTHER_CLUSTER)
@@ -230,8 +241,8 @@ def revoked_token(seed: int) -> None:
 
 
 def lost_switch(seed: int) -> None:
-    """Revisions are far ahead of the clock after a switch. Then only a replica survives that was
-    cut off during the restore.
+    """Check that revisions do not fall if a recovery loses the end of a restore. The restore moves
+    revisions far ahead of the clock, and the only surviving replica was cut off before that.
     """
     with RestoreWorld(seed, is_in_use=False) as world:
         usual = world.restores.file_from(Source.ETCD)

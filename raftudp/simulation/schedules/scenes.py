@@ -19,7 +19,7 @@ datagram by itself.
 
 
 class Scene(NamedTuple):
-    """A title, and the name of a script."""
+    """A scene for `raftudp simulate --scene`: its title, and the name of its script."""
 
     title: str
     script: str

@@ -111,7 +111,9 @@ def schedule(name: str) -> Callable[[int], object]:
 
 
 def selection(*words: str) -> tuple[str, str, MessageType]:
-    """The senders, receivers and type of the messages that `[WAY] [KIND]` selects."""
+    """Parse the optional words with which a script selects messages, such as `a->b AppendEntries`,
+    into senders, receivers and message type.
+    """
     sender = receiver = ""
     kind: MessageType = object
     for word in words:
@@ -138,7 +140,7 @@ class Script:
         return ScriptedCluster(names, seed, **settings)
 
     def run(self, text: str) -> str:
-        """Run the text. Returns it with the present output below each block."""
+        """Run a script. Returns its text with the output of this run below each block."""
         blocks = []
         for block in text.strip().split("\n\n"):
             source = block.partition(SEPARATOR)[0]
@@ -150,7 +152,9 @@ class Script:
         return "\n\n".join(blocks) + "\n"
 
     def explain(self, text: str) -> None:
-        """Called with the explanation at the start of a block. Only scenes use it."""
+        """Do nothing here. Scenes override this method to show the explanation that starts a
+        block.
+        """
 
     def _line(self, line: str) -> Iterator[str]:
         head, _, body = line.partition(": ")
@@ -186,7 +190,9 @@ class Script:
         return lines
 
     def _difference(self, names: str, *facts: str) -> str:
-        """The first fact that does not hold for one of these servers; empty if all hold."""
+        """Describe the first `fact=value` expectation that fails for one of the comma-separated
+        servers in `names`. Returns an empty string if all hold.
+        """
         for name in names.split(","):
             for fact, expected in (word.split("=", 1) for word in facts):
                 value = _FACTS[fact](self.cluster.machines[name])

@@ -78,7 +78,9 @@ MessageType = type[object] | UnionType
 
 
 class Machine:
-    """One instance, with what a replica would keep for it."""
+    """One Raft server instance of a scripted cluster, with its store, log copy, snapshots and
+    clock.
+    """
 
     def __init__(self, server: WatchedServer, piece_bytes: int = SNAPSHOT_PIECE_BYTES) -> None:
         """Give the server an empty store. `piece_bytes`: the largest piece of its snapshots."""
@@ -117,7 +119,9 @@ class Machine:
         return self.log[: self.store.last_applied]
 
     def apply(self, outputs: Outputs) -> None:
-        """Update the log, the store and the answers."""
+        """Apply the outputs of a step to the log copy and the store, and record the results of
+        proposals and reads.
+        """
         if outputs.installed is not None:
             self._outgoing.release()
             self.store.swap(self._incoming.take_state_machine())
@@ -152,7 +156,7 @@ class Machine:
                 yield AddressedMessage(self.identity, piece.receiver, self.state.cluster, message)
 
     def note_damage(self) -> None:
-        """Called when the pieces that the server has received are no snapshot. It will get them
+        """Count a damaged snapshot, and forget its pieces, because the server will receive them
         again.
         """
         self.damaged_snapshots += 1
@@ -186,7 +190,7 @@ class Machine:
 
 
 class ScriptedCluster:
-    """Servers by name, the messages between them, and the time."""
+    """A cluster of Raft servers whose messages, clocks and disk writes the caller controls."""
 
     def __init__(self, names: Sequence[str] = ("a", "b", "c"), seed: int = 0, **settings: int):
         self.names = tuple(names)
@@ -244,15 +248,15 @@ class ScriptedCluster:
         return RecoveredState(state.cluster, hard_state, state.log.base, [*log], True)
 
     def restart(self, name: str, disk: RecoveredState) -> None:
-        """The instance continues in a new process, with this disk."""
+        """Restart the server `name` with the same instance ID and the durable state `disk`."""
         before = self.machines[name].state
         server = WatchedServer(self.checks, before.configuration, before.random, self.now_us, disk)
         self.machines[name] = Machine(server, self._piece_bytes)
         self.machines[name].log = [*disk.entries]
 
     def crash(self, name: str, with_messages: bool = False) -> None:
-        """The server loses its data. Messages that it has sent stay in flight, unless
-        `with_messages` is set.
+        """Crash the server `name`, which loses its data. Messages that it has sent stay in flight,
+        unless `with_messages` is set.
         """
         gone = self.machines.pop(name).identity
         self.checks.membership_checks.died(gone)
@@ -260,7 +264,7 @@ class ScriptedCluster:
             self.in_flight = [sent for sent in self.in_flight if sent.sender != gone]
 
     def forget(self, name: str) -> Machine:
-        """The server crashes and restarts empty."""
+        """Crash the server `name`, and start a new, empty instance in its place."""
         self.crash(name)
         return self.start(name)
 
@@ -374,7 +378,7 @@ class ScriptedCluster:
     def take(
         self, sender: str = "", receiver: str = "", kind: MessageType = object
     ) -> list[AddressedMessage]:
-        """Remove these messages from the network and return them."""
+        """Remove the messages that `find_messages` selects from the network, and return them."""
         taken = self.find_messages(sender, receiver, kind)
         gone = {id(sent) for sent in taken}
         self.in_flight = [sent for sent in self.in_flight if id(sent) not in gone]
@@ -383,14 +387,16 @@ class ScriptedCluster:
     def deliver(
         self, sender: str = "", receiver: str = "", kind: MessageType = object, keep: bool = False
     ) -> int:
-        """Deliver these messages, and count them. With `keep`, copies of them stay in flight."""
+        """Deliver the messages that `find_messages` selects, and return their number. With `keep`,
+        copies stay in flight.
+        """
         chosen = (self.find_messages if keep else self.take)(sender, receiver, kind)
         self.deliver_messages(chosen)
         return len(chosen)
 
     def deliver_messages(self, messages: Sequence[AddressedMessage]) -> None:
-        """Deliver each message or run in a separate step, unless its link is cut or the receiver is
-        not running.
+        """Deliver each message, or each `Run` of consecutive pieces, in a separate step, unless its
+        link is cut or the receiver is not running.
 
         A message to an instance that has ended arrives at the current instance with that name.
         """
@@ -423,7 +429,9 @@ class ScriptedCluster:
                     self.cut_links |= {(name, other), (other, name)}
 
     def resize(self, sender: str, receiver: str, body_bytes: int) -> None:
-        """The path carries messages of this size from now on, and its sender is told so."""
+        """Limit the messages from `sender` to `receiver` to `body_bytes`, and tell the sender that
+        limit.
+        """
         self._path_bytes[sender, receiver] = body_bytes
         self.step(sender, PathMeasured(receiver, body_bytes))
 
@@ -441,7 +449,9 @@ class ScriptedCluster:
         )
 
     def advance(self, duration_ms: int) -> None:
-        """Move the time from deadline to deadline. Messages arrive at once."""
+        """Advance the time by `duration_ms`, and run each server at its deadlines. Messages arrive
+        at once.
+        """
         end_us = self.now_us + duration_ms * 1_000
         while True:
             deadline_us, name = self.next_deadline()
@@ -476,8 +486,8 @@ class ScriptedCluster:
                 machine.clock_ahead_us += max(0, ahead_us)
 
     def expire(self, name: str) -> None:
-        """This server's election timer runs out first. The other followers have missed their
-        leader for the shortest election timeout, so they would vote.
+        """Let the election timer of the server `name` expire. The clocks of the other followers
+        advance to the shortest election timeout, so that they are willing to vote.
         """
         for key, machine in self.machines.items():
             state = machine.state
@@ -559,7 +569,9 @@ class ScriptedCluster:
         self.settle()
 
     def propose(self, name: str, *commands: bytes | str) -> Outputs:
-        """Propose commands to one server. Each command is also its token."""
+        """Propose commands to one server. Each command's bytes are also the key of its result in
+        `Machine.proposals`.
+        """
         encoded = [c.encode() if isinstance(c, str) else c for c in commands]
         return self.step(name, *(CommandsProposed(command, [command]) for command in encoded))
 

@@ -23,7 +23,7 @@ from raftudp.simulation.world import RunResult
 
 
 class ServiceWorld(RestoreWorld):
-    """A cluster in which only the service writes."""
+    """A cluster whose only clients are the workers and producers of a job queue and a counter."""
 
     def __init__(self, seed: int, ttl_s: int) -> None:
         super().__init__(seed, is_in_use=False)
@@ -44,7 +44,9 @@ class ServiceWorld(RestoreWorld):
 
     @contextmanager
     def all_busy(self) -> Iterator[None]:
-        """Each worker process has a claim during this block."""
+        """Wait until every worker process runs a job, and keep all jobs from finishing during the
+        block.
+        """
         service = self.service
         service.holds_jobs = True
         self.run_until(lambda: {*service.running.values()} >= {*service.workers}, step_us=10_000)
@@ -52,14 +54,14 @@ class ServiceWorld(RestoreWorld):
         service.holds_jobs = False
 
     def back_up(self) -> SimulatedBackup:
-        """Make a backup that has claims of all workers."""
+        """Make a backup while every worker has claimed a job."""
         with self.all_busy():
             command = self.restores.run(BackupCommand)
             self.wait_for_commands()
         return command.fetched[-1]
 
     def drain(self) -> None:
-        """Add no further job, and wait until the workers have finished or put aside all."""
+        """Stop the producers, and run until no job is waiting or running."""
         self.service.stop_producers()
         try:
             self.run_until(lambda: not self.service.unsettled, step_us=50_000)
@@ -105,7 +107,9 @@ def failing_workers(seed: int) -> RunResult:
 
 
 def disturbed_answers(seed: int) -> RunResult:
-    """Answers are late, repeated and forgotten."""
+    """Run the job queue and the counter while answers are delayed or duplicated, and replicas drop
+    the stored results of commands.
+    """
     with ServiceWorld(seed, ttl_s=3) as world:
         world.service.disturb_answers()
         world.run_until(lambda: len(world.service.records.additions) >= 100, step_us=10_000)
@@ -150,7 +154,9 @@ def late_removal(seed: int) -> RunResult:
 
 
 def _job_and_next(packet: object) -> tuple[bytes, ...]:
-    """The keys of both jobs, if the packet removes one and claims another."""
+    """The keys of the running job that `packet` removes and of the waiting job that it claims.
+    Empty if the packet has no such transaction.
+    """
     request = packet.request.request if isinstance(packet, RequestPacket) else None
     for command in request.commands if isinstance(request, Write) else ():
         if isinstance(txn := decode_command(command).operation, Txn):
@@ -162,7 +168,9 @@ def _job_and_next(packet: object) -> tuple[bytes, ...]:
 
 
 def restore_in_place(seed: int, leases: LeaseRule | None, *, is_idle: bool) -> RunResult:
-    """A backup brings back jobs that were running. The leases of their workers still live."""
+    """Restore a backup that brings back running jobs, while the leases of their workers still
+    exist.
+    """
     with ServiceWorld(seed, ttl_s=3) as world:
         backup = world.back_up()
         with world.undoing(is_idle=is_idle):

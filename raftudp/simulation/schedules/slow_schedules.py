@@ -1,4 +1,4 @@
-"""Schedules with slow or failing disks, long round trips and pauses. Each seed draws who is slow.
+"""Schedules with slow or failing disks, long round trips and pauses.
 
 See raftudp/core/consensus/README.md#timeouts-that-adapt.
 """
@@ -22,7 +22,9 @@ STEP_US: Final = 10_000
 
 
 def syncs_become_slow(seed: int) -> None:
-    """All disks become slow under a leader that clients use. It stays, and commits."""
+    """Check that the leader stays and still commits when all disks become slow while clients use
+    the cluster.
+    """
     with running_cluster(3, seed) as world, world.steady_leader.required():
         world.slow_down_disks(SYNC_US, *world.names)
         world.run_s(6)
@@ -30,7 +32,9 @@ def syncs_become_slow(seed: int) -> None:
 
 
 def sync_fails_once(seed: int) -> None:
-    """A sync of the leader fails, and later the power. Its disk has all that it has promised."""
+    """Check that the leader's disk keeps all acknowledged writes after a failed sync and a later
+    power failure.
+    """
     with SlowWorld(3, seed) as world:
         world.create_cluster()
         name, disk = world.leader.name, world.leader.disk
@@ -46,8 +50,8 @@ def sync_fails_once(seed: int) -> None:
 
 
 def round_trips_become_long(seed: int) -> None:
-    """Like `syncs_become_slow`, with the network. A follower that loses its data then becomes a
-    member again.
+    """Check that the leader stays and still commits when all round trips become long, and that a
+    follower that then loses its data becomes a member again.
     """
     with running_cluster(3, seed) as world, world.steady_leader.required():
         world.slow_down_links(ROUND_TRIP_US, *world.names)
@@ -57,7 +61,9 @@ def round_trips_become_long(seed: int) -> None:
 
 
 def machine_stands_still(seed: int) -> None:
-    """All replicas run on one machine, which stands still. The followers continue first."""
+    """Check that the leader stays when all replicas pause together, as on one frozen machine, and
+    the followers resume first.
+    """
     with running_cluster(3, seed) as world, world.steady_leader.required():
         leader = world.leader
         for process in world.pods.running():
@@ -69,7 +75,7 @@ def machine_stands_still(seed: int) -> None:
 
 
 def election_with_slow_syncs(seed: int) -> None:
-    """The leader dies while all disks are slow. One election is enough."""
+    """Check that a failed leader is replaced within two terms while all disks are slow."""
     with running_cluster(3, seed) as world:
         world.slow_down_disks(SYNC_US, *world.names)
         world.run_s(1)
@@ -79,7 +85,9 @@ def election_with_slow_syncs(seed: int) -> None:
 
 
 def election_with_slow_voters(seed: int) -> None:
-    """Of five servers, two have fast disks. Each of them needs the vote of a slow one."""
+    """Check that a failed leader is replaced when two of the four remaining servers have slow
+    disks, so that every majority includes a slow server.
+    """
     with running_cluster(5, seed) as world:
         followers = [name for name in world.names if name != world.leader.name]
         world.slow_down_disks(SYNC_US, *Random(seed).sample(followers, 2))
@@ -87,7 +95,9 @@ def election_with_slow_voters(seed: int) -> None:
 
 
 def election_with_long_round_trips(seed: int) -> None:
-    """The leader dies while each round trip is longer than the longest election timeout."""
+    """Check that a failed leader is replaced while each round trip is longer than the longest
+    election timeout.
+    """
     with running_cluster(3, seed) as world:
         world.slow_down_links(ROUND_TRIP_US, *world.names)
         world.run_s(3)
@@ -95,7 +105,9 @@ def election_with_long_round_trips(seed: int) -> None:
 
 
 def election_after_a_slow_period(seed: int) -> None:
-    """A leader was elected while everything was slow. That ends, and a second later it dies."""
+    """Check that failover is fast again after a period of slow disks and links. The leader that was
+    elected in that period fails 3 s after the period ends.
+    """
     with running_cluster(5, seed) as world:
         world.slow_down_disks(SYNC_US, *world.names)
         world.slow_down_links(ROUND_TRIP_US, *world.names)
@@ -117,7 +129,7 @@ def running_cluster(servers: int, seed: int) -> Iterator[SlowWorld]:
 
 
 class SlowWorld(ScriptedWorld):
-    """A cluster with disks. A script can slow them down, and the links."""
+    """A cluster with disks, in which a schedule can slow down disks and network links."""
 
     def _disk_of(self, name: str) -> Disk:
         disk = self._disks[name] = self._disks.get(name) or Disk()
@@ -144,7 +156,9 @@ class SlowWorld(ScriptedWorld):
         return committed[-1].term
 
     def fail_over(self, limit_us: int, terms_maximum: int) -> None:
-        """The leader stops for good. Another one must commit in time, and then stay."""
+        """Pause the leader permanently, and check that a new leader commits within `limit_us` and
+        `terms_maximum` terms, and then stays for 3 s.
+        """
         term = self.leader.state.current_term
         self.leader.pause()
         terms = self.await_commit(limit_us, after_term=term) - term
@@ -154,7 +168,9 @@ class SlowWorld(ScriptedWorld):
             self.run_s(3)
 
     def replace_follower(self, limit_us: int) -> None:
-        """A follower loses its data. Its next instance must become a member in time."""
+        """Wipe a follower's data, and raise Stuck unless its next instance becomes a member within
+        `limit_us`.
+        """
         old = next(one for one in self.pods.running() if one is not self.leader)
         old.wipe()
         end_us = self.schedule.now_us + limit_us

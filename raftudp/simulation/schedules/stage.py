@@ -57,7 +57,7 @@ class _NoChecks(Checks):
 
 
 class _Recording:
-    """All that a scene shows."""
+    """The events, explanations, messages and server samples that a scene's timeline shows."""
 
     def __init__(self) -> None:
         self.now_us = 0
@@ -75,7 +75,7 @@ class _Recording:
 
 
 class _RecordedCluster(ScriptedCluster):
-    """Gives each step a time, and records it."""
+    """A scripted cluster that records each step at a time on the scene's timeline."""
 
     def __init__(
         self, recording: _Recording, names: Sequence[str], seed: int, **settings: int
@@ -135,7 +135,9 @@ class _RecordedCluster(ScriptedCluster):
             self._record_steps()
 
     def _datagrams_of(self, addressed: AddressedMessage) -> list[AddressedMessage]:
-        """The objects that were sent. Each piece of a run has its own arrow."""
+        """The individual messages that were sent for `addressed`: the pieces if it is a `Run`,
+        otherwise the message itself. Each has its own arrow in the timeline.
+        """
         if not isinstance(addressed.message, Run):
             return [addressed]
         pieces = cut_runs([addressed])
@@ -185,10 +187,11 @@ def _view_of(machine: Machine) -> ServerView:
 
 
 class SceneStage(Script):
-    """A script with explanations.
+    """Runs a script, and records its steps and explanations as a timeline.
 
-    The setting `checks=0` leaves only the checks of figure 3. With `discovery=0`, members send no
-    discovery messages and don't repeat the first membership. These are not part of Raft.
+    The setting `checks=0` leaves only the checks of figure 3 of the Raft paper. With `discovery=0`,
+    members send no discovery messages and don't repeat the first membership. These messages are not
+    part of Raft.
     """
 
     def __init__(self, seed: int = 0, **settings: int) -> None:
@@ -215,7 +218,9 @@ class SceneStage(Script):
             notes.append(Note(self._recording.now_us, text, subject, verdict))
 
     def _end_step(self) -> None:
-        """Leave room for the captions of the last marks, unless nothing has happened."""
+        """Advance the timeline at the end of a step, to leave room for the captions of its last
+        events. Does nothing if the step took no time.
+        """
         recording = self._recording
         if not recording.notes or recording.now_us > recording.notes[-1].at_us:
             recording.now_us += ACTION_US
@@ -268,7 +273,7 @@ class SceneStage(Script):
         self._is_quiet = False
 
     def timeline(self, title: str) -> Timeline:
-        """The page of all steps so far."""
+        """Return the timeline of all steps that were recorded so far."""
         recording = self._recording
         self._end_step()
         samples = recording.samples

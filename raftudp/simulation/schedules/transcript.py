@@ -137,7 +137,7 @@ def render_step(name: str, outputs: Outputs) -> Iterator[str]:
 
 
 def render_logs(cluster: ScriptedCluster) -> Iterator[str]:
-    """One line for each server's log. The bar is after the committed entries."""
+    """Yield one line with each server's log. A `|` follows the committed entries."""
     for name, machine in sorted(cluster.machines.items()):
         committed = len(machine.committed)
         entries = [render_entry(entry) for entry in machine.log]

@@ -1,4 +1,6 @@
-"""Schedules for a client's large messages. The script plays the replica."""
+"""Schedules that test a client's large requests and paged answers. Each schedule sends the
+replica's answers itself.
+"""
 
 from __future__ import annotations
 
@@ -49,7 +51,8 @@ def _open(session: Session) -> None:
 
 
 def write_given_up_in_a_shared_message(seed: int) -> None:
-    """A write that ended as not done must never arrive, although it shares its message.
+    """Check that a write that ended with `NotDone` never reaches the leader, although it shares a
+    message with another write.
 
     Two writes wait in one message behind a larger one. The caller of the first gives up. Then the
     link has room again, and the second write is still wanted.
@@ -79,10 +82,11 @@ def write_given_up_in_a_shared_message(seed: int) -> None:
 
 
 def write_sent_again_in_smaller_parts(seed: int) -> None:
-    """A refusal is not final if another copy of the write can still arrive.
+    """Check that a refused write does not end with `NotDone` while another copy can still arrive.
 
-    The large parts are delayed, and the client takes the path for narrower than it is. The leader
-    refuses the copy in small parts. Then the large ones arrive, and it may accept them.
+    The write is first sent in large parts, which are delayed. The client lowers its datagram size,
+    and sends a copy in small parts, which the leader refuses. Then the large parts arrive, and the
+    leader may accept them.
     """
     sizes, receiver = [2 * BODY_BYTES], PartReceiver()
     session = _session(seed, lambda _: sizes[-1])
@@ -103,7 +107,9 @@ def write_sent_again_in_smaller_parts(seed: int) -> None:
 
 
 def path_shrinks_within_a_write(seed: int) -> None:
-    """A write must arrive soon, although its path shrinks after its first part."""
+    """Check that a large write arrives within a second, although the path's datagram size shrinks
+    after the write's first part.
+    """
     sizes = {_LEADER.server: 2 * BODY_BYTES}
     session = _session(seed, sizes.__getitem__)
     value = enlarged(b"value", 5_000)

@@ -73,7 +73,9 @@ def recovery_during_a_partition(seed: int) -> None:
 
 
 def watch_begins_at_a_lagging_follower(seed: int) -> None:
-    """A watcher knows only a follower that lacks the latest writes. It must begin with them."""
+    """Check that a watch begins with the latest writes, although its client knows only a follower
+    that lacks them.
+    """
     with ScriptedWorld(3, seed) as world:
         world.create_cluster()
         world.start_clients()
@@ -137,7 +139,7 @@ def change_that_outlives_its_leader(seed: int) -> None:
 
 
 def _appended(world: World) -> str | None:
-    """The leader, if its log has an uncommitted membership."""
+    """The name of a leader whose log has an uncommitted membership, or None."""
     for process in world.pods.running():
         state = process.state
         if state.role is Role.LEADER and state.log.membership_index > state.commit_index:
@@ -177,7 +179,9 @@ class ScriptedWorld(World):
         self.schedule.run_until(self.schedule.now_us + seconds * MILLION)
 
     def run_until(self, is_so: Callable[[], bool], *, step_us: int = 50) -> None:
-        """Let time pass until the condition holds. The usual step is less than a message takes."""
+        """Run the simulation in steps of `step_us` until `is_so` returns true. The default step is
+        shorter than any message delay. Raises Stuck after 30 simulated seconds.
+        """
         deadline_us = self.schedule.now_us + 30 * MILLION
         while not is_so():
             if self.schedule.now_us > deadline_us:
@@ -204,7 +208,9 @@ class ScriptedWorld(World):
         self._judge()
 
     def forget(self, *names: str) -> None:
-        """Crash these replicas at the same time. They lose their data."""
+        """Crash the named replicas at the same time, and run for 3 s. Replicas without disks lose
+        their data.
+        """
         for name in names:
             self.pods.latest[name].crash()
         self.run_s(3)

@@ -50,7 +50,7 @@ class PathSizes:
         return self._known.get((source, destination), BODY_BYTES)
 
     def destinations_of(self, source: str) -> list[str]:
-        """The names for which the source knows a size."""
+        """The destinations for which `source` has been told a datagram size."""
         return [destination for one, destination in self._known if one == source]
 
     def carries(self, source: str, destination: str, packet: object) -> bool:
@@ -65,19 +65,21 @@ class PathSizes:
         return False
 
     def change(self, source: str, destination: str) -> None:
-        """Give a path a random size."""
+        """Give a path a random datagram size limit, which `source` learns after a random delay."""
         luck = self._random.random()
         notice_us = int(luck * luck * luck * NOTICE_US_MAXIMUM)
         self.resize(source, destination, self._random.choice(SIZES_BYTES), notice_us)
 
     def change_all_of(self, name: str) -> None:
-        """Change each path from or to this name that has carried a packet."""
+        """Give a new random datagram size limit to each known path from or to the host `name`."""
         for path in [*self._carried]:
             if name in path:
                 self.change(*path)
 
     def resize(self, source: str, destination: str, body_bytes: int, notice_us: int) -> None:
-        """Give a path this size. Its source learns it after `notice_us`."""
+        """Limit the datagram bodies on a path to `body_bytes`. `source` learns the limit after
+        `notice_us`.
+        """
         self._carried[source, destination] = body_bytes
         self._schedule.after(notice_us, self._notice, source, destination)
 

@@ -31,7 +31,8 @@ class Pods:
         new_process: Callable[[str], Process],
         return_us: int,
     ) -> None:
-        """`new_process` starts a process with this name.
+        """Prepare the servers `names`, without starting them. `new_process(name)` must start the
+        process of a server.
 
         A process that ends is restarted within `return_us`.
         """
@@ -91,8 +92,8 @@ class Pods:
         return [*self.running(), *twins]
 
     def crashed(self, process: Process) -> None:
-        """Called when a process has ended. It is restarted with the same name, as Kubernetes
-        does.
+        """Record that a process has ended, and schedule a restart under the same name, as
+        Kubernetes does. The restart happens only if the name is still in `wanted`.
         """
         if process.shutdown is None:
             self.crashes += 1
@@ -136,7 +137,7 @@ class Pods:
     # ---- scaling
 
     def add(self, name: str) -> None:
-        """Add a name that should run."""
+        """Add the server `name` to `wanted`, and start it unless it is running."""
         if name not in self.wanted:
             self.wanted.append(name)
         self.start(name)
@@ -155,7 +156,7 @@ class Pods:
             process.stop(leaves=True)
 
     def end_unwanted(self) -> None:
-        """Tell processes to leave the cluster if their names should not run."""
+        """Tell each running server that is not in `wanted` to leave the cluster."""
         for process in self.running():
             if process.name not in self.wanted:
                 process.stop(leaves=True)
@@ -211,13 +212,13 @@ class Pods:
         }
 
     def discard_data(self, name: str) -> None:
-        """Discard the data under this name."""
+        """End the process of the server `name`, and empty its disk if it has one."""
         process = self.latest.get(name)
         if process is not None:
             process.wipe()
 
     def damage_disk(self, process: Process, random: Random) -> None:
-        """Damage the disk of a process while it is down, if the fault model allows to lose its
+        """Crash a process and damage its disk, unless it has no disk or a quorum depends on its
         data.
         """
         disk = process.disk
@@ -244,17 +245,19 @@ class Pods:
         return found
 
     def stop_timed_out(self, process: Process) -> None:
-        """Called when the time to stop is over, but the data of this process is needed.
+        """Keep a server in `wanted` if its graceful shutdown has timed out while its data is
+        needed.
 
-        It keeps running as long as that is so, and is restarted afterwards.
+        The process keeps running while its data is needed, and is restarted afterwards.
         """
         if process.name not in self.wanted and self.twins.get(process.name) is not process:
             self.wanted.append(process.name)
 
     def stopped_too_early(self, process: Process) -> None:
-        """Called when a leader has permitted this process to stop, but its data is needed.
+        """Cancel the stop of a process whose data a quorum still needs.
 
-        That is allowed only if other data was lost in the meantime.
+        Raises Violation if a leader has permitted the stop, and no other data was lost since the
+        shutdown began.
         """
         shutdown = process.shutdown
         assert shutdown is not None

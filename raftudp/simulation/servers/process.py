@@ -95,7 +95,7 @@ class ProcessTransport(Protocol):
     """
 
     def take_identity(self, identity: ServerId) -> None:
-        """Called when the process continues as another server."""
+        """Send and receive further messages as the server `identity`."""
 
     def send_messages(self, addressed: AddressedMessage) -> None:
         """Send a message to a server."""
@@ -171,7 +171,9 @@ class WatchedStateMachine(LongSwitchState):
     def command_steps(
         self, index: int, term: int, data: bytes
     ) -> Stepwise[tuple[Command | None, Result]]:
-        """Apply the command, then compare the state with that of the other replicas."""
+        """Apply a command, and report it to the checks, which compare the replicas' states at
+        intervals.
+        """
         applied = yield from super().command_steps(index, term, data)
         self._checks.after_apply(self.identity, self)
         return applied
@@ -184,7 +186,9 @@ class WatchedStateMachine(LongSwitchState):
         applied: Any = None,
         allowance: int = STEP_WORK,
     ) -> tuple[int, int]:
-        """Apply one write after the other, and compare after each."""
+        """Apply small writes one at a time, so that the checks can compare replicas between any
+        two. Returns the number of writes applied, and the units of work used.
+        """
         count = work = 0
         while position + count < len(entries) and work <= allowance:
             one = [entries[position + count]]
@@ -369,14 +373,18 @@ class Process:
     # ---- events
 
     def receive(self, packets: Sequence[object]) -> None:
-        """Called when packets arrive at its socket, all at once."""
+        """Queue arriving packets for the next event-loop iteration. Packets are dropped if the
+        receive buffer is full or the process has ended.
+        """
         if not self.is_alive:
             return
         self._inbox += packets[: RECEIVE_BUFFER_PACKETS - len(self._inbox)]
         self._wake_up()
 
     def report_durable(self, count: int) -> None:
-        """Called when `count` more writes are durable. The replica is told when it is not busy."""
+        """Tell the replica that `count` more writes are durable, as soon as the process is not
+        busy.
+        """
         if self._schedule.now_us < self._busy_until_us or self._durable:
             self._durable += count
             self._wake_up()
@@ -384,7 +392,7 @@ class Process:
             self.act(lambda now_us: self.replica.handle_durable(count, now_us))
 
     def pause(self) -> None:
-        """Stand still until `resume`."""
+        """Suspend the process until `resume` is called."""
         if not self.is_paused:
             self.is_paused, self._paused_since_us = True, self.now_us()
 
@@ -460,12 +468,16 @@ class Process:
 
     @property
     def may_end(self) -> bool:
-        """Whether the data will be there after a restart, or may be lost now."""
+        """Whether the process can end safely: it will restart with its disk, or no quorum depends
+        on its data.
+        """
         returns = self.shutdown is None or not self.shutdown.leaves
         return (self.disk is not None and returns) or self.environment.may_lose(self)
 
     def _shut_down(self) -> None:
-        """Do what the event loop does in each iteration (`server.runtime.loop`)."""
+        """Continue the graceful shutdown every `SHUTDOWN_CHECK_US`, as `server.runtime.loop` does
+        in each iteration.
+        """
         schedule, shutdown = self.environment.schedule, self.shutdown
         if not self.is_alive or shutdown is None:
             return
@@ -557,7 +569,9 @@ class Process:
             self._continue_shutdown(self.shutdown)
 
     def _is_read_at_old_level(self, received: ReceivedRequest) -> bool:
-        """Whether a request is a read, and the log has an old level."""
+        """Whether `received` reads the store while the store's feature level is below
+        `SERVING_LEVEL`.
+        """
         # Only the code of the release that wrote such a log could answer it.
         kind = type(message_of(received.request))
         is_read = scope_of(kind) is Scope.STORE and kind is not wire.Write
@@ -608,7 +622,9 @@ class Process:
     # ---- outputs
 
     def pass_crash_point(self) -> None:
-        """A point between two outputs of a step at which the process may crash."""
+        """Count one point at which the process can crash, and raise `Crash` if a planned crash is
+        due. A crash that would lose needed data is cancelled, unless `must_lose_data` is set.
+        """
         if self.crash_after is not None:
             if self.crash_after == 0:
                 if self.must_lose_data or self.may_end:
@@ -618,7 +634,9 @@ class Process:
             self.crash_after -= 1
 
     def handle_trace(self, event: TraceEvent, now_us: int) -> None:
-        """Record what the core did."""
+        """Record a trace event of the Raft core, and check the replica if it reports that it is
+        ready.
+        """
         self.environment.note(self.name, event)
         replica = self.replica
         if replica.state(now_us) == "ready":
@@ -650,7 +668,9 @@ class _PreviousServer(WatchedServer):
 
 
 class _CheckedTransport:
-    """Sends one message at a time. The process may crash after each."""
+    """The replica's transport. It checks each message to a server before sending it, and lets the
+    process crash between messages.
+    """
 
     def __init__(self, process: Process) -> None:
         self._process = process
@@ -695,7 +715,9 @@ class _Storage:
         return True
 
     def set_aside(self) -> None:
-        """There is no data to remove. Writes that have begun are still reported as durable."""
+        """Do nothing, because this storage keeps no data. Writes that have begun are still reported
+        as durable.
+        """
 
 
 class _SlowStorage(_Storage):

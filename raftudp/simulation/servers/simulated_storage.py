@@ -76,13 +76,13 @@ class DiskUser(Protocol):
         """The environment that all processes share."""
 
     def pass_crash_point(self) -> None:
-        """A point at which the process may crash."""
+        """Raise `Crash` if a planned crash of the process is due at this point."""
 
     def crash(self) -> None:
         """End the process."""
 
     def report_durable(self, count: int) -> None:
-        """Called when `count` more writes are durable."""
+        """Tell the process that `count` more writes are durable."""
 
 
 class Disk:
@@ -145,11 +145,13 @@ class SimulatedWriter:
         return SimulatedStream(self._disk.files, f"{ASIDE_PREFIX}snapshot-{self._streams}")
 
     def adopt(self, stream: SimulatedStream, index: Index) -> None:
-        """Use this snapshot, after all earlier jobs are done."""
+        """Queue a job that makes the file of `stream` the log's snapshot up to `index`."""
         self._put(lambda: self._log.adopt_snapshot(stream.aside, index))
 
     def set_aside(self) -> None:
-        """The instance has ended, so its data must not be used again."""
+        """Queue a job that sets the data of an ended instance aside, so that it is never used
+        again.
+        """
         self._disk.holds = None
         self._put(self._log.set_aside)
 
@@ -211,7 +213,9 @@ class SimulatedWriter:
         return len(batch)
 
     def stop(self, *, with_power: bool) -> None:
-        """Called when the process ends during the current job, with or without a power failure."""
+        """Simulate the end of the process: interrupt the current disk job at a random point, and
+        record the unfinished writes. With `with_power`, the power fails too.
+        """
         disk, random = self._disk, self._process.environment.random
         disk.pending = tuple(job[1:] for job in self._jobs if isinstance(job, tuple))
         if self._is_busy and self._jobs:
@@ -281,7 +285,9 @@ class SimulatedDiskStorage(DiskStorage):
         return is_durable
 
     def note_work(self, work: int) -> None:
-        """Do nothing: the bytes of this short log always reach their limit first."""
+        """Do nothing: in a simulation, the size of the log triggers a snapshot before the amount of
+        work would.
+        """
 
     def _log_bytes_after(self, _snapshot_bytes: int) -> int:
         return SNAPSHOT_LOG_BYTES

@@ -24,17 +24,21 @@ class TestedMachine(NamedTuple):
     """The method that generates a random query. None if the class does not have it."""
 
     def runner(self) -> MachineRunner:
-        """A new object of the class, for a store."""
+        """Return a `MachineRunner` with a new instance of the user's state machine, for use in a
+        store.
+        """
         return MachineRunner(self.make())
 
     def in_use(self, report: Callable[[str, Exception], None] = lambda *_: None) -> MachineRunner:
-        """A new object that executes commands without a store. `report`: as in `MachineRunner`."""
+        """Return a `MachineRunner` with a new instance of the user's state machine, ready to
+        execute commands without a store. `report` is the runner's callback for exceptions.
+        """
         runner = MachineRunner(self.make(), report)
         runner.use(runner.latest)
         return runner
 
     def random_operation(self, random: Random) -> Call | AskMachine:
-        """A command or a query."""
+        """Generate a random command or query for the user's state machine."""
         if self.random_query is not None and random.random() < 0.3:
             return AskMachine(self.random_query(random))
         return Call(self.random_command(random))
@@ -46,7 +50,9 @@ class TestedMachine(NamedTuple):
 
 
 def find_tested_machine(name: str) -> TestedMachine:
-    """The class with this name, as MODULE:CLASS. Raises ConfigurationError."""
+    """Load the user's state machine class `name`, given as MODULE:CLASS. Raises ConfigurationError
+    if the class cannot be loaded or lacks `random_command`.
+    """
     make = find_machine(name)
     random_command = getattr(make, "random_command", None)
     if not callable(random_command):

@@ -18,7 +18,9 @@ from raftudp.simulation.servers.tested_machine import TestedMachine
 
 
 class MachineReplay:
-    """Executes the commands of one log."""
+    """Replays the commands of one committed log on a new instance of the user's state machine, and
+    compares the results with the answers that clients got.
+    """
 
     def __init__(self, machine: TestedMachine) -> None:
         self._error: Exception | None = None
@@ -118,7 +120,9 @@ class MachineReplay:
 
 
 def _asked(done: Sequence[Done]) -> Iterator[tuple[int, bytes, Replied]]:
-    """The index, the query and the answer of all queries."""
+    """Yield the log index, query and answer of each answered query to the user's state machine.
+    Raises Violation if an index is outside the range that was committed during its query.
+    """
     for one in done:
         if isinstance(one.operation, AskMachine) and isinstance(one.value, Replied):
             if not one.committed_before <= one.value.revision <= one.committed_after:

@@ -25,8 +25,8 @@ failure of any other check means a mistake in raftudp.
 
 
 def try_machine(machine: TestedMachine) -> None:
-    """Execute random commands, always the same ones. Raises Violation if the class has a
-    mistake.
+    """Run a fixed series of random commands on the user's state machine. Raises Violation if it is
+    not deterministic, fails, or does not save and load its state correctly.
     """
     random = Random(0)
     commands = [machine.random_command(random) for _ in range(COMMANDS)]

@@ -1,6 +1,7 @@
 """Decides when to create the cluster, to recover it, and to remove and re-admit members.
 
-These administrators run the real commands and know only what can be seen from outside.
+The simulated administrators run the real commands, and choose them from the marker file and the
+state of the simulated processes.
 """
 
 from __future__ import annotations
@@ -48,7 +49,9 @@ class Administrators:
         pods: Pods,
         start_operator: StartOperator,
     ) -> None:
-        """`start_operator` starts an operator on the simulated network."""
+        """Start without a marker file or running commands. `start_operator` starts an `Operator`,
+        the process of one command, on the simulated network.
+        """
         self._schedule = schedule
         self._random = random
         self._checks = checks
@@ -71,7 +74,7 @@ class Administrators:
             operator.kill()
 
     def stop_patrols(self) -> None:
-        """Stop the random patrols, because faults have ended."""
+        """Stop the random inspections of the cluster that `disaster` has started."""
         self._is_patrolling = False
 
     def start_operator(self, work: OperatorWork, *, is_bad: bool = False) -> Operator:
@@ -83,8 +86,8 @@ class Administrators:
     # ---- what the nemesis has them do
 
     def disaster(self) -> None:
-        """Start patrols: an administrator looks at the cluster at random times and may choose
-        badly.
+        """Let an administrator inspect the cluster at random times, and run the repair that it
+        needs. These commands may be interrupted, or choose the wrong surviving replica.
         """
         if not self._is_patrolling:
             self._is_patrolling = True
@@ -110,7 +113,9 @@ class Administrators:
             self.start_operator(work)
 
     def raise_level(self) -> None:
-        """Raise the feature level to the floor, if all members support it."""
+        """Start a command that raises the log's feature level to this release's minimum, if all
+        members support that level. Does nothing while another command is running.
+        """
         if not self.running:
             self.start_operator(lambda operator: operator.raise_to_floor(timeout=TIMEOUT_S))
 
@@ -133,7 +138,9 @@ class Administrators:
     # ---- repairing the cluster
 
     def run_needed_command(self, *, is_bad: bool) -> None:
-        """Look at the cluster, and run the command that seems right."""
+        """Start `init` or `recover` if the state of the cluster requires it. With `is_bad`, the
+        command may be interrupted, or choose the wrong surviving replica.
+        """
         work = self._command(is_bad=is_bad)
         if work is not None:
             self.start_operator(work, is_bad=is_bad)
@@ -141,8 +148,8 @@ class Administrators:
     def is_superseded(self, identity: ServerId, cluster: Cluster) -> bool:
         """Whether the data on a disk belongs to an earlier epoch, according to the marker file.
 
-        Only half of the processes can read the marker. A data directory of another cluster is
-        refused, and an administrator moves it away.
+        A process can read the marker file in only half of the calls. Data of another cluster always
+        counts as superseded, because an administrator would move it away.
         """
         try:
             over = is_superseded(self.marker.content, identity, cluster)
@@ -234,9 +241,9 @@ class Administrators:
         return tuple(known)
 
     def _gone(self) -> tuple[str, ...]:
-        """Names without a running replica.
+        """Return the known server names that have no running replica, and empty their disks.
 
-        The administrator declares their data lost, so their disks are given up too.
+        The disks are emptied because the administrator declares their data lost.
         """
         running = {process.name for process in self._pods.running()}
         gone = tuple(name for name in self._names() if name not in running)
@@ -268,7 +275,9 @@ class Administrators:
         )
 
     def restore_cluster(self) -> None:
-        """After the faults: make the cluster serve, with all wanted names as members."""
+        """Take the next step toward a serving cluster whose members are `Pods.wanted`. The run
+        calls this repeatedly after its faults have ended.
+        """
         self._pods.end_unwanted()
         if self.running:
             return

@@ -1,8 +1,8 @@
 """Crowds: client processes that ask for much more at once than a replica can do in an iteration.
 The module also has `Bystander`, a client whose small requests must be served meanwhile.
 
-They write only keys that begin with `c`. Like the users of etcd's API, they leave a check for each
-answer.
+Both kinds of clients choose only keys that begin with `c` for their writes. Crowds record checks of
+their reads and watches, which run against the committed log at the end.
 """
 
 from __future__ import annotations
@@ -169,7 +169,9 @@ class Crowd(SimulatedCaller):
             yield ReadRange(fetch, revision, None, server is not None, server)
 
     def _commands(self, count: int) -> Iterator[ClientOperation]:
-        """Long commands, with a lease for their keys, and small ones that share a datagram."""
+        """Yield `count` expensive transactions, sometimes preceded by a lease grant for their keys,
+        and then two small writes that share a datagram.
+        """
         random = self._random
         lease = random.choice((0, FIRST_LEASE + random.randrange(LEASES)))
         if lease:
@@ -267,7 +269,9 @@ def _check_loss(after: int, model: Model) -> None:
 
 
 class Bystander(SimulatedCaller):
-    """Sends one small request after the other, for a limited time."""
+    """A client that sends one small request at a time until `until_us`. Raises Violation if a
+    request does not succeed within `SERVED_US`.
+    """
 
     def __init__(self, name: str, environment: CallerEnvironment, until_us: int) -> None:
         super().__init__(name, environment)

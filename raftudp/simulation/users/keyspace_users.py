@@ -1,4 +1,5 @@
-"""Simulated users of etcd's API. They run the real `Keyspace`, and leave a check for each answer.
+"""Simulated clients of etcd's API. They run the real `Keyspace`, and record checks that compare
+their answers with the committed log at the end of the run.
 
 They write only keys that begin with `e` or `g`, and read those of all other clients too.
 """
@@ -96,7 +97,7 @@ def _require(is_right: bool, *what: object) -> None:  # like `assert`
 
 
 class KeyspaceUser(CoroutineCaller):
-    """A client process that makes one call at a time."""
+    """A simulated client of etcd's API that makes one random call at a time."""
 
     _timeout_s = TIMEOUT_S
 
@@ -325,7 +326,9 @@ class KeyspaceUser(CoroutineCaller):
         return result
 
     async def _expect_life(self, call: Awaitable[api.LeaseInfo], ttl_s: int) -> None:
-        """If the call succeeds, the lease must not expire within its time to live from now."""
+        """Await a grant or renewal of the client's lease. On success, record a check that the lease
+        does not expire within `ttl_s` seconds of the call's start.
+        """
         sent_us, lease = self._schedule.now_us, self._lease
         at_end: list[Moment] = []
 
@@ -356,7 +359,9 @@ def _check_of_end(lease: int) -> _Check:
 
 
 class LeaseKeeper(KeyspaceUser):
-    """Renews a short lease often, and now and then leaves it for a new one."""
+    """A client that often renews a lease of one second, and sometimes abandons it for a new
+    lease.
+    """
 
     async def _act(self) -> None:
         if self._lease and self._random.random() > 0.03:
@@ -377,7 +382,9 @@ class LateLeaseKeeper(KeyspaceUser):
 
 
 class KeyspaceWatcher(KeyspaceUser):
-    """Follows a range until changes are missing."""
+    """A client that watches a random key range through etcd's API, and starts a new watch after an
+    error.
+    """
 
     async def _act(self) -> None:
         key_range = self._random.choice(RANGES)

@@ -59,7 +59,9 @@ class _Grant(NamedTuple):
 
 
 class Resource:
-    """What the lock protects. It accepts a token only if it has seen no higher one."""
+    """The resource that the lock protects. It checks the grants of the lock, and accepts a fencing
+    token only if it has accepted no higher token.
+    """
 
     def __init__(self, schedule: EventQueue, checks: Checks) -> None:
         self._schedule = schedule
@@ -80,12 +82,12 @@ class Resource:
         return self._checks.moment().cluster
 
     def grant(self, locker: Locker, token: int, earlier: int, cluster: Cluster | None) -> None:
-        """Called when a client got the lock. `earlier` is the highest token that was given out
-        before it asked.
+        """Check and record that `locker` got the lock with the fencing token `token`. `earlier` is
+        the highest token that was granted before its request.
 
-        Raises Violation if the token is not higher, or if another client can still rely on the
-        lock. After a recovery that is possible, because the replicas may have lost the lock. Only
-        tokens help then.
+        Raises Violation if `token` is not new and higher than `earlier`, or if another client can
+        still rely on the lock. Two holders are tolerated after a clock jump, or after a recovery,
+        which may lose the lock. Only fencing tokens protect the resource then.
         """
         now_us = self._schedule.now_us
         if token <= earlier or token in self._grants:
@@ -104,16 +106,17 @@ class Resource:
         self.highest_granted = max(self.highest_granted, token)
 
     def renew(self, locker: Locker, token: int, earlier: int, cluster: Cluster | None) -> None:
-        """Called when a client renewed its lock. `earlier` is as in `grant`.
+        """Check a successful renewal of the lock. `earlier` is the highest fencing token that was
+        granted before the request.
 
-        Raises Violation if another client had got the lock since.
+        Raises Violation if that token is higher than `token` and was granted in the same epoch.
         """
         if earlier > token and self._grants[earlier].cluster == cluster:
             raise Violation("lock", f"{locker.name} renewed {token} after {earlier} was given out")
 
     def use(self, locker: Locker, token: int) -> None:
-        """Called when a client that holds the lock, or did so a moment ago, changes the
-        resource.
+        """Record a use of the resource, unless `token` is lower than a token that was already
+        accepted. Raises Violation if the token was granted to another client.
         """
         if token < self._highest_accepted:
             return  # the resource refuses it
@@ -189,7 +192,9 @@ class Locker(SimulatedCaller):
         self._ask()
 
     def _ask(self) -> None:
-        """Make the next request of the lock."""
+        """Send the next request to acquire or renew the lock when it is due. Release the lock if it
+        is lost or has expired.
+        """
         progress = self._progress
         if progress is None or self._handle:
             return
@@ -268,7 +273,9 @@ class Locker(SimulatedCaller):
     # ---- the resource
 
     def _use(self, progress: LockProgress) -> None:
-        """Look at the clock, then use the resource. The process may stand still between the two."""
+        """Check by the client's clock that the lock is still valid, and then use the resource or
+        release the lock. The client may be paused between the check and the use.
+        """
         if self._is_still or self._progress is not progress:
             return
         if self._now_us() >= progress.until_us:

@@ -42,14 +42,16 @@ OperatorWork: TypeAlias = Callable[["Operator"], object]
 
 
 class Killed(BaseException):
-    """The administrator's process ends here."""
+    """Raised in an operator's thread to simulate the death of the administrator's process."""
 
 
 class SimulatedMarker:
     """The marker file: one value that is changed by compare-and-set."""
 
     def __init__(self, changed: Callable[[MarkerContent | None, MarkerContent], None]) -> None:
-        """`changed` is called with the old and the new content."""
+        """Start without a marker file. After each change, `changed` is called with the old and the
+        new content.
+        """
         self.content: MarkerContent | None = None
         self._changed = changed
 
@@ -61,7 +63,9 @@ class SimulatedMarker:
         return True
 
     def replace(self, expected: MarkerContent, content: MarkerContent) -> bool:
-        """Compare and set."""
+        """Write `content` if the marker file still has `expected`. Returns whether it was
+        written.
+        """
         if self.content != expected:
             return False
         self._change(content)
@@ -158,7 +162,9 @@ class Operator(SimulatedCaller):
         self._worlds_turn.release()
 
     def _step(self) -> None:
-        """A point at which the process may end or pause."""
+        """Count one step of the command, and kill or pause the command if that is planned for this
+        step.
+        """
         interruptions = self._interruptions
         if interruptions.steps_left is not None:
             if interruptions.steps_left == 0:
@@ -227,7 +233,7 @@ class Operator(SimulatedCaller):
     def ask_diagnosis(
         self, servers: Iterable[str], *, timeout: float
     ) -> Mapping[str, DiagnosisAnswer]:
-        """Like `ask_status`, for their diagnoses."""
+        """Ask all `servers` for their diagnoses at once, and return the answers that arrive."""
         return calls.answers(self._ask_all(servers, DiagnosisRequest(0), timeout), DiagnosisAnswer)
 
     def _ask_all(
@@ -298,12 +304,14 @@ def _confirm(_cluster_id: bytes, _lines: Sequence[str]) -> None:
 
 
 def creation(names: Sequence[str]) -> OperatorWork:
-    """`raftudp init`."""
+    """Return a function that runs `raftudp init` for the named servers."""
     return lambda operator: create_cluster(*operator.arguments(names))
 
 
 def init_after_total_loss(names: Sequence[str], lost: bytes) -> OperatorWork:
-    """`raftudp init --after-total-loss`. No server that is not named has data."""
+    """Return a function that runs `raftudp init --after-total-loss` to replace the cluster `lost`.
+    Members that are not in `names` are declared to have no data.
+    """
 
     def run(operator: Operator) -> None:
         content = operator.read()
@@ -315,7 +323,9 @@ def init_after_total_loss(names: Sequence[str], lost: bytes) -> OperatorWork:
 
 
 def recovery(names: Sequence[str], survivor: str, gone: Collection[str]) -> OperatorWork:
-    """`raftudp recover`."""
+    """Return a function that runs `raftudp recover` from the replica `survivor`. The servers in
+    `gone` are declared to have no data.
+    """
     return lambda operator: recover(
         *operator.arguments(names), survivor=survivor, gone=gone, confirm=_confirm
     )

@@ -23,7 +23,9 @@ _STALE_READS: Final[tuple[ClientOperation, ...]] = (
 
 
 class StaleReader(CoroutineCaller):
-    """Makes one read after the other."""
+    """A client that makes mostly stale reads at changing servers, and checks that their revisions
+    never fall within a recovery epoch.
+    """
 
     def __init__(self, name: str, environment: CallerEnvironment) -> None:
         super().__init__(name, environment)

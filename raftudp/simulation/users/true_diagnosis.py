@@ -1,4 +1,5 @@
-"""`why` never denies a leader that works, whichever of its servers a client can reach.
+"""Checks that `raftudp why` does not report a missing leader while a leader works, even if the
+client reaches only some servers.
 
 The check only reads the servers. It sends nothing and draws no random number, so it changes no run.
 """
