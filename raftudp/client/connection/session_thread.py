@@ -75,7 +75,9 @@ _Outcome: TypeAlias = ResultQueue | _Callback
 
 
 class _Submission(NamedTuple):
-    """An operation for the thread."""
+    """A client operation that is handed to the session thread, with its deadline and the object
+    that receives its result.
+    """
 
     operation: ClientOperation
     deadline_us: int

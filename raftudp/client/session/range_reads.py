@@ -33,7 +33,7 @@ from the history before the last page.
 """
 VERY_LONG_READS_MAXIMUM: Final = 2
 VERY_LONG_READ_PAGES: Final = 8
-"""Number of pages above which a range read of etcd's API counts as very long. Only
+"""Number of pages above which a list or range read counts as very long. Only
 `VERY_LONG_READS_MAXIMUM` such reads share a send window, because each keeps all its keys in memory.
 """
 

@@ -121,8 +121,8 @@ class FeedReader(ABC):
     __slots__ = ("feed", "is_in_feed", "is_stopped", "key_range", "revision")
 
     may_change_numbers = True
-    """Whether the revisions of the reader's changes can jump when the cluster's feature level
-    rises. See `FAR_REVISIONS`.
+    """Whether a rise of the cluster's feature level can renumber the revisions that this reader
+    sees. If so, the reader cannot join the feed while it is `FAR_REVISIONS` or more ahead.
     """
 
     def __init__(self, feed: ChangeFeed, key_range: KeyRange, revision: int) -> None:

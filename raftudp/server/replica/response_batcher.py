@@ -210,8 +210,9 @@ class ResponseBatcher:
 
 
 def encoding_work(answer: Answer) -> int:
-    """The units of work to encode the answer of a read. It counts in the iteration that adds the
-    answer, because many reads may end in the same one."""
+    """Estimate the cost of encoding an answer, in units of work. Callers charge it to the loop
+    iteration that queues the answer, because many reads may finish in one iteration.
+    """
     if type(answer) is RangePage:
         _, keys, records = answer.page
         return work_of(len(keys) // 2, sum(map(len, keys + records)))

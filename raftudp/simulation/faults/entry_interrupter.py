@@ -15,8 +15,9 @@ from raftudp.simulation.environment.event_queue import EventQueue
 from raftudp.simulation.network.network import HELD_MAXIMUM, HeldPacket, Network, message_in
 
 FAULT_US_MAXIMUM: Final = 300_000
-"""The longest time from a follower's report that it has some pieces of an entry to the fault that
-follows. The leader appends more meanwhile, so that a later leader has commands at the same indexes.
+"""The maximum delay of the injected fault, counted from a follower's report that it has part of an
+entry. The delay lets the leader append more entries, at log indexes that a later leader also uses
+for commands.
 """
 LASTS_US: Final = 4_000_000
 

@@ -31,9 +31,9 @@ from raftudp.simulation.servers.pods import Pods
 from raftudp.simulation.servers.previous_release import PART_BYTES
 
 KEYS: Final = (b"c1", b"e1", b"e2", b"o")
-"""The keys that are written before the upgrade. Watchers, crowds and etcd's clients read them
-later. The linearizability search uses other keys, because it has no answers that would explain
-these writes.
+"""The keys from which one is chosen for the writes before the upgrade. Simulated watchers and
+other clients read them later. The linearizability check uses other keys, because these writes go
+directly into the log and are missing from the recorded client history.
 """
 PAUSE_US: Final = 200_000
 UNCOMMITTED_MAXIMUM: Final = 40

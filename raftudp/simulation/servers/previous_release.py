@@ -46,8 +46,8 @@ def request_as_read(request: Any) -> Any:
 
 
 def can_start_on(files: Files) -> bool:
-    """Whether the previous release starts on this disk. It refuses one whose log has a higher
-    level.
+    """Whether the previous release supports the feature level in this disk's manifest. Also True
+    if the manifest is missing or damaged.
     """
     try:
         manifest = read_manifest(files)

@@ -46,7 +46,9 @@ _IN_BACKTICKS = _whole_value(r"`[^`]*`")
 _WITH_ESCAPED_QUOTE = _whole_value(r"'[^'\\]*(?:\\.[^'\\]*)*'")
 """Matches `'it\\'s'`, as python-dotenv and Compose write it."""
 _WITH_JOINED_QUOTE = _whole_value(rf"""{_SINGLE}(?:(?:\\'|"'")+{_SINGLE})*(?:\\'|"'")*""")
-"""Matches `'it'\\''s'` and `'it'"'"'s'`, as shells write it."""
+"""Matches a single-quoted value that contains apostrophes in shell style: the quote is closed
+before the apostrophe and reopened after it, as in `'it'\\''s'` or `'it'"'"'s'`.
+"""
 _JOINED_PART = re.compile(r"""'([^']*)'|\\'|"'\"""")
 _ESCAPE = re.compile(
     r"""\\(["\\$`])|(\\\n)|\\(?:[nrt']|x[\da-fA-F]{2}|u[\da-fA-F]{4}|U[\da-fA-F]{8})"""
