@@ -59,13 +59,22 @@ class Progress:
         "snapshot_cut",
     )
 
+    next_index: Index
+    """The index of the next entry to send. An entry that travels in pieces stays the next one
+    until all of them have left.
+    """
+    body_bytes: int
+    """The size of the largest message in one datagram."""
+    rewound_at_round: int
+    """The number of the first round of messages whose rejections count.
+
+    Earlier rounds were sent before `next_index` last moved back, or before this leadership.
+    """
+
     def __init__(self, next_index: Index, next_round: int, body_bytes: int) -> None:
         self.mode = Mode.PROBE
         self.match_index: Index = 0
         self.next_index = next_index
-        """The index of the next entry to send. An entry that travels in pieces stays the next one
-        until all of them have left.
-        """
         self.level: int | None = None
         """The highest feature level that the follower supports, as its latest answer says; None if
         unknown.
@@ -119,7 +128,6 @@ class Progress:
         self.snapshot: SnapshotTransfer | None = None
         """In snapshot mode: the snapshot that is being sent."""
         self.body_bytes = body_bytes
-        """The size of the largest message in one datagram."""
         self.snapshot_cut: Cut | None = None
         """How the snapshot is divided into pieces for this follower. The next transfer keeps this
         division, so that the pieces that have arrived stay usable.
@@ -129,10 +137,6 @@ class Progress:
         """In replicate mode: the messages that are not acknowledged yet."""
         self.early = EarlyHeartbeat()
         self.rewound_at_round = next_round
-        """The number of the first round of messages whose rejections count.
-
-        Earlier rounds were sent before `next_index` last moved back, or before this leadership.
-        """
 
     def can_read(self, level: int) -> bool:
         """Whether the follower is known to support the feature level of the log. Everyone supports

@@ -157,12 +157,17 @@ class BackupComparison:
         """Whether the cluster needs the restore for a reason that the preview does not list, such
         as a revision or fencing token that is too low.
         """
+        self._read_leases(elapsed_ms)
+        self._compare_all(elapsed_ms)
+
+    def _read_leases(self, elapsed_ms: int) -> None:
+        present, backup = self._present, self._backup
+        now, facts = present.facts, backup.facts
         # The leases of a file follow its keys, so they need a pass of their own.
         may_share_leases = now.leases and facts.leases
         self._living = _LeaseNames(_Pass(present).lease_names() if may_share_leases else iter(()))
         may_run_out = elapsed_ms and facts.leases
         self._lasting = _LeaseNames(_Pass(backup).lease_names(elapsed_ms)) if may_run_out else None
-        self._compare_all(elapsed_ms)
 
     def _compare_all(self, elapsed_ms: int) -> None:
         present, backup, keeping = self._present, self._backup, self._keeping

@@ -124,6 +124,9 @@ class Model:
         """Pairs of the log index of a skipped command and the log index of the SKIP entry that
         names it.
         """
+        self._replay(log)
+
+    def _replay(self, log: Sequence[Entry]) -> None:
         parts: list[bytes] = []
         parts_term = 0
         for index, (term, kind, data) in enumerate(log, 1):

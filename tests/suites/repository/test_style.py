@@ -66,22 +66,12 @@ def functions(paths: Iterable[Path]) -> Iterator[tuple[str, Function]]:
                 yield f"{name}:{node.lineno}", node
 
 
-def length_of(function: Function) -> int:
-    """The function's lines. The docstring of a field counts as one, because words have no limit."""
-    further_lines = sum(
-        node.end_lineno - node.lineno
-        for node in function.body[1:]
-        if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)
-    )
-    return function.end_lineno - function.lineno + 1 - further_lines
-
-
 def test_functions_are_short() -> None:
     """No function is longer than about one screen."""
     assert not [
-        f"{place}: {function.name} has {length_of(function)} lines"
+        f"{place}: {function.name} has {function.end_lineno - function.lineno + 1} lines"
         for place, function in functions([*SOURCES, *TESTS])
-        if length_of(function) > FUNCTION_LINES_MAXIMUM
+        if function.end_lineno and function.end_lineno - function.lineno >= FUNCTION_LINES_MAXIMUM
     ]
 
 
