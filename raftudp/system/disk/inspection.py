@@ -83,12 +83,14 @@ class Inspection(NamedTuple):
     set_aside: list[str]
     identity: ServerId | None
     log: LogContent | None
-    """The log after `base_index`, with which a replica would continue; None if it would start
-    empty.
+    """The log after `base_index`, as a replica that starts on this directory would load it. None if
+    the replica would start without data.
     """
     base_index: Index
     damage: str | None
-    """Why a replica would set all files aside and start empty; None if it would not."""
+    """A description of the damage for which a starting replica would move all segments and
+    snapshots aside and start without data. None if there is no such damage.
+    """
     level: int = 0
     """The highest feature level that the log ever had. If no manifest records it, this is the
     highest level found in the snapshots and entries.

@@ -97,12 +97,12 @@ def size_for(batch_bytes: int, size_bytes: int) -> int:
 
 
 def make_segment(files: Files, header: Header, name: str, *, for_large_batches: bool) -> Segment:
-    """Create a segment with its header, and with zeros after that. Its content is durable, but not
-    its name.
+    """Create a segment file that contains its header, followed by zeros. The content is synced, but
+    the directory entry is not.
 
-    Writing the zeros spares later syncs a change of the file system's metadata. That pays off only
-    for many small batches, because the disk writes each byte twice. With `for_large_batches`, the
-    space is therefore only reserved, if possible.
+    Writing the zeros in advance means that later syncs need not update the file system's metadata.
+    That pays off only for many small batches, because the disk writes each byte twice. With
+    `for_large_batches`, the space is therefore only reserved, if possible.
     """
     file, size = files.create(name), header.size_bytes
     if not (for_large_batches and file.reserve(size)):

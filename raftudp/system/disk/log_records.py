@@ -94,9 +94,10 @@ class Header(NamedTuple):
     """
     was_member: bool
     has_first_batch: bool
-    """Whether the file got its final name only after its first batch of records was durable. This
-    is the case for the log that a start writes again, for an installed snapshot with the entries
-    after it, and for a new recovery epoch with its membership.
+    """Whether the segment file got its final name only after its first batch of records was
+    durable. Three kinds of batches are written this way: the log that a replica rewrites when it
+    starts, an installed snapshot with the entries after it, and a new recovery epoch with its
+    membership.
     """
     before: RecordBoundary
     """The sequence number and checksum at the end of the previous segment, from which this
@@ -116,7 +117,9 @@ class Writing:
     last_index: Index | None = None
     installed: Index | None = None
     names: bool = False
-    """Whether a membership in the entries or in the installed snapshot contains this instance."""
+    """Whether this replica's instance is listed as a member by a membership in the written entries
+    or in the installed snapshot.
+    """
     level: int = 0
     """The highest feature level that the entries or the installed snapshot raise the log to; 0 if
     they set none.
@@ -235,7 +238,7 @@ def entry_records(first: Index, entries: Sequence[Entry]) -> list[Record]:
 
 
 def any_names(entries: Sequence[Entry], identity: ServerId) -> bool:
-    """Whether a membership in the entries contains this instance."""
+    """Whether any membership entry among `entries` lists the replica instance `identity`."""
     memberships = [data for _, _, data in entries if isinstance(data, Membership)]
     return any(membership.is_filled_by(identity) for membership in memberships)
 

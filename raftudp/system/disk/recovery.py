@@ -132,9 +132,9 @@ def _require_empty(files: Files) -> None:
 
 
 def unannounced_segments(files: Files, found: Manifest) -> list[str]:
-    """The names of segments that the manifest does not list yet. Such a segment is empty or has
-    only its first batch, and is deleted when the replica starts. Raises DamageError if a segment
-    has records although it was created without a first batch.
+    """The names of the segments that the manifest does not list yet. Such a segment is empty or has
+    only its first batch, and is deleted when the replica starts. Raises DamageError if one of them
+    has records although its `Header.has_first_batch` is False.
     """
     names = []
     for name in files.names():
@@ -218,7 +218,9 @@ def _read_state(
 
 
 def _start_empty(files: Files, found: Manifest, content: LogContent) -> None:
-    """Reset the data directory to one without an instance."""
+    """Discard a log that names no cluster, so that the replica starts without data. Raises
+    DamageError if that log has entries or a term.
+    """
     # The process ended before the first batch was durable, so there is nothing to keep.
     log_state = content.log_state
     if content.entries or log_state.last_index or log_state.hard_state.current_term:

@@ -37,7 +37,7 @@ class Replay:
         self.state: Final = ReplicatedState(decode, HistoryLimits(size_bytes=MIB), machine)
 
     def load(self, taken: Slice) -> None:
-        """Load the next slice."""
+        """Load the next slice of the snapshot into the state."""
         if self._keys_only and isinstance(taken, RestoreSlice):
             taken = taken._replace(begin=for_keys_only(taken.begin))
         if not (self._keys_only and isinstance(taken, MachineSlice)):

@@ -1,7 +1,8 @@
-"""Decodes a log for a store that lacks the class of the user's own state machine.
+"""Decodes a log for a replay of the keys alone, without the user's own state machine.
 
-That class can make a restore fail at its start, or when it replaces the data. The log does not
-record these outcomes, so they are inferred from what `raftudp restore` sent next.
+The user's state machine can make the restore of a backup fail, either at its start or when the
+restore replaces the data. The log does not record these outcomes, so they are inferred from the
+commands that `raftudp restore` sent next.
 """
 
 from __future__ import annotations
@@ -27,8 +28,9 @@ def for_keys_only(begin: BeginRestore) -> BeginRestore:
 
 
 class KeysDecoder:
-    """A command decoder that rejects the commands of a user's own state machine, and removes that
-    state machine from restores.
+    """A command decoder for replaying only the keys of a log. It rejects commands for the user's
+    own state machine, and removes that state machine's name and version from `BeginRestore`
+    commands.
     """
 
     def __init__(self, entries: Iterable[Entry]) -> None:

@@ -45,8 +45,8 @@ disk.
 """
 SLOW_WRITE_US: Final = 250_000
 SLOW_WRITES_US_MINIMUM: Final = 1_000_000
-"""The total duration from which recent slow writes are reported. A good disk also has a slow write
-now and then.
+"""The minimum total duration of the recent slow log writes for them to be reported. Less is
+ignored, because a good disk also has a slow write now and then.
 """
 
 
@@ -137,8 +137,8 @@ class LogWorker(Worker):
         super().__init__("log-writer", tell)
 
     def put(self, job: DiskJob | Writing) -> None:
-        """Add a job after all earlier ones. A write is kept for `take_direct_write` if this thread
-        is idle and the disk is fast.
+        """Queue a job after all earlier ones. If this thread is idle and the disk is fast, a log
+        write is instead left for the event loop, which fetches it with `take_direct_write`.
         """
         if isinstance(job, Writing) and self._may_write_directly([*self._direct, job]):
             self._direct.append(job)
@@ -208,8 +208,8 @@ class LogWorker(Worker):
         self._done += len(batch)
 
     def _do(self, job: DiskJob | Writing) -> None:
-        """Run a job. A log write is batched with the writes queued after it, and a job that cuts
-        the batch short is run too.
+        """Run a job. A log write is batched with the writes queued after it. If collecting the
+        batch dequeues a job that does not belong to it, that job is run next.
         """
         following: DiskJob | Writing | None = job
         with self._log_in_use:
@@ -360,8 +360,8 @@ class DiskWriter:
         self._writer.put(job)
 
     def set_aside(self) -> None:
-        """Queue a job that moves the files of an instance that has ended into a set-aside
-        folder.
+        """Queue a job that moves the segments and snapshots into a separate folder, because the
+        replica's instance that wrote them has ended.
         """
         self._writer.put(self._log.set_aside)
 

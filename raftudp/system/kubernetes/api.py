@@ -161,7 +161,9 @@ class KubernetesApi:
             yield _changes(path, response)
 
     def _ask(self, method: str, path: str, content: Object | None) -> Object:
-        """Send one request on a new connection. Requests are rare, and the server may move."""
+        """Send one request, and return the decoded response. Each request uses a new connection,
+        because requests are rare and the API server may move.
+        """
         with self._answer(method, path, content) as (_, response):
             return _decoded(f"{method} {path}", response.status, _content(response))
 
@@ -200,8 +202,9 @@ class KubernetesApi:
         """Build a TLS context that trusts only the cluster's certificate authority. It checks the
         chain, host name and dates.
 
-        Python 3.13 also asks for extensions that the certificates of many running clusters lack,
-        such as the Authority Key Identifier. They prove nothing more about the server.
+        The strict X.509 checks of Python 3.13 are turned off. They require extensions, such as the
+        Authority Key Identifier, that the certificates of many running clusters lack and that prove
+        nothing more about the server.
         """
         try:
             blocks = pem.parse((self._service_account / "ca.crt").read_bytes(), ["CERTIFICATE"])

@@ -5,7 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 CONFIG_MAP: Final = "configmap:"
-"""The beginning of the path of a marker file in a ConfigMap: `configmap:NAMESPACE/NAME`."""
+"""The prefix of a `--marker` value that names a ConfigMap instead of a file, as in
+`configmap:NAMESPACE/NAME`.
+"""
 METAVAR: Final = "FILE|configmap:NAMESPACE/NAME"
 
 

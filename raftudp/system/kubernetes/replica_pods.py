@@ -106,8 +106,9 @@ def without_pods(api: KubernetesApi, namespace: str, names: Iterable[str]) -> li
 
 
 def remove_stuck(api: KubernetesApi, namespace: str, names: Iterable[str]) -> list[str]:
-    """Delete those pods that are of an older revision of their StatefulSet and don't run. Nothing
-    is lost: their memory is empty, and volumes stay. Returns their names.
+    """Delete the pods among `names` that don't run and were created from an older revision of their
+    StatefulSet, and return their names. No data is lost, because such a pod has none in memory and
+    its volumes stay.
     """
     stuck = stuck_pods(api, namespace, names)
     outdated = {name: pod for name, pod in stuck.items() if pod.is_outdated}

@@ -70,9 +70,10 @@ class ConfigMapMarker:
             return self._api.replace(self._path, _with(found, content))
 
     def keep_with_data(self) -> None:
-        """Set the ConfigMap's owner as `create` does, so that Kubernetes deletes the marker
-        together with in-memory data. Older versions set no owner. If another command changes the
-        ConfigMap at the same time, nothing is done.
+        """Make the replicas' StatefulSet the owner of the ConfigMap if it has no volumes, so that
+        Kubernetes deletes the marker together with the in-memory data. `create` does this too, but
+        older versions set no owner. If another command changes the ConfigMap at the same time,
+        nothing is done.
         """
         with self._explaining():
             found = self._api.read(self._path)

@@ -41,9 +41,10 @@ class MarkerContent(NamedTuple):
     """The members with which the cluster was created; after a recovery, only the surviving server.
     """
     current_members: tuple[tuple[str, str], ...] = ()
-    """The name and `host:port` of each member if the members have changed since `membership`;
-    otherwise empty. The leader writes them, so that a server that joined later is not forgotten
-    after a total loss. Older versions ignore them, and remove them when they change the file.
+    """The name and `host:port` of each current member, if the members differ from `membership`;
+    otherwise empty. The leader writes this field, so that a server that joined later is still known
+    after all replicas have lost their data. Older versions ignore the field, and remove it when
+    they change the file.
     """
 
     @property

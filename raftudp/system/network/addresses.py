@@ -24,8 +24,8 @@ interval while the peer stays silent.
 REFRESH_US: Final = 1_000_000
 """How often to check for silent peers."""
 NAMES_MET_MAXIMUM: Final = 2 * MEMBERS_MAXIMUM
-"""The number of server names in the address book from which it ignores unknown servers that
-announce themselves.
+"""The size limit of the address book for servers that announce themselves. Once the book has this
+many names, announcements from unknown servers are ignored.
 """
 IDENTITIES_REMEMBERED_MAXIMUM: Final = 4 * MEMBERS_MAXIMUM
 
@@ -141,8 +141,8 @@ def is_numeric(host_port: str) -> bool:
 
 
 def is_short_form(short: str, full: str) -> bool:
-    """Whether two `HOST:PORT` are the same server, where the second has the same host name or a
-    longer form of it: `ss-0.ss-service:6000` and `ss-0.ss-service.raft.svc:6000`.
+    """Whether the `HOST:PORT` in `short` equals `full`, or only omits the end of its domain name.
+    For example, `ss-0.ss-service:6000` is a short form of `ss-0.ss-service.raft.svc:6000`.
     """
     short_host, _, short_port = short.rpartition(":")
     full_host, _, full_port = full.rpartition(":")

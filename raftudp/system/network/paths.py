@@ -26,16 +26,18 @@ WORTHWHILE_BYTES: Final = 8_000
 """The total size of large datagrams that must be sent on a path before its MTU is measured."""
 SIZES_PER_ROUND: Final = 7
 ATTEMPTS: Final = 6
-"""The number of consecutive rounds of MTU probes in which a datagram size must be lost, although
-the round's small probe arrives, to count as too large. Random losses alone rarely cause that.
+"""The number of consecutive losses of an MTU probe after which its size counts as too large for the
+path. A loss counts only if the small probe of the same round arrived. Random losses alone rarely
+reach this number.
 """
 REORDERING_US: Final = 10_000
 """How long to wait for acknowledgements of the larger MTU probes after the small probe, which was
 sent last, is acknowledged. It applies while the size is still being searched.
 """
 ATTEMPT_INTERVAL_US: Final = 100_000
-"""The wait that replaces `REORDERING_US` when MTU probes only check the size in use. It spaces the
-attempts out, so that a queue that is full for a moment does not drop them all.
+"""How long to wait for a missing acknowledgement of an MTU probe once the path's datagram size is
+known and is only being checked. The wait is longer than `REORDERING_US`, so that a network queue
+that is full for a moment does not drop all attempts.
 """
 TIMEOUT_US_MINIMUM: Final = 250_000
 TIMEOUT_US_MAXIMUM: Final = 4_000_000

@@ -161,9 +161,10 @@ class UdpSocket:
             (socket.IPPROTO_IPV6, IPV6_PKTINFO) if is_ipv6 else (socket.IPPROTO_IP, IP_PKTINFO)
         )
         self._usual_addresses: frozenset[bytes] = frozenset()
-        """The packed IP addresses that this machine had at the start; empty unless this is a server
-        on a wildcard address. They matter only if there is one reachable address per family. The
-        kernel then answers from the right one by itself.
+        """The packed IP addresses that this machine had when the socket was created; empty unless
+        this is a server on a wildcard address. If the machine has one reachable address per family,
+        datagrams to these addresses are answered without setting a source address, because the
+        kernel chooses the right one.
         """
         self._native = (
             None
