@@ -1,7 +1,8 @@
 """A pytest plugin with fixtures. See raftudp/docs/guides/python/testing.md.
 
-It is not loaded by itself: pytest would then rewrite the assertions of the whole package in every
-project that has raftudp installed. A client may import it before pytest does: PYTEST_DONT_REWRITE.
+The plugin is not loaded automatically, because pytest would then rewrite the assertions of the
+whole package in every project that has raftudp installed. A client may import this module before
+pytest does. The word PYTEST_DONT_REWRITE in this docstring keeps pytest from warning about that.
 """
 
 from __future__ import annotations
@@ -100,8 +101,8 @@ def expect_run() -> _SharedCluster:
 
 
 def pytest_addoption() -> None:
-    """Prepare the shared cluster early. With `-p raftudp.testing`, this is the only hook that comes
-    before `conftest.py`.
+    """Register the shared cluster before `conftest.py` is imported. With `-p raftudp.testing`, this
+    is the only hook that runs so early. It adds no options.
     """
     expect_run()
 
@@ -116,10 +117,11 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Set the shared cluster's environment variables if the test uses its fixtures. They stay set
-    until a test runs without these fixtures.
+    """Set the shared cluster's environment variables if the test uses that cluster. They stay set
+    until a test runs that does not use it.
 
-    A fixture would set them too late: those of a wider scope run first, and may create a client.
+    Setting them in a fixture would be too late, because fixtures of a wider scope run first and may
+    create a client.
     """
     shared = item.config.stash[_SHARED]
     shared.is_collecting = False
@@ -167,8 +169,8 @@ def raftudp_client(raftudp_shared_cluster: LocalCluster) -> Client:
 
 @pytest.fixture(scope="session")
 def raftudp_cluster_source(pytestconfig: pytest.Config) -> Callable[[], LocalCluster]:
-    """A function that gives `raftudp_shared_cluster` the emptied cluster, or a new one after a
-    failure.
+    """A function that empties and returns the shared cluster, or starts a new cluster if that
+    fails. The fixture `raftudp_shared_cluster` calls it before each test.
     """
     if _SHARED not in pytestconfig.stash:  # the fixtures were imported, and not the plugin
         pytest_configure(pytestconfig)
@@ -189,9 +191,10 @@ def _use(cluster: LocalCluster, variables: pytest.MonkeyPatch) -> None:
 
 def _reset(cluster: LocalCluster) -> bool:
     """Start the replicas that a test has stopped, and delete all keys. Returns False if the cluster
-    does not work then.
+    can't be made to work again.
 
-    The ports stay, so child processes that outlive a test keep their cluster.
+    The replicas keep their ports, so child processes that outlive a test can still reach the
+    cluster.
     """
     ended = [name for name in cluster.names if not cluster.processes.is_running(name)]
     if len(ended) > 1:  # the majority has lost its data

@@ -24,7 +24,8 @@ class Bundle(NamedTuple):
 
 
 def bundle(package: str, names: Sequence[str], **markup: str) -> Bundle:
-    """Fill `web/page.html` of a package with the shared files, and with its own files `names`.
+    """Build a self-contained page from the template `web/page.html` of `package`. The page embeds
+    the styles and scripts in `SHARED`, and the package's own files `names`.
 
     `@@NAME@@` in the template becomes `markup[NAME]`, which the caller must have escaped.
     """

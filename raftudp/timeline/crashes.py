@@ -69,10 +69,14 @@ def _ends(own: Sequence[Event]) -> Iterator[_End]:
     follows = _latest_terms(
         event.term if event.name == "follow" else NOTHING for event in reversed(own)
     )[::-1]
-    """The term in which the server next followed a leader, from each event on."""
+    """For each of the server's events, the term of the first `follow` event at or after it;
+    `NOTHING` if there is none.
+    """
 
     def end(begin: int) -> _End:
-        """Describe the end of the process whose last event is `own[begin - 1]`."""
+        """Describe the end of the process that logged the event just before index `begin` in the
+        server's events.
+        """
         last, term = own[begin - 1], max(terms[begin - 1], 0)
         if begin == len(own):
             return _End(last, term, _NEVER, NOTHING)

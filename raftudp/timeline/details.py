@@ -26,7 +26,7 @@ class Arrow(NamedTuple):
 
 
 class Ramp(NamedTuple):
-    """A time in which the election timer of a server ran without a restart."""
+    """A period in which a server's election timer ran without being reset."""
 
     server: str
     from_us: int

@@ -78,10 +78,11 @@ class _Limited:
 
 
 class _WithoutHoles:
-    """A stream in which a line end replaces each run of zero bytes, except in UTF-16.
+    """A stream that replaces each run of zero bytes by a newline, unless the text is UTF-16.
 
-    After logrotate's `copytruncate`, a process that does not append writes at its old position. The
-    file has zero bytes before that. A power failure can leave some too.
+    Such runs appear after logrotate's `copytruncate`: a process that has not opened its log for
+    appending keeps writing at its old offset, which leaves zeros before it. A power failure can
+    also leave zeros in a log.
     """
 
     def __init__(self, stream: Chunks) -> None:
@@ -96,7 +97,9 @@ class _WithoutHoles:
 
 
 def log_lines(file: BinaryIO, *, is_limited: bool = True) -> Iterator[str]:
-    """Yield each line that is not empty, when it arrives. Raises TextError, OSError and DAMAGE."""
+    """Yield each non-empty line of a log, which may be compressed, as soon as it is read. Raises
+    TextError, OSError, or one of the gzip exceptions in `DAMAGE`.
+    """
     buffered = io.BufferedReader(file)  # type: ignore[type-var]  # a buffered stream is allowed
     try:
         is_compressed = buffered.peek(len(GZIP)).startswith(GZIP)

@@ -20,7 +20,7 @@ messages between servers.
 
 
 class Note(NamedTuple):
-    """The explanation of one step of a scene."""
+    """The explanation that the page shows for one step of a scripted simulation."""
 
     at_us: int
     text: str

@@ -56,8 +56,9 @@ _LOSSES: Final[Mapping[str, str]] = {
     "total-loss": "Total loss: all servers lost their data",
 }
 FIRST_ELECTION_US: Final = 2_000_000
-"""The shortest period without a leader that is reported as an outage if it occurs before the first
-election, during a handover of leadership, or at the shutdown of the whole cluster.
+"""The duration below which an expected period without a leader is not reported as an outage. Such a
+period is expected before the first election, during a handover of leadership, and at the shutdown
+of the whole cluster.
 """
 
 
@@ -215,8 +216,8 @@ class _Leadership:
         there is no transfer.
         """
         self._reason = ""
-        """The phrase which says that the leader did not hear a majority, if it has logged that;
-        otherwise empty. It explains a period without a leader in which no server failed.
+        """The text "NAME did not hear a majority" if the leader has logged that; otherwise empty.
+        The summary gives it as the cause of a period without a leader in which no server failed.
         """
         self._loss = ""
 

@@ -181,9 +181,9 @@ class UdpSocket:
         address and the IP_PKTINFO data of its datagram.
         """
         self.tells_addresses = False
-        """Whether the local address to which a datagram was sent is read for every datagram. That
-        takes time, so it is done only if the machine has several addresses of one family, or after
-        a datagram has arrived for an address outside `_usual_addresses`.
+        """Whether the socket reads the destination address of every received datagram. That takes
+        time, so it is done only if the machine has several addresses of one family, or after a
+        datagram has arrived for an address outside `_usual_addresses`.
         """
         if is_server and IS_LINUX and self._is_wildcard():
             self._watch_addresses()
@@ -258,7 +258,9 @@ class UdpSocket:
         return True
 
     def _supports_gso(self) -> bool:
-        """Ask the kernel whether it supports GSO. The value 0 leaves it switched off."""
+        """Whether the kernel supports generic segmentation offload (GSO). The check sets
+        `UDP_SEGMENT` to 0, which leaves GSO switched off.
+        """
         return IS_LINUX and self._set_if_known(SOL_UDP, UDP_SEGMENT, 0)
 
     @property
@@ -295,7 +297,9 @@ class UdpSocket:
         self._socket.detach()
 
     def _release_native(self) -> None:
-        """Keep the native module from using a descriptor that may soon belong to another file."""
+        """Drop the native module's socket object, so that it can't use the file descriptor after
+        the descriptor is closed and reused for another file.
+        """
         self._kernel_drops = self.kernel_drops
         self._native = None
 
@@ -306,11 +310,12 @@ class UdpSocket:
         self.has_gro = self._native is not None and self._set_if_known(SOL_UDP, UDP_GRO, 1)
 
     def receive_segments(self, maximum: int) -> Sequence[Datagrams]:
-        """Like `receive_batch`, but with the datagrams that the kernel has joined.
+        """Read the datagrams that have arrived, like `receive_batch`, but return datagrams that the
+        kernel has joined (GRO) as one item.
 
-        Joined datagrams can only be read together. A server stops early enough that they do not
-        exceed `maximum`, because its work in one iteration is limited. A client may get more, with
-        fewer calls.
+        Joined datagrams can only be read together. A server stops reading early enough never to
+        exceed `maximum` datagrams, because its work per event-loop iteration is limited. A client
+        may exceed `maximum`, which saves calls.
         """
         if self._native is None or not self.has_gro:
             return self.receive_batch(maximum)
@@ -320,8 +325,8 @@ class UdpSocket:
     def receive_batch(self, maximum: int) -> list[Datagram]:
         """Read up to `maximum` datagrams that have arrived, without waiting.
 
-        An error counts as a datagram, so that a socket with constant errors does not block the
-        caller.
+        A failed read counts towards `maximum`, so that a socket with constant errors does not block
+        the caller.
         """
         if self._native is not None:
             return self._native.receive(maximum, 1)
@@ -342,8 +347,9 @@ class UdpSocket:
         return self._socket.recvfrom(DATAGRAM_BYTES_RECEIVED_MAXIMUM)
 
     def _receive_with_ancillary_data(self) -> Datagram:
-        """Read one datagram, with the address to which it was sent if that is reported, and with
-        the number of drops. That number is cumulative, so reading it once in a batch is enough.
+        """Read one datagram, and process its ancillary data: the destination address, if reported,
+        and the kernel's count of dropped datagrams. The count is cumulative, so reading it once per
+        batch is enough.
         """
         data, ancillary, _, address = self._socket.recvmsg(
             DATAGRAM_BYTES_RECEIVED_MAXIMUM, _ANCILLARY_BYTES

@@ -1,4 +1,4 @@
-"""Finds the time, the server and the sentence of each line, and selects the lines to show."""
+"""Extracts the time, the server and the message of each log line, and selects the lines to show."""
 
 from __future__ import annotations
 
@@ -26,7 +26,9 @@ _FIRST_DETAIL: Final = re.compile(r" \w+=")
 
 
 class MergedLine(NamedTuple):
-    """A line of a log. Other output, such as a traceback, has the time of the line before it."""
+    """One parsed line of a server's log. A line without a timestamp, such as part of a traceback,
+    gets the time of the line before it.
+    """
 
     at: datetime
     server: str
@@ -73,7 +75,9 @@ class Selection(NamedTuple):
 
 
 class _Record(NamedTuple):
-    """A line in any format, with the fields of a JSON line."""
+    """A log line of any format, converted to the fields that it would have in the JSON log
+    format.
+    """
 
     fields: Mapping[str, Any]
     level: str = ""

@@ -72,7 +72,9 @@ class LogMerger:
             heapq.heappush(self._held, (line.at, next(self._numbers), due_s, line))
 
     def expect_past(self, now_s: float) -> None:
-        """Hold all lines back, because a source is about to deliver earlier ones."""
+        """Delay all output by `PAST_WAIT_S`, because older log lines are about to arrive and must
+        be sorted in.
+        """
         self._past_ends_s = now_s + PAST_WAIT_S
 
     def due(self, now_s: float) -> Iterator[str]:

@@ -1,8 +1,9 @@
-"""Reads the logs of all replicas on Kubernetes, through replaced pods and restarted containers.
+"""Reads the logs of all replicas on Kubernetes, even as pods are replaced and containers restart.
 
-One source watches the pods, and starts a source for each container that it sees. `kubectl logs`
-can't name a container by its ID, and can't continue where it stopped. So a source asks again until
-it has read the log after the container's end, and lines that were delivered before are left out.
+One thread watches the pods, and starts a reader thread for each container that it sees. `kubectl
+logs` can't name a container by its ID, and can't continue where it stopped. So a reader repeats the
+command until it has succeeded once after the container's end, and skips the lines that were
+delivered before.
 """
 
 from __future__ import annotations
@@ -142,7 +143,9 @@ class PodLogs:
             self._note(pod.name, None, text)
 
     def _read(self, uid: str, container: str) -> None:
-        """Deliver the log of a container, and then tell how it ended."""
+        """Queue the log lines of a container for output, followed by a note on how the container
+        ended, if it has.
+        """
         last, said = NO_TIME, ""
         pod = self._pods[uid]
         while container in pod.containers and uid in self._present:

@@ -101,8 +101,8 @@ def pod_of(item: Mapping[str, Any]) -> Pod | None:
 
 
 def chosen_stateful_set(pods: Sequence[Pod], release: str | None) -> str:
-    """Return the name of the StatefulSet that `release` selects by its own name or its Helm
-    release. None selects all. Raises KubectlError unless exactly one is selected.
+    """Return the name of the one StatefulSet of `pods` whose name or Helm release is `release`. If
+    `release` is None, every StatefulSet matches. Raises KubectlError unless exactly one matches.
     """
     if not pods:
         raise KubectlError(

@@ -22,12 +22,14 @@ _RUNS_MAXIMUM: Final = 100
 
 @dataclass(slots=True)
 class _Run:
-    """Lines of one server that differ only in their durations and details."""
+    """A series of repeated log lines from one server. They differ only in the durations that they
+    mention and in their `name=value` details.
+    """
 
     began: datetime
     slowest: MergedLine
-    """The line that is printed with the count of hidden repetitions: the hidden one whose message
-    has the longest duration. Until a line is hidden, this is one of the printed lines.
+    """The example line that is printed with the count of hidden repetitions. It is the hidden line
+    that mentions the longest duration. Until a line is hidden, it is one of the printed lines.
     """
     count: int = 0
     advice: set[str] = field(default_factory=set)
@@ -84,8 +86,9 @@ class Repetitions:
             yield line
 
     def _fold_other(self, line: MergedLine) -> Iterator[MergedLine]:
-        """Fold a line without a time of its own. An indented line of a text log has a level, and
-        belongs to the line before it.
+        """Yield or hide a line that has no timestamp. An indented continuation line of a text log
+        is hidden together with the repeated line that it belongs to. If the continuation's text is
+        new, both are shown instead.
         """
         if self._run and line.level:
             text = DURATION.sub("", line.texts[0])

@@ -57,7 +57,9 @@ class Rows:
             start = " " * (14 + self.width)
 
     def _wrapped(self, line: MergedLine) -> Iterator[str]:
-        """The line's texts, broken between words. A command stays whole, ready to copy."""
+        """Yield the texts of `line`, wrapped between words to the terminal's width. An indented
+        command is not wrapped, so that it can be copied.
+        """
         room = self._columns() - 16 - self.width
         for text in line.texts:
             indent = INDENT if text.startswith(INDENT) else ""

@@ -129,8 +129,8 @@ class ShellCommand(NamedTuple):
     """Whether the command changes something, so that its outcome is unknown if it is interrupted.
     """
     starts_or_stops: bool = False
-    """Whether the command starts or stops servers. The progress line of such a command shows no
-    reason for the wait, because silent servers are expected.
+    """Whether the command starts or stops servers. Servers are then expected not to answer, so the
+    command's progress message does not explain why it is waiting.
     """
     is_endless: bool = False
     """Whether the command runs until it is interrupted, so that Ctrl-C is not a failure. This does
@@ -350,10 +350,11 @@ def _split_options(node: Node, texts: Sequence[str]) -> LinePosition:
 
 
 def _refuse_unknown_option(command: ShellCommand, text: str, values: Sequence[str]) -> None:
-    """Raise `WrongUsage` if `text`, the argument after `values`, begins with `--`.
+    """Raise `WrongUsage` for an unknown option if the word `text` begins with `--`. `values` are
+    the positional arguments before it.
 
-    Values and parts of a transaction may begin that way, and so may the arguments of a command that
-    a subclass added.
+    The word is accepted where a value or a part of a transaction is expected, and in a command that
+    a subclass of `Shell` added.
     """
     arguments = command.arguments[len(values) :]
     argument = arguments[0] if arguments else None

@@ -10,9 +10,9 @@ from raftudp.limits import MIB
 from raftudp_shell.parsing.words import Words, open_quote
 
 CHARACTERS_MAXIMUM: Final = 16 * MIB
-"""Length of a multi-line command above which no further lines are read for it. Its closing quote is
-assumed to be missing, because the largest value is much shorter, even with each byte as an escape
-sequence.
+"""The length at which the shell stops reading further lines of a multi-line command, and assumes
+that a closing quote is missing. The largest allowed value is much shorter, even with each byte
+written as an escape sequence.
 """
 _REMARK: Final = "#"
 
@@ -22,7 +22,9 @@ class InputLine(NamedTuple):
 
     text: str
     place: str = ""
-    """The position of the command as errors name it, such as `line 3`. Empty if they name none."""
+    """The command's position in the input for error messages, such as `line 3`. Empty if no
+    position is to be shown.
+    """
     is_from_script: bool = False
     words: Words | None = None
     """The command's words if it was given as program arguments, which a shell such as bash has

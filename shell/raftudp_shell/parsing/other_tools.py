@@ -73,9 +73,9 @@ _OURS: Final = {
 """Maps each raftudp command to its comma-separated equivalents in other tools, for "Did you mean"
 errors.
 
-An equivalent matches a line that begins with its first word, and has its other words anywhere. The
-first match counts. In a key, `|` separates alternatives, and a name in braces is replaced by the
-line's argument if it has exactly one.
+A typed line matches an equivalent if it has the same first word, and contains the equivalent's
+other words anywhere. The first match counts. In the raftudp command, `|` separates alternative
+suggestions. A name in braces is replaced by the typed argument if there is exactly one.
 """
 
 

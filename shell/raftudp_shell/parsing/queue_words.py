@@ -74,7 +74,9 @@ def check_request(request: QueueRequest, *, has_all: bool) -> None:
 
 
 def complete(words: Sequence[str], letters: str, keys: Callable[[str], Iterable[str]]) -> list[str]:
-    """The choices for the next word: a folder of keys, `retry`, or a failed job."""
+    """Return the completions of `letters` after `queue` and `words`: key prefixes, `retry`, `all`,
+    or the IDs of failed jobs.
+    """
     request = request_in(words)
     if request.prefix is None:
         folders = (key for key in keys(letters) if key.endswith(("/", "…")))

@@ -16,7 +16,7 @@ def check_quotes(call: CommandCall, line: str, to_copy: Callable[[str], str] = s
     applies to all commands. `to_copy` adapts the suggested correction to the place where the user
     types it.
 
-    If every affected value is a JSON object or array without those quotes, a warning is returned
+    If every affected value is a valid JSON object or array after the removal, a warning is returned
     instead, because scripts join quoted parts to build JSON.
     """
     has_parts = any(one.kind is ArgumentKind.PART for one in call.command.arguments)

@@ -25,8 +25,9 @@ _ORDINARY: Final = (
     "|(?<=\U0001f3f4)[\U000e0061-\U000e007a]+\U000e007f"  # the flags of England, Scotland and Wales
     "|[\xa0\u2000-\u200a\u202f\u205f\u3000]"  # spaces of French, Japanese and typographic text
 )
-"""Matches joiners, flag tags and special spaces that are printed unescaped. `str.isprintable`
-rejects them, but they occur in ordinary text.
+"""Matches the Unicode characters that are printed unescaped although `str.isprintable` rejects
+them, because they occur in ordinary text: zero-width joiners and non-joiners, the tag characters of
+flag emoji, and special spaces.
 """
 
 
@@ -57,13 +58,15 @@ def _unescaped_character(match: re.Match[bytes]) -> bytes:
 
 
 def read_command(key: bytes, typed: Sequence[str] = ("submit",)) -> str:
-    """The command that reads a key, ready to copy. It is `get`, unless `submit` was typed."""
+    """Return a command line that reads `key`, for the user to copy. It uses `submit read` if the
+    user's command words `typed` include `submit`, and `get` otherwise.
+    """
     read = "submit read" if "submit" in typed else "get"
     return f"{read} {typed_key(key)}"
 
 
 def typed_key(key: bytes) -> str:
-    """A key as it is typed after a command."""
+    """Format a key as a command's argument, quoted or escaped if necessary."""
     return typed_keys(key)
 
 
