@@ -1,6 +1,6 @@
-"""Says in a few words what log entries do, such as `put colour`.
+"""Summarises log entries in a few words, such as `put colour`.
 
-A summary has no value, no ID of a lease or session, and no key of the system: people paste it into
+Summaries omit values, lease and session IDs, and system keys, because people paste them into
 reports.
 """
 

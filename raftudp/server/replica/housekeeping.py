@@ -20,7 +20,7 @@ from raftudp.server.replica.snapshots.snapshot_work import SnapshotWork
 
 
 class Housekeeping:
-    """The background work on the store of one instance."""
+    """Runs the background work on a replica's store: expiry, snapshots, and freeing memory."""
 
     def __init__(
         self,

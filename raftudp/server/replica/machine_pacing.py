@@ -91,7 +91,9 @@ class MachinePacing:
 
     def _continue_skip_check(self, allowance: int, now_us: int) -> int:
         """Continue to check whether the failed command may be skipped. No commands are applied
-        meanwhile, so the check uses their share. Returns the units of work used."""
+        meanwhile, so the check uses the work allowance for applying them. Returns the units of work
+        used.
+        """
         requests = self._skip_requests
         if requests is None or requests.index != self.stopped_at:
             self._skip_requests = None

@@ -19,9 +19,10 @@ class Origin(NamedTuple):
 
     address: SocketAddress
     process: bytes
-    """The ID of the client's process, from the envelope. If the client has an application key, the
-    ID of that key follows. So an application can't take over what is stored for an administrator's
-    process, such as a challenge or the components of a backup.
+    """The ID of the client's process, from the datagram's envelope. If the client has an
+    application key, that key's ID is appended. This prevents an application from posing as an
+    administrator's process to reach the state kept for it, such as a challenge or the parts of a
+    backup.
     """
 
     @property
@@ -49,8 +50,9 @@ class UnversionedOrigin(Origin):
 
 
 class AdaptedOrigin(UnversionedOrigin):
-    """The origin of a translated request. It stays with the request until the answer, so a replica
-    needs no table of its clients.
+    """The origin of an old client's request, together with the function that converts the answer
+    for that client. The origin is passed along with the request, so the replica needs no table of
+    its clients.
     """
 
     adapt: Callable[[Any], Any]
@@ -87,7 +89,7 @@ class ReceivedRequest(NamedTuple):
 
 
 class AnswerTo(NamedTuple):
-    """An answer and its address."""
+    """An answer, and the client to which it is sent."""
 
     origin: Origin
     answer: Answer

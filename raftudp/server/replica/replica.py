@@ -47,7 +47,9 @@ _WITH_ENTRIES: Final = frozenset({AppendEntries, EntryPiece, Run})
 
 
 class Instance(NamedTuple):
-    """The state of one instance: empty, unless it was read from disk."""
+    """The Raft server and the state machine of one instance of a replica. Both start empty, unless
+    they were restored from disk.
+    """
 
     server: Server
     state_machine: ReplicatedState
@@ -92,13 +94,13 @@ class Replica:
         data_bytes_maximum: int = UNLIMITED,
         share_work: int = ITERATION_SHARE_WORK,
     ) -> None:
-        """`start_instance` creates an instance at a time in microseconds. `make_state_machine`
-        creates an empty store for a snapshot that arrives.
+        """`start_instance` creates an instance, given the current time in microseconds.
+        `make_state_machine` creates an empty store into which a received snapshot is loaded.
 
-        `body_bytes`: the size of the largest encoded message in one datagram. `client_body_bytes`
-        returns it for one client, if clients have sizes of their own. `random_bytes`: for the
-        challenges of administrative requests. `time_of_day_us`: for fencing tokens.
-        `data_bytes_maximum`: see `DataLimit`. `share_work`: see `WorkBudget`.
+        `body_bytes` is the maximum size of an encoded message in one datagram. `client_body_bytes`,
+        if given, returns that size for one client. `random_bytes` supplies the challenges of
+        administrative requests, and `time_of_day_us` is used for fencing tokens. See `DataLimit`
+        for `data_bytes_maximum`, and `WorkBudget` for `share_work`.
         """
         self._settings = _InstanceSettings(
             start_instance,
@@ -262,10 +264,11 @@ class Replica:
         self._step_and_answer()
 
     def announce_end(self, now_us: int) -> None:
-        """Send clients to other replicas from now on, because the process is about to end.
+        """Redirect clients to other replicas from now on, because the process is about to end.
 
-        Messages of other servers are ignored from now on. A new leader knows nothing of this
-        replica's permission to stop. If it got answers, it could permit a second stop.
+        Messages from other servers are ignored from now on. A new leader would not know that this
+        replica has permission to stop. If this replica still answered, that leader would count on
+        it and might let a second replica stop.
         """
         self._is_ending = True
         self.handle((), (), now_us)
@@ -343,11 +346,10 @@ class Replica:
     # ---- outputs, in order
 
     def _process_outputs(self, outputs: Outputs) -> bool:
-        """Process the outputs of a step. Returns whether another step must run now.
+        """Process the outputs of a Raft step. Returns whether another step must run at once.
 
-        If the only news is that a leader's own write is durable, and the leader has sent entries,
-        this can wait for the next step. The leader can't commit before the followers answer, unless
-        it is the only member.
+        A leader that has just sent entries needs no extra step to learn that its own write is
+        durable. It can't commit before the followers answer, unless it is the only member.
         """
         for event in outputs.trace:  # before another server can log what it causes
             self._note(event)

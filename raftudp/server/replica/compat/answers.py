@@ -1,7 +1,8 @@
-"""Translates today's answers for old clients.
+"""Converts answers to the formats that old clients understand.
 
-Clients up to version 0.5.0 drop an answer with a key or value beyond their limits, and would ask
-again until their time is over. So a page for them ends before such a key, and the next is refused.
+Clients up to version 0.5.0 drop an answer if a key or value exceeds their size limits, and would
+retry until they time out. So a page for such a client ends before an oversized key or value, and
+the request for the next page is refused.
 """
 
 from __future__ import annotations
@@ -87,8 +88,9 @@ def watch_answer(page: wire.WatchPage) -> old.WatchAnswer:
 
 @lru_cache(maxsize=8)
 def _changes_in(data: bytes) -> tuple[bytes, int]:
-    """Returns the changes of a page in the old format and 0, or else no data and the revision that
-    is too large for old clients. The result is cached, because many watches get the same page.
+    """Re-encode a page of changes for old clients. Returns `(encoded, 0)`, or `(b"", revision)` if
+    the changes of `revision` are too large for those clients. The result is cached, because many
+    watches get the same page.
     """
     changes = decode_page(data, 0, INTEGER_MAXIMUM)
     for change in reversed(changes):
@@ -143,7 +145,9 @@ def _write_refusal(refused: wire.WriteRefused) -> wire.WriteRefused:
 
 
 def _results(answer: wire.WriteAnswer) -> wire.WriteAnswer:
-    """The results of writes, with outcomes that old clients know."""
+    """Adapt a write answer for old clients: replace the outcome RESTORING, which they do not know,
+    by INVALID.
+    """
     # INVALID is the only old outcome that says "not done" for every kind of write.
     results = [
         one._replace(outcome=Outcome.INVALID) if one.outcome is Outcome.RESTORING else one

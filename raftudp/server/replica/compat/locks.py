@@ -1,13 +1,14 @@
 """Gives clients of version 0.3.0 a fair chance to take a lock.
 
-These clients watch the lock's key at any replica, and try to take the lock up to 200 ms after a
-release, if it is still free. They would never find it free if it always went to the next client in
-the queue. So while they try to get a lock, it has no queue, and all clients compete in the same
-way.
+These clients do not queue for a lock. They watch its key at any replica, and try to take it up to
+200 ms after a release, if it is still free. They would never find it free if it always went to the
+next client in the queue. So an attempt by an old client disables the lock's queue for a while, and
+all clients compete in the same way.
 
-A leader may not know of an old client that has waited for a long time. So now and then the watched
-replica holds back the changes after a release. The client then tries, and the leader sees that.
-Nobody else is delayed.
+The leader may not know of an old client that has only watched for a long time. So the watched
+replica occasionally hides from that client the changes that follow a release. The client believes
+the lock to be free and tries to take it, which reveals the client to the leader. No other client is
+delayed.
 """
 
 from __future__ import annotations
@@ -43,7 +44,9 @@ class OldWaiter:
         """
 
     def is_about_to_try(self, request: WatchRequest, now_us: int) -> bool:
-        """Whether the client is about to try the lock, so that its request must get no changes."""
+        """Whether this watch request is the client's short wait before it tries to take the lock.
+        Such a request must get no changes, so that the lock still appears free.
+        """
         released_at, self._released_at = self._released_at, None
         if released_at is not None:
             self._due_us = now_us + PROMPT_INTERVAL_US

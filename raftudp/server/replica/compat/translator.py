@@ -1,7 +1,8 @@
-"""Translates the requests of old clients where they enter a replica, and the answers back.
+"""Converts the requests of old clients to the current form, and converts the answers back.
 
-For example, an old `WatchRequest` becomes a `Watch`, so other components know only today's form.
-Each request shows by itself which answer it needs. So a replica may restart under a running client.
+For example, an old `WatchRequest` becomes a `Watch`, so other components know only the current
+form. The format of an answer follows from its request alone, so translation still works if the
+replica restarts while a client is running.
 """
 
 from __future__ import annotations
@@ -84,8 +85,11 @@ class Translator:
     def note_command(
         self, origin: Origin, key: CommandKey, operation: Operation, now_us: int
     ) -> None:
-        """Handle a proposed command of an old client. Records an attempt of version 0.3.0 to take a
-        lock, and tells the client the feature level if it uses leases without a prefix check.
+        """Apply the compatibility rules for a proposed command of an old client.
+
+        An attempt of version 0.3.0 to take a lock is recorded. If a command uses leases without
+        `within` (the check of their key prefix), the client is sent the cluster's feature level,
+        from which it learns whether that check is available.
         """
         if type(operation) is PutWithTtl:
             if operation.token_minimum == 0:  # versions after 0.3.0 want a token from 1 on
@@ -99,7 +103,7 @@ class Translator:
 
 
 def translate_answers(taken: list[AnswerTo]) -> list[AnswerTo]:
-    """Each answer in the form that its client expects."""
+    """Convert each answer to the format that its client expects."""
     translated = []
     for one in taken:
         origin, answer = one

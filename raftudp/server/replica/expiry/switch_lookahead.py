@@ -1,10 +1,11 @@
 """Lets the leader answer renewals while it applies the *switch* of a restore: the command
 `SwitchRestore`, which replaces the store with the restored one.
 
-A switch can take seconds, and the commands behind it wait. A holder of a lock or lease without an
-answer must give up by its own clock. But the switch does not change held locks, nor the leases that
-it keeps. So the leader executes the committed commands for these on copies, and knows their results
-in advance. All replicas still apply them in order, with the same results.
+A switch can take seconds, and later commands must wait for it. A client whose renewal is not
+answered in time must consider its lock or lease lost. But the switch does not change held locks,
+nor the leases that it keeps. So the leader executes the later committed commands on copies of those
+locks and leases, and knows the results in advance. All replicas still apply the commands in order,
+with the same results.
 """
 
 from __future__ import annotations
@@ -103,11 +104,12 @@ class SwitchLookahead:
 
     @property
     def knows_revision(self) -> bool:
-        """Whether an early answer may report the revision of `copies`.
+        """Whether an answer that is sent during a `SwitchRestore` may report the revision of
+        `copies`.
 
-        Revisions must never go back. An earlier leader may have finished the switch, applied a
-        write behind it, and told a client the revision of that write. `copies` lacks such writes.
-        So this is false if one of the entries up to `index` may be such a write.
+        The revisions that clients see must never decrease. An earlier leader may have applied the
+        `SwitchRestore` and a later write, and reported that write's revision, which `copies` lacks.
+        So the result is False if an entry up to `index` may be such a write.
         """
         return not 0 < self._unknown_at <= self.inherited_index
 
@@ -135,8 +137,9 @@ class SwitchLookahead:
         return results
 
     def has_lock(self, key: bytes) -> bool:
-        """Whether this lock has the same holder as before the switch. If so, its record is added
-        to `copies`, unless it is there already."""
+        """Whether this lock has the same holder as before the `SwitchRestore` command. If so, its
+        record is added to `copies`, unless it is there already.
+        """
         if not key.startswith(LOCK_PREFIX) or key in self._changed_keys:
             return False
         if self.copies.records.get(key) is None:
@@ -148,16 +151,18 @@ class SwitchLookahead:
         return True
 
     def keeps_lease(self, name: bytes) -> bool:
-        """Whether the lease with this `lease_name` outlasts the switch itself."""
+        """Whether the lease with this `lease_name` survives the `SwitchRestore` command. Later
+        commands are not considered.
+        """
         return self._keeps_leases and self._present.leases.times.get(name) is not None
 
     def may_read_rights(self, key: bytes) -> bool:
-        """Whether this key holds access rights and may be read from the store as it was before the
-        switch.
+        """Whether this key holds access rights and may be read from the old store while a
+        `SwitchRestore` command is replacing that store.
 
-        Gateways need such a read for each renewal. It is safe while no client knows that the switch
-        is done. So the result is False if an earlier leader proposed the switch, or if a later
-        command may have changed the key.
+        Gateways need such a read for each renewal. It is safe while no client knows that the
+        restore is done. So the result is False if an earlier leader proposed the `SwitchRestore`,
+        or if a later command may have changed the key.
         """
         is_unchanged = key.startswith(RIGHTS_PREFIXES) and key not in self._changed_keys
         return is_unchanged and self.inherited_index < self.switch

@@ -24,8 +24,9 @@ up to this time still counts all elapsed time.
 
 
 class Ticks:
-    """Proposes the `Tick` commands that advance the log's clock. Only a leader that has applied the
-    entries of all earlier terms knows which times to live are long, so only such a leader ticks.
+    """Proposes the `Tick` commands that advance the clock kept in the log, while any time to live
+    exceeds `LONG_TTL_MS`. A new leader first applies the entries of all earlier terms, because only
+    then does it know all times to live.
     """
 
     def __init__(self, state_machine: ReplicatedState, expiries: Sequence[TtlExpiry]) -> None:

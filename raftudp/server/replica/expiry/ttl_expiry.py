@@ -1,9 +1,10 @@
-"""Lets keys and leases expire whose time to live is over. Only the leader does this.
+"""Expires keys and leases at the end of their time to live. Only the leader does this.
 
-raftudp/server/replica/expiry/README.md says why nothing ends early.
+raftudp/server/replica/expiry/README.md explains why nothing expires early.
 
-A renewal waits only for the round of its read index, and not for a long command below that index.
-So the leader says nothing about a lease that such a command may grant or end (`unapplied`).
+A lease renewal waits until its read index is confirmed, but not until a slow command below that
+index is applied. So the answer gives no result for a lease that such a command may grant or end
+(see the module `unapplied`).
 """
 
 from __future__ import annotations
@@ -53,7 +54,9 @@ LEASE_MARGIN_US: Final = 250_000
 expire. etcd looks for expired leases twice a second, so it waits this much longer on average.
 """
 TAKEOVER_US: Final = 1_000_000
-"""The time that a new leader adds to each lease, as etcd does, because clients had no leader."""
+"""The time that a new leader adds to each lease, as etcd does, because clients could not renew
+their leases while there was no leader.
+"""
 SWEEP_SLACK: Final = 256
 """The number of extra entries that the heaps of expiry times tolerate. Obsolete entries are removed
 once the heaps have more than two entries for each time to live, plus this number.
@@ -212,8 +215,12 @@ class TtlExpiry:
         return work
 
     def step(self, now_us: int) -> tuple[list[Input], int]:
-        """Do a part of the next job. Returns a proposal for the core, if any; and the units of
-        work used, including those of applying the commands."""
+        """Do one step of the expiry work: free old tables, load the store's times to live, or
+        expire keys that are due.
+
+        Returns a proposal for the Raft core, if any, and the units of work used, including the cost
+        of applying the proposed commands.
+        """
         if self._unused:
             return [], self._free_some()
         if not self.is_loading:
@@ -252,8 +259,9 @@ class TtlExpiry:
         return [CommandsProposed(PROPOSAL, expired)] if expired else [], work
 
     def _sweep(self) -> int:
-        """Move some entries to the new heaps, or drop them if their time has ended early.
-        Returns the units of work used."""
+        """Move some entries from the old expiry heaps to the new heaps. Entries that are obsolete,
+        or whose key no longer has a time to live, are dropped. Returns the units of work used.
+        """
         heap = self._unswept[-1]
         count = min(len(heap), SMALL_WORK // 2)
         for _ in range(count):
@@ -311,7 +319,9 @@ class TtlExpiry:
         return max(end_us - now_us, 0)
 
     def _passed_us(self, ttl: TimeToLive) -> int:
-        """The part of a time to live that is over by the log's clock."""
+        """The microseconds of this time to live that have elapsed according to the clock kept in
+        the log. 0 unless the time to live is above `LONG_TTL_MS`.
+        """
         if not ttl.is_long:
             return 0
         return min(self._state_machine.store.clock.passed_us(ttl.began_us), self._wait_us(ttl))

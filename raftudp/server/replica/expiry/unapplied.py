@@ -40,8 +40,9 @@ _ANY_TOKEN: Final = (_TOKEN, b"")
 
 
 class UnappliedCommands:
-    """Searches the commands that are committed and not applied yet. Its answers hold for the log up
-    to `searched`. A command counts even if it will fail.
+    """Scans the committed but unapplied commands, to tell which leases and gateway tokens they may
+    change. The results cover the log up to the index `searched`. A command counts as a possible
+    change even if it will fail.
     """
 
     def __init__(self, state_machine: ReplicatedState, latest_entries: LatestEntries) -> None:

@@ -1,5 +1,7 @@
-"""What a client with the application key may do and see. Everything that is not named here, or
-declared `for_applications`, is refused. So a new request or operation is for administrators.
+"""Defines what a client with the application key may do and see.
+
+A request or operation is refused unless this module allows it or it is declared `for_applications`.
+So a newly added type is restricted to administrators by default.
 """
 
 from __future__ import annotations

@@ -67,17 +67,18 @@ class Availability:
         self._was_readable = self._was_readable or self._is_readable()
 
     def serves(self, cluster: Cluster | None) -> bool:
-        """Whether requests that name `cluster` may skip `refusal_of`: this replica belongs to that
-        cluster, has a readable store, and is not left behind.
+        """Whether requests for `cluster` may skip the checks of `refusal_of`. They may if this
+        replica belongs to that cluster, has a readable store, and supports the cluster's feature
+        level.
         """
         is_own = cluster is not None and cluster == self.status.cluster
         return is_own and self._was_readable and not self.status.is_left_behind
 
     def refusal_of(self, request: OnStore, cluster: Cluster | None) -> RefusalReason | None:
-        """Why a request is refused as a whole; None if it is not.
+        """Return the reason to refuse the whole request, or None if it may proceed.
 
-        A request that names another recovery epoch than this replica's may have been sent before a
-        recovery, and the client was told since then that the outcome is unknown
+        A request for another recovery epoch is refused. It may have been sent before a recovery,
+        and its client may already have been told that the outcome is unknown
         (raftudp/client/README.md#recovery-epochs-and-lost-quorums).
         """
         if self.status.cluster not in (None, cluster):
@@ -105,7 +106,8 @@ class Availability:
     def _is_readable(self) -> bool:
         """Whether the store may serve stale reads and watches.
 
-        A new cluster may open with a restore, so its empty store must not be read before it opens.
+        A new cluster may start by restoring a backup. So an empty store must not be read until the
+        cluster has opened for clients.
         """
         state, status = self._state_machine, self.status
         has_opened = status.is_open and state.last_applied >= status.opened_at
@@ -119,11 +121,12 @@ class Availability:
         return RefusalReason.QUORUM_LOST if self.status.is_quorum_lost else None
 
     def refusal_of_quiet(self) -> RefusalReason | None:
-        """Why watches without changes are refused; None if they are not.
+        """Return the reason to refuse watches that have no changes to report, or None if they may
+        wait.
 
-        A replica that knows no leader may be cut off from the others, and would never learn of
-        changes. Nor would one that is left behind, or whose state machine has stopped. So these
-        refuse quiet watches, and so does a follower that `is_behind`.
+        Such watches are refused if this replica might not learn of new changes: it knows no leader,
+        does not support the cluster's feature level, has a stopped state machine, or lags
+        (`is_behind`).
         """
         is_cut_off = self.status.leader is None or self.status.is_left_behind or self.is_stopped
         return self.loss or (RefusalReason.NOT_READY if is_cut_off or self.is_behind else None)

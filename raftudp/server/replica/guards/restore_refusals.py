@@ -1,11 +1,11 @@
-"""Decides which reads a restore prevents.
+"""Decides which reads are refused while a restore is in progress.
 
-A store that had no data when its restore began is *closed*. It must not say that a key or a lease
-is absent, because the backup may have it: Kubernetes would take it as deleted. It gives no backup
-either, because empty ones would push the good ones out of a rotation.
+A store that had no data when its restore began is *closed*. It must not report a key or a lease as
+absent, because the backup may contain it, and Kubernetes would treat it as deleted. It also refuses
+to make backups, because empty backups would push good ones out of a rotation.
 
-Locks, the keys of the system and the current revision can still be read. So gateways stay ready.
-For writes, see `ReplicatedState.refuses`.
+Locks, system keys and the current revision can still be read, so that gateways stay ready. For
+writes, see `ReplicatedState.refuses`.
 """
 
 from __future__ import annotations

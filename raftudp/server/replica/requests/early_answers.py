@@ -1,8 +1,9 @@
-"""Sends the answer to a waiting request again, if the client's next request is late.
+"""Resends the answer to a watch or lock wait if the client's next request is late.
 
-A client can't tell a lost answer from a long wait. But it asks again after each answer, or tries
-the lock, so the replica can. If the next request was lost, the client repeats it when it gets the
-answer twice. See raftudp/core/congestion/README.md#early-repetitions.
+A client can't tell a lost answer from a long wait. The replica can detect the loss, because each
+answer makes the client ask again or try to take the lock. If that next request was lost instead,
+the duplicate answer makes the client repeat it. See
+raftudp/core/congestion/README.md#early-repetitions.
 """
 
 from __future__ import annotations
@@ -134,9 +135,10 @@ class EarlyAnswers:
         return budget
 
     def admit(self, origin: Origin, request: Watch | LockWait, now_us: int) -> bool:
-        """Whether to handle a request. Call this for each one. False if the request is a
-        retransmission of one that was answered: it would take a place in a lock's queue for a
-        client that does not wait any more.
+        """Whether a watch or lock wait should be handled. Call this for every such request.
+
+        Returns False for a retransmission of a request that was already answered. Handling it could
+        queue a client for a lock although that client no longer waits.
         """
         sent = self._sent.get((origin.process, request.key))
         if sent is None or not request.wait_ms:  # a mirror's `sync` asks beside its watch
@@ -193,7 +195,9 @@ class EarlyAnswers:
 
 
 def is_repeatable(answer: Answer) -> bool:
-    """Whether an answer is small enough to be sent again, and a further request follows it."""
+    """Whether an answer may be kept for resending. It must be small, and of a kind to which the
+    client reacts with another request.
+    """
     if type(answer) is WatchPage:
         is_followed = not answer.loss
     elif type(answer) is EventsAnswer:

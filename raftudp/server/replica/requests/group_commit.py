@@ -1,11 +1,13 @@
-"""Group commit: a round of Raft waits for the busy clients of the previous round.
+"""Group commit: delays a replication round briefly, so that it includes the next writes of busy
+clients.
 
-A round wakes each replica, syncs each disk, and then wakes the watches. That costs as much as tens
-of puts. A busy client sends its next write as soon as it has an answer, so it is worth the wait.
-Nobody waits for a client that writes only now and then, and the handover of a lock never waits.
+A round wakes each replica, syncs each disk, and then wakes the watches, which costs as much as tens
+of puts. A busy client sends its next write as soon as it has an answer, so waiting for that write
+pays off. No round waits for a client that writes only occasionally, and a write that hands over a
+lock is never delayed.
 
-A write that waits here is neither accepted nor refused. To all other code, it is still on the
-network. So no safety rule depends on this file.
+A delayed write is neither accepted nor refused. To all other code, it looks like a datagram that
+has not arrived yet, so no safety rule depends on this file.
 """
 
 from __future__ import annotations
@@ -20,11 +22,11 @@ from raftudp.formats.wire.client_messages import Write
 from raftudp.server.replica.received import ReceivedRequest
 
 BUSY_US: Final = 12_000
-"""The longest time between the last two replication rounds with writes of a client, for that client
-to count as busy. The next round waits for busy clients.
+"""The time window for deciding that a client is busy: its last two replication rounds with writes
+began at most this far apart. The next round waits for busy clients.
 
-A limit in rounds would not do: waits make the rounds longer, and then more clients would count as
-busy.
+The window is not counted in rounds, because waiting makes the rounds longer, and then ever more
+clients would count as busy.
 """
 MISSING_CLIENTS: Final = 2
 """The number of busy clients (see `BUSY_US`) whose next write may still be missing when a

@@ -1,7 +1,8 @@
-"""Frees the part of the history that `Compact` has given up, once no reader needs it.
+"""Frees the history of changes below the revision of a `Compact` command, once no reader needs it.
 
-Programs often compact at the current revision, while lists are being read and watches are a little
-behind. These must go on. Each replica decides by itself, because the history is not replicated.
+Programs often compact at the current revision, while paginated lists are being read and watches are
+slightly behind. Those lists and watches must be able to continue. Each replica decides by itself
+when to free its history, because the history is not replicated.
 """
 
 from __future__ import annotations
@@ -41,7 +42,9 @@ class _Hold(NamedTuple):
 
 
 class HistoryRelease:
-    """Frees the history of one instance after a `Compact`. Revisions are log indexes here."""
+    """Frees a replica's history of changes after a `Compact` command. This class expresses
+    revisions as log indexes.
+    """
 
     def __init__(self, state_machine: ReplicatedState) -> None:
         self._state_machine = state_machine
@@ -53,8 +56,9 @@ class HistoryRelease:
         be freed, as of the latest call of `note_compact`.
         """
         self._recent = (0, 0)
-        """A recent value of `given_up`, and the time at which that value is `LATEST_KEPT_US` old.
-        It then becomes `_settled`, up to which even the latest changes may be freed.
+        """A pair of a compaction revision (`given_up`) and the end of its grace period, which lasts
+        `LATEST_KEPT_US`. After that time the revision is copied to `_settled`, and even the most
+        recent changes below it may be freed.
         """
         self._settled = 0
         self._next_step_us = NEVER
@@ -62,8 +66,8 @@ class HistoryRelease:
         """The alarm that says when `step` must be called."""
 
     def note_compact(self) -> None:
-        """Begin to free history. Call this when the history's `given_up` differs from this
-        object's.
+        """Begin to free history after a `Compact` command. Call this when
+        `state_machine.history.given_up` differs from `self.given_up`.
         """
         self.given_up, self._next_step_us = self._state_machine.history.given_up, NOW
         self.alarm.set()

@@ -177,9 +177,11 @@ class Intake:
         *,
         is_long: bool,
     ) -> None:
-        """Queue a request for a later iteration. If the queue is full, the request is dropped like
-        a lost datagram. A refusal would need the same checks as an acceptance, because a write may
-        be a repetition.
+        """Queue a request for a later iteration of the event loop.
+
+        If the queue is full, the request is dropped like a lost datagram. It is not refused,
+        because a write may be a retransmission of one that was accepted, and checking that costs as
+        much as handling it.
         """
         turns = self._long_commands if is_long else self._arrived
 
@@ -200,10 +202,11 @@ class Intake:
 
 
 def _is_large(request: Request | Run, *, is_overdrawn: bool) -> bool:
-    """Whether a request is costly enough to be queued while the replica is busy. The work of all
-    other requests is limited by the number of datagrams.
+    """Whether a request is costly enough to be queued while the replica is busy. Cheap requests
+    need no queue, because the number of datagrams per iteration bounds their total cost.
 
-    `is_overdrawn`: whether the iteration has exceeded its allowance by a whole share of the budget.
+    `is_overdrawn` says whether the iteration has exceeded its work allowance by `WorkBudget.share`
+    or more.
     """
     if type(request) is Write:
         commands = request.commands

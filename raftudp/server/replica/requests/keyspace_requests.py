@@ -1,7 +1,7 @@
 """Answers the reads and commands of etcd's API from the store.
 
-After a recovery, all requests must wait until the revisions have advanced. The leader proposes that
-when the first request arrives.
+After a recovery of the cluster, requests must wait until an `AdvanceEpoch` command has raised the
+store's revision. The leader proposes that command when the first request arrives.
 """
 
 from __future__ import annotations
@@ -104,9 +104,11 @@ class KeyspaceRequests:
         return self._is_leader and self._state_machine.last_applied >= self.expiry.inherited_index
 
     def refusal_of_all(self) -> RefusalReason | None:
-        """The reason to refuse all writes and linearizable reads, or None. They are refused until
-        the revisions have advanced after a recovery, and below `SERVING_LEVEL`. In the second case,
-        a replica that can't become the leader returns None, because its core has a better reason.
+        """Return the reason to refuse all writes and linearizable reads, or None.
+
+        They are refused after a recovery until `AdvanceEpoch` is applied, and while the feature
+        level is below `SERVING_LEVEL`. In the second case, a replica that can't become the leader
+        returns None, so that the Raft core refuses the request with a more specific reason.
         """
         if self.must_wait() or (self._state_machine.level < SERVING_LEVEL and self._may_lead):
             if not self._is_leader:
@@ -115,15 +117,18 @@ class KeyspaceRequests:
         return None
 
     def must_wait(self) -> bool:
-        """Whether revisions may have fallen in a recovery, and have not advanced yet."""
+        """Whether requests must wait because the cluster was recovered, which may have lowered the
+        revision, and `AdvanceEpoch` has not raised it yet. Also updates `is_advance_wanted`.
+        """
         machine = self._state_machine
         is_behind = machine.store.revisions.epoch < self.epoch
         self.is_advance_wanted = is_behind and machine.level >= SERVING_LEVEL
         return is_behind
 
     def core_inputs(self, now_us: int) -> list[CommandsProposed]:
-        """Returns the proposal that advances the revisions. Call this if `is_advance_wanted`. Only
-        a leader's core accepts it.
+        """Return the proposal of the `AdvanceEpoch` command, which raises the revision after a
+        recovery, at most once per `RETRY_US`. Call this if `is_advance_wanted`. The Raft core
+        accepts the proposal only on the leader.
         """
         self.is_advance_wanted = False
         if now_us < self._advance_us:
@@ -207,8 +212,8 @@ class KeyspaceRequests:
                 assert_never(request)
 
     def is_short_check(self, request: LeaseCheck) -> bool:
-        """Whether the answer to a check of rights takes `CHECK_WORK` at most. It takes more if the
-        index still has many deleted keys.
+        """Whether this check of a caller's rights on a lease costs at most `CHECK_WORK`. It costs
+        more if the index of the lease's keys still contains many deleted keys.
         """
         keys, following = self._state_machine.store.leases.keys_of(
             request.lease, request.first_key, SHORT_LEASE_PAGE_KEYS

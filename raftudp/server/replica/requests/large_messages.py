@@ -156,8 +156,6 @@ class LargeMessages:
         """Receive one part of a large request, or a `Run` of consecutive parts. Returns the whole
         message if this call completes it, and otherwise None. Raises DecodeError if the parts
         contradict earlier ones.
-
-        Raises DecodeError if the parts contradict earlier ones.
         """
         body, part = self._receiver.receive(origin.process, parts, now_us), first_part(parts)
         self._unacknowledged.add(origin, part.transfer, len(part.data), now_us)
@@ -197,7 +195,9 @@ class LargeMessages:
         return client is not None and client.latest_transfer.get(request) in client.requests_of
 
     def accepts(self, origin: Origin, request: int, now_us: int) -> bool:
-        """Whether a large answer would be sent now. If not, reading it would be wasted."""
+        """Whether a large answer to this request would be accepted for sending now. If not, the
+        caller need not read the data from the store.
+        """
         if self.is_answered(origin, request, now_us):
             return False
         has_room = self._has_room(self._clients.get(origin.process), MESSAGE_BYTES_MAXIMUM)
