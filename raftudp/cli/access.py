@@ -1,4 +1,4 @@
-"""`raftudp access`: manage tokens, and help with the file of users."""
+"""`raftudp access`: manage access tokens, hash passwords, and check the file that lists users."""
 
 from __future__ import annotations
 

@@ -73,7 +73,7 @@ shared_options = together(
 
 
 def client_of(servers: Sequence[tuple[str, str]], key_file: Path | None, marker: str) -> Client:
-    """A client for these pairs of name and address."""
+    """Create a client for `servers`, which are pairs of name and address."""
     return Client([address for _, address in servers], key_file=key_file, marker=marker)
 
 
@@ -94,9 +94,9 @@ def explaining(
 ) -> Iterator[None]:
     """Turn an error or Ctrl-C in this block into a message and an exit status.
 
-    With `as_json`, also print an object that has `error`, and null for all `fields`, unless the
-    error is a wrong setting. `to_stderr` sends that object to standard error, for commands that
-    write data to standard output.
+    With `as_json`, also print a JSON object with the message in `error` and null for all `fields`,
+    except for a ConfigurationError. `to_stderr` sends that object to standard error, for commands
+    that write data to standard output.
     """
     try:
         yield

@@ -165,8 +165,10 @@ def benchmark(
 
 
 def _levels(outstanding: tuple[int, ...], clients: int, *, is_chosen: bool) -> list[Level]:
-    """Return the load levels to measure; raises WrongSettings if a client would have
-    nothing to do.
+    """Return the load levels to measure, one for each number of outstanding requests.
+
+    A number below `clients` would leave a client idle. It raises WrongSettings if the user chose it
+    (`is_chosen`), and is skipped otherwise.
     """
     fitting = [number for number in outstanding if number >= clients]
     if is_chosen and len(fitting) < len(outstanding):

@@ -1,7 +1,8 @@
-"""`raftudp completion`: completion of `raftudp` and `raftudp-shell` in the user's shell.
+"""`raftudp completion`: tab completion of `raftudp` and `raftudp-shell` in the user's shell.
 
-The scripts pass the line up to the cursor, and get one candidate on each line. The scripts of click
-would insert keys without quotes, and would split them at colons and commas.
+The completion scripts pass the command line up to the cursor, and get one candidate per line.
+Click's own scripts are not used, because they would insert keys without quotes, and split them at
+colons and commas.
 """
 
 from __future__ import annotations
@@ -95,7 +96,9 @@ def completion(*, shell: str | None, line: str | None, word: str) -> None:
 
 
 def _split(line: str) -> tuple[list[str], str]:
-    """The words of an unfinished line, and its open quote. The last word may be empty."""
+    """Split an unfinished command line. Returns its words, of which the last may be empty, and the
+    quote character that is still open, or ''.
+    """
     for quote in ("", "'", '"'):
         with suppress(ValueError):
             *words, last = shlex.split(line.replace("\\\n", "") + _CURSOR + quote)
@@ -104,7 +107,9 @@ def _split(line: str) -> tuple[list[str], str]:
 
 
 def _for_bash(text: str, quote: str, typed: str) -> str:
-    """Escape a text so that bash expands nothing in it. The other shells do this themselves."""
+    """Escape a completion candidate so that bash expands nothing in it, except a leading `~` that
+    the user typed. Other shells escape candidates themselves.
+    """
     if quote == "'":
         return text.replace("'", r"'\''")
     if quote == '"':

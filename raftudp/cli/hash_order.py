@@ -1,6 +1,6 @@
-"""Finds state machines that depend on the order of a set, or on `hash`.
+"""Detects state machines that depend on the iteration order of a set, or on `hash`.
 
-Both differ between processes, but not within one. So all replicas of a simulation would agree. This
+A simulation can't detect this: its replicas run in one process, and so share one hash seed. This
 module executes the same random commands in two new processes, with different hash seeds.
 """
 

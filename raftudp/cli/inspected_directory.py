@@ -90,8 +90,8 @@ def _objects(found: Inspection) -> list[dict[str, Any]]:
 def _lines(found: Inspection, set_aside: Path | None) -> list[str]:
     """Format the report on a data directory as lines of text.
 
-    `set_aside` is the inspected folder if it holds data that a replica has set aside, and None
-    otherwise.
+    `set_aside` is None for a normal data directory. It is the inspected path if that is a folder
+    into which a replica has moved files that it no longer uses.
     """
     facts = _objects(found)[0]
     lines = [f"server       {found.server or 'none: no replica has used this directory'}"]

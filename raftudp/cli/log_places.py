@@ -35,7 +35,9 @@ def default_source(command: str, if_none: str) -> str:
 
 
 def hints_for_up(command: str) -> list[str]:
-    """Return a hint on how to read the logs of `raftudp up`, if standard input is read instead."""
+    """Return a hint on how to read the logs of `raftudp up` if standard input is a pipe or a file,
+    which `command` reads in place of those logs. Otherwise return an empty list.
+    """
     hint = f"For the logs of a running `raftudp up`, use `raftudp {command} </dev/null`."
     return [hint] if _has_input() else []
 

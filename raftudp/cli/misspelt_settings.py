@@ -1,4 +1,4 @@
-"""Finds environment variables that look like a misspelt setting. They would be ignored."""
+"""Finds misspelt `RAFTUDP_` environment variables, which would otherwise be silently ignored."""
 
 from __future__ import annotations
 
@@ -66,8 +66,8 @@ def _resembled(name: str, settings: Iterable[str]) -> str:
 
 
 def _similarity(name: str, setting: str) -> float:
-    """How similar two names are, up to 1. An abbreviation such as DATA_DIR, and a longer name such
-    as MARKER_FILE, count as similar.
+    """Score how closely a variable's name resembles a setting; higher means more similar. An
+    abbreviation such as DATA_DIR, and a longer name such as MARKER_FILE, count as similar.
     """
     from difflib import SequenceMatcher  # noqa: PLC0415 (most commands start without it)
 

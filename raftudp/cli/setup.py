@@ -286,8 +286,9 @@ def _reachable(listening: HostPort) -> HostPort:
 
 
 def _wait_for_replica(name: str, settings: str) -> bool:
-    """Wait until the replica answers. Returns whether it is empty. systemd reports success before
-    the program has checked its settings.
+    """Wait until the replica answers, and return True if it belongs to no cluster yet.
+
+    The wait is needed because systemd reports success before the replica has checked its settings.
     """
     listening = listening_address(settings)
     assert listening is not None, "`machine_files` writes it"

@@ -74,7 +74,9 @@ class _Interrupted(click.ClickException):
 
 
 class _ServersOption(Option):
-    """Ignores RAFTUDP_SERVERS if it is a list of addresses for the other commands."""
+    """The option for the number of simulated servers. It ignores RAFTUDP_SERVERS if that variable
+    holds a list of addresses, as it does for other commands.
+    """
 
     def resolve_envvar_value(self, ctx: click.Context) -> str | None:
         """The value of RAFTUDP_SERVERS, or None if it is unset or has addresses instead of a
@@ -225,8 +227,8 @@ def simulate(
 
 
 def _check_machine(name: str, others: Mapping[str, object]) -> None:
-    """Check the user's state machine before the simulation, and exit if it fails. A mistake that
-    needs no fault to appear is thus reported once, and not for each run.
+    """Check the user's state machine before the simulation, and exit if the check fails. A bug that
+    appears even without injected faults is thus reported once, and not for each run.
 
     `others` has the values of the options that can't be combined with --machine.
     """
@@ -427,7 +429,9 @@ def _replay(
 
 
 def _plant(name: str, first_seed: int, jobs: int, timeline: Path | None, as_json: bool) -> int:
-    """Put one bug into the code, or each in turn, and print which check found it."""
+    """Simulate with the deliberate bug `name`, or with each bug in turn for `all`, and print which
+    check detected it. Returns the exit status: 1 if a bug was missed, otherwise 0.
+    """
     known = all_planted_bugs()
     found = find_planted_bug(name)
     chosen = known if found is None else (found,)

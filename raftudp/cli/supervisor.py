@@ -51,8 +51,7 @@ signal ended, as in shells.
 """
 TERMINATE_SHARE: Final = 1 / 3
 """The fraction of the lock's or lease's time to live that is left when the supervised command gets
-SIGTERM. A renewal is due after a third of that time, so by then renewals have failed for another
-third.
+SIGTERM. A renewal is due when two thirds are left, so it has one third in which to succeed.
 """
 KILL_SHARE: Final = 1 / 10
 """The fraction of the lock's or lease's time to live that is left when the supervised command gets

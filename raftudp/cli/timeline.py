@@ -76,7 +76,7 @@ def timeline(*, files: tuple[str, ...], output: Path) -> None:
 
 
 def _read(name: str) -> LogEvents:
-    """The events of a file, or of standard input."""
+    """Read the events of the log file `name`, or of standard input for `-`."""
     try:
         with click.open_file(name, "rb") as file:
             return read_log(cast("BinaryIO", file))
@@ -102,7 +102,7 @@ def _left_out(name: str, log: LogEvents) -> list[str]:
 
 
 def write_page(shown: Timeline, output: Path) -> None:
-    """Write the page, and say where it is."""
+    """Write the timeline as an HTML page to `output`, and print its path."""
     try:
         output.write_text(page(shown), encoding="utf-8")
     except OSError as error:

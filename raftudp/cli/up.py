@@ -182,7 +182,7 @@ def _check_machine(name: str, source: str) -> None:
 
 
 def _why(error: OSError) -> str:
-    """The system's message, with the file that it is about."""
+    """Return the text of an OSError, followed by its file name if it has one."""
     name = f": {error.filename}" if error.filename else ""
     return f"{error.strerror or error}{name}"
 
@@ -289,10 +289,11 @@ def _up(
 def _content_before(
     cluster: LocalCluster, directory: TemporaryDirectory | KeptDirectory, output: Output
 ) -> MarkerContent | None:
-    """The marker file of an earlier run; None if there is no cluster yet.
+    """Read the marker file, in which an earlier run recorded that it created the cluster. Returns
+    None if there is no cluster yet.
 
-    If the creation of the cluster was interrupted, it starts again from empty replicas: there were
-    no clients yet, and the replicas may be other instances now.
+    If that run was interrupted during the creation, the replicas' data is deleted and None is
+    returned. No client has used that cluster, and the replicas may have other instance IDs now.
     """
     content = FileMarker(cluster.marker_file).read()
     if content is None or content.state is not MarkerState.CREATING:
@@ -372,7 +373,7 @@ def _sleep(cluster: LocalCluster, pause_s: float) -> None:
 
 
 def _tell_set_aside(cluster: LocalCluster, output: Output) -> None:
-    """Print where replicas have set data aside, if they have."""
+    """Print the folders, if any, into which replicas have moved data that they no longer use."""
     if folders := cluster.processes.set_aside():
         output.note(SET_ASIDE.found(folders=", ".join(folders)).text)
 
@@ -455,8 +456,8 @@ def _is_found(cluster: LocalCluster) -> bool:
 
 
 def _places(cluster: LocalCluster) -> str:
-    """The addresses of the replicas: at a terminal as `127.0.0.1:6000-6002`. Scripts get the name
-    and address of each replica.
+    """Format the addresses of the replicas: as a range such as `127.0.0.1:6000-6002` if standard
+    error is a terminal, and otherwise as a list of names and addresses.
     """
     if not sys.stderr.isatty():
         return ", ".join(f"{name} at {address}" for name, address in cluster.addresses.items())
@@ -478,7 +479,7 @@ def _watch(cluster: LocalCluster, output: Output) -> None:
 
 
 def _failures(cluster: LocalCluster) -> dict[str, ProcessFailure]:
-    """Why replicas failed, by name."""
+    """Return the failure of each replica process that has failed, by replica name."""
     found = {name: cluster.processes.failure(name) for name in cluster.names}
     return {name: failure for name, failure in found.items() if failure is not None}
 

@@ -64,7 +64,7 @@ class WorkDisplay:
             self._output.note(line)
 
     def hidden_for(self, confirm: Confirm) -> Confirm:
-        """Wrap a question so that the bar is hidden while it is asked."""
+        """Wrap the confirmation prompt `confirm` so that it first hides the progress bar."""
 
         def ask(cluster_id: bytes, lines: Sequence[str]) -> None:
             self.close()

@@ -72,8 +72,8 @@ from raftudp.formats.wire.forks import fork_count, keep_inherited
 from raftudp.limits import INTEGER_MAXIMUM, LONG_CALLS_AT_A_TIME
 
 TIMER_S_MINIMUM: Final = 0.001
-"""Shortest delay of a timer, in seconds. Some event loops round to milliseconds. Shorter timers
-would end at once.
+"""Shortest delay of a timer, in seconds. Some event loops round delays to milliseconds, so a
+shorter timer would fire at once.
 """
 SETTLE_S: Final = 0.25
 """The longest time that a cancelled caller waits for its lock, lease or key to be released."""
@@ -159,7 +159,9 @@ class AsyncClient(ClientBase):
         self._next_turn = loop.call_soon(self._turn)
 
     def _raftudp_leave_loop(self) -> None:
-        """Forget the calls, timers and blocks of the event loop. Their locks and leases expire."""
+        """Drop the calls, timers and `async with` blocks that belong to the client's previous event
+        loop. This client no longer renews the locks and leases of those blocks.
+        """
         handles = [*self._outcomes, *self._raftudp_receivers]
         self._raftudp_receivers = dict.fromkeys(handles, lambda _outcome: None)
         self._outcomes, self._own_locks = {}, OwnLocks()
@@ -215,7 +217,9 @@ class AsyncClient(ClientBase):
             self._close_link()
 
     def _close_link(self) -> None:
-        """Close the socket, unless a block holds a lock. Then it is closed when the block ends."""
+        """Close the socket. If an `async with` block still holds a lock, the socket stays open
+        until that block ends.
+        """
         if self._own_locks.are_held or self._is_link_closed:
             return
         self._is_link_closed = True
@@ -233,11 +237,12 @@ class AsyncClient(ClientBase):
         self._raftudp_receivers = dict.fromkeys(self._raftudp_receivers, lambda _outcome: None)
 
     def _end_after_fork(self) -> None:
-        """In a forked process, leave the link and its calls to the parent.
+        """In a forked child, abandon the inherited connection and calls without disturbing the
+        parent.
 
-        The copies share a socket, and perhaps the event loop's selector. If this copy read or
-        unregistered something, the parent would lose it. So the socket stays open until this
-        process ends.
+        Parent and child share the socket, and perhaps the event loop's selector. If the child read
+        from the socket or unregistered it, the parent would miss datagrams. So the socket stays
+        open and unused until the child ends.
         """
         if self._raftudp_has_loop and not self._loop.is_closed():
             keep_inherited(self._loop)
@@ -805,8 +810,8 @@ class AsyncClient(ClientBase):
             self._next_turn = self._loop.call_soon(self._turn)
 
     async def _raftudp_settle(self, job: KeeperJob) -> None:
-        """Wait up to `SETTLE_S` until the keeper's job of a cancelled caller has ended, and the
-        session has released any lock that an abandoned write has taken.
+        """Wait up to `SETTLE_S` for the cleanup after a caller was cancelled: until `job` has
+        ended, and the session has released any lock that an abandoned write has taken.
         """
         session = self._link.session
         await self._wait_while(lambda: not job.has_ended or session.is_ending_locks, SETTLE_S)
@@ -925,7 +930,9 @@ def follow_terms(client: AsyncClient) -> None:
 
 
 def cluster_and_term(client: AsyncClient) -> tuple[bytes, int]:
-    """The ID of the cluster, and its latest `rising_term`. Empty and 0 while they are unknown."""
+    """Return the cluster ID and the latest known Raft term, adjusted by `rising_term` so that it
+    never falls. They are `b""` and 0 while unknown.
+    """
     session = client._link.session
     cluster_id = session.cluster_id or b""
     return cluster_id, session.terms.latest.get(cluster_id, 0)

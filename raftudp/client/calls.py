@@ -151,7 +151,7 @@ def renew(key: str | bytes, revision: int, ttl: float | timedelta) -> RenewTtl:
 
 
 def in_seconds(time: object) -> object:
-    """A `timedelta` as a number. Anything else is left for the caller to check."""
+    """Convert a `timedelta` to seconds. Any other value is returned unchanged and unchecked."""
     return time.total_seconds() if isinstance(time, timedelta) else time
 
 
@@ -235,7 +235,9 @@ def ask(query: str | bytes, *, stale: bool) -> AskMachine:
 
 
 def reply(replied: Replied) -> bytes:
-    """The result of the user's own state machine. Raises NotDone if there is none."""
+    """Return the result bytes from a reply of the user's state machine. Raises CallRejected, a
+    NotDone, if the state machine rejected the request or failed.
+    """
     if replied.status is CallStatus.DONE:
         return replied.data
     text = replied.data.decode(errors="backslashreplace")
@@ -280,7 +282,9 @@ def transact(
 
 
 def expectation(content: Expected) -> bytes | int:
-    """The expected value or revision. Revision 0 means that the key is absent."""
+    """Convert the `expected` argument of a conditional write to a value or a revision. None becomes
+    revision 0, which means that the key must be absent.
+    """
     if content is None:
         return 0
     if isinstance(content, int) and not isinstance(content, bool):
@@ -341,7 +345,7 @@ def answers(outcomes: Mapping[str, Value | ClientError], kind: type[ValueT]) -> 
 
 
 def reported(outcomes: Mapping[str, Value | ClientError]) -> dict[str, Reported | ClientError]:
-    """The result of `Client.ask_status`."""
+    """Convert the outcomes of status requests to the result of `Client.ask_status`."""
     return {
         server: one if isinstance(one, ClientError) else Reported(value_or_raise(one, StatusAnswer))
         for server, one in outcomes.items()

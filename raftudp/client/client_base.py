@@ -145,7 +145,7 @@ class ClientBase(NotCopied):
         self._raftudp_switch(shared)
 
     def _raftudp_switch(self, up: ConnectionSettings) -> None:
-        """Continue with another cluster on this machine."""
+        """Switch the client to the local cluster that `up` describes."""
         from raftudp.client.connection.link import Link
         from raftudp.client.connection.server_addresses import parse_servers
 
@@ -156,7 +156,9 @@ class ClientBase(NotCopied):
 
     @abstractmethod
     def _start(self) -> Link:
-        """Open the first link, and run its session."""
+        """Open the client's first `Link` (its socket and session), and start running the
+        session.
+        """
 
     @abstractmethod
     def _cluster(self) -> Cluster | None:
@@ -164,7 +166,7 @@ class ClientBase(NotCopied):
 
     @abstractmethod
     def _begin_anew(self) -> None:
-        """See `begin_anew`."""
+        """Switch to the next cluster that answers. This implements `begin_anew`."""
 
     # The coroutines of `methods` wait only through the methods below, which block in `Client`.
 
@@ -180,7 +182,7 @@ class ClientBase(NotCopied):
 
     @abstractmethod
     async def _ask_servers(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:
-        """Ask servers at the same time."""
+        """Send each server its request concurrently, and return the outcomes by server."""
 
     @abstractmethod
     async def _raftudp_sleep(self, seconds: float) -> None:
@@ -188,7 +190,7 @@ class ClientBase(NotCopied):
 
     @abstractmethod
     def _raftudp_new_event(self) -> Any:
-        """An event of `threading` or of `asyncio`."""
+        """Create a `threading.Event` or an `asyncio.Event`, whichever suits this client."""
 
     @abstractmethod
     async def _raftudp_wait(self, event: Any, seconds: float) -> None:
@@ -204,12 +206,14 @@ class ClientBase(NotCopied):
 
     @abstractmethod
     async def _raftudp_run_slow(self, function: Callable[[], T]) -> T:
-        """Call a function that would block an event loop."""
+        """Call a blocking function. `AsyncClient` runs it in a thread, to keep the event
+        loop free.
+        """
 
     @property
     @abstractmethod
     def _raftudp_keys(self) -> Keyspace:
-        """See `keyspace_of`."""
+        """The client's `Keyspace`, which offers etcd's ranges, transactions and leases."""
 
     @property
     def keys(self) -> Keyspace:
@@ -251,7 +255,9 @@ def keyspace_of(client: ClientBase) -> Keyspace:
 
 
 def settings_of(client: ClientBase) -> tuple[Places, float]:
-    """The files and servers of the client's cluster, and its timeout, for a shell."""
+    """Return the client's connection settings (such as servers and key file) and its default
+    timeout in seconds, for use by the shell.
+    """
     servers = ",".join(client._directory.servers)
     return client._places._replace(servers_option=servers), client._timeout_s
 
@@ -262,8 +268,8 @@ def begin_anew(client: ClientBase) -> None:
 
 
 def is_unrelated_up(client: ClientBase, up: ConnectionSettings) -> bool:
-    """Whether the client uses a `raftudp up`, and `up` is neither that one nor its successor. The
-    client will not switch to such a cluster.
+    """Whether the client uses the cluster of a `raftudp up`, and `up` describes neither that
+    cluster nor its replacement after a restart. The client will not switch to such a cluster.
     """
     followed = client._raftudp_up
     return followed is not None and not (followed.is_used(up) or followed.is_successor(up))

@@ -23,12 +23,12 @@ from raftudp.formats.wire.forks import fork_count
 T = TypeVar("T")
 RESERVE_S: Final = 1.0
 """Seconds that must be left before the deadline for a call such as `update` to try again after a
-conflict. Half of the timeout is used if that is shorter. With less time, a write could end as
-unknown although the cluster works.
+conflict. Half of the timeout is used if that is shorter. With less time, the write could time out
+with an unknown outcome even in a healthy cluster.
 """
 RESERVED_ATTEMPTS: Final = 3
-"""Number of attempts for which a call reserves time before its deadline, if they take longer than
-`RESERVE_S` in total. The reserve is at most half of the timeout.
+"""A call such as `update` retries after a conflict only if there is time left for this number of
+attempts, and at least `RESERVE_S`. The required time is capped at half of the timeout.
 """
 PAUSED_ATTEMPTS: Final = 8
 """The longest pause after the first conflict, as a multiple of the duration of an attempt."""
@@ -52,7 +52,9 @@ Conflict: TypeAlias = Literal[_Conflict.CONFLICT]
 
 
 class WaitingClient(Protocol):
-    """What the loop needs of a client. `ClientBase` describes the methods."""
+    """The interface of a client that the read-modify-write retry loop uses. `ClientBase` describes
+    the methods.
+    """
 
     @property
     def _raftudp_lines(self) -> CallLines: ...
@@ -181,8 +183,8 @@ class ContendedCall:
         return left_s
 
     def changes_nothing(self) -> None:
-        """Let the waiting calls try at once, because this attempt does not write. Calls that don't
-        write need no turns.
+        """Report that this attempt does not write, so that the calls queued for the same key may
+        try at once. Calls that don't write can't conflict, and need not wait for each other.
         """
         self._waiter._raftudp_lines.let_all_try(self)
 

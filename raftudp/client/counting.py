@@ -1,8 +1,8 @@
-"""`count` and `increment`.
+"""Implements the clients' `count` and `increment`.
 
-`increment` is one command if possible. In each other case it reads and compares, as `update` does:
-below the command's feature level, for a subclass that must see the values, and for a key or number
-that the command can't handle.
+`increment` normally sends one `Increment` command. It falls back to a read and a conditional write,
+as in `update`, if the cluster's feature level is too low, if a subclass of the client must see the
+values, or if the command can't handle the key or number.
 """
 
 from __future__ import annotations
@@ -88,7 +88,7 @@ async def increment(
 
 async def _by_command(client: ClientBase, command: Increment, timeout_s: float) -> int | None:
     """Run the `Increment` command, and return the new value. Returns None if the command can't be
-    used, and has changed nothing.
+    used; the key is then unchanged.
     """
     outcome = await client._result_of(command, timeout_s)
     if type(outcome) is NotDone and str(outcome) == LEVEL_TOO_LOW:

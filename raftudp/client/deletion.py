@@ -1,4 +1,4 @@
-"""How the function of `update` deletes its key."""
+"""Defines `raftudp.DELETE`, which a callback of `update` returns to delete the key."""
 
 import inspect
 import warnings
@@ -9,7 +9,7 @@ from typing import Final
 
 
 class Deletion(Enum):
-    """The type of `raftudp.DELETE`. The function of `update` returns that to delete the key."""
+    """The type of `raftudp.DELETE`, which a callback of `update` returns to delete the key."""
 
     DELETE = "DELETE"
 

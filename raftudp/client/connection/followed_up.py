@@ -1,4 +1,4 @@
-"""Notices that the `raftudp up` which a client has found was started again with a new cluster."""
+"""Moves a client to the new cluster when the `raftudp up` that it uses is restarted."""
 
 from __future__ import annotations
 
@@ -43,11 +43,12 @@ class FollowedUp:
         return up.key_file == self.connection.key_file or _created_ns(up) == self._created_ns
 
     def is_successor(self, up: ConnectionSettings) -> bool:
-        """Whether the client's cluster is gone for ever, and the cluster of `up` was created after
-        it.
+        """Whether the cluster of `up` replaces the client's cluster: the client's cluster was
+        deleted, and that of `up` is newer.
 
-        All projects of a user have the same default ports. A program must not change the data of
-        another project, and must not leave its own data on disk for an empty cluster.
+        Equal ports are not enough, because all of a user's projects have the same default ports. A
+        client must not switch to another project's cluster, or to an empty cluster while its own
+        data is still on disk.
         """
         return not _created_ns(self.connection) and _created_ns(up) > self._created_ns
 

@@ -1,7 +1,7 @@
-"""A session with its socket. Both clients use it.
+"""`Link` connects a client session to its socket, for both `Client` and `AsyncClient`.
 
-It has no thread and no event loop. The client calls `turn` when the socket has data, when something
-was submitted, or when a deadline has passed.
+A link has no thread and no event loop. The client calls `turn` when the socket has data, when an
+operation was submitted, or when a deadline has passed.
 """
 
 from __future__ import annotations
@@ -203,7 +203,9 @@ class Link:
         return DATAGRAM_BYTES_MINIMUM - self._overhead_bytes
 
     def _note_large(self, address: SocketAddress, size_bytes: int) -> None:
-        """Start to measure the path for large datagrams."""
+        """Record that a large datagram is sent to `address`. The first call starts path MTU
+        discovery.
+        """
         # Only a client that sends large datagrams measures its paths.
         if self._paths is None:
             self._paths = Paths(self.socket, DATAGRAM_BYTES_LOOPBACK, self._encrypt_probe)

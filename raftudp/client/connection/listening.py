@@ -1,4 +1,4 @@
-"""Finds out whether a process has the UDP port of a server that does not answer."""
+"""Checks whether any process listens on the UDP port of a server that does not answer."""
 
 from __future__ import annotations
 
@@ -15,10 +15,11 @@ WAIT_S: Final = 0.1
 
 
 def listening(servers: Iterable[str]) -> dict[str, bool]:
-    """Whether a process listens, for each `HOST:PORT` for which this is known.
+    """Return whether a process listens on each `HOST:PORT`, omitting those for which this is
+    unknown.
 
-    The system of a machine without such a process refuses a datagram at once. An address with a
-    host name is left out, because resolving it may take long.
+    The test sends an empty datagram, which the target's kernel refuses at once if the port is
+    closed. An address with a host name is omitted, because resolving it may take long.
     """
     found: dict[str, bool] = {}
     with ExitStack() as stack:

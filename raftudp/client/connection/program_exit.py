@@ -19,7 +19,7 @@ LOCKS_POLL_S: Final = 0.01
 
 
 class RunningThread(Protocol):
-    """The part of `SessionThread` that the exit needs."""
+    """The interface of `SessionThread` that the cleanup at program exit uses."""
 
     @property
     def is_forked(self) -> bool: ...
@@ -46,11 +46,11 @@ def _release_locks_at_exit() -> None:
 
 
 class _FreezeAtExit:
-    """Freezes the session threads when the program ends. Before version 3.14, Python ends daemon
-    threads wherever they are. Within cbor2, that aborts the process. So the threads are frozen
-    first.
+    """Pauses the session threads for good, between two loop iterations, when the program ends.
 
-    Other `atexit` functions may still use clients. Python drops this object after the last of them.
+    Before version 3.14, Python kills daemon threads wherever they are, which aborts the process if
+    a thread is inside cbor2. The threads are paused in `__del__`, because `atexit` functions may
+    still use clients, and Python drops this object only after the last of those functions.
     """
 
     def __del__(self) -> None:

@@ -1,7 +1,7 @@
-"""Keeps a `Client()` without servers on the test cluster of `raftudp.testing`.
+"""Makes a `Client()` that was given no servers use the test cluster of `raftudp.testing`.
 
-pytest imports a program's modules before any fixture runs. Variables of the environment alone would
-come too late for a client at the top of a module, which would then use the real cluster.
+pytest imports a program's modules before any fixture runs. So environment variables set by a
+fixture would come too late for a module-level client, which would then use the real cluster.
 """
 
 from __future__ import annotations
@@ -29,11 +29,13 @@ class PytestRun(Protocol):
         """
 
     def connection(self) -> ConnectionSettings:
-        """The shared cluster. The first call starts it."""
+        """Return the connection settings of the shared test cluster. The first call starts the
+        cluster.
+        """
 
 
 class Syncable(Protocol):
-    """A blocking mirror."""
+    """The interface of `Mirror` that brings its local copy of the keys up to date."""
 
     def sync(self, timeout: float | None = None) -> None: ...
 
@@ -49,7 +51,9 @@ They are synced before each test that uses that cluster.
 
 
 def connection_at_import() -> ConnectionSettings | None:
-    """The shared cluster, if pytest is importing the tests and they use the plugin."""
+    """Return the connection settings of the shared test cluster if pytest is importing tests that
+    use `raftudp.testing`, and otherwise None.
+    """
     if not runs:
         load_if_named()
     return runs[-1].connection() if runs and runs[-1].is_for_new_clients else None

@@ -56,7 +56,9 @@ def parse_servers(servers: str | Iterable[str]) -> list[str]:
 
 
 def is_in_pod() -> bool:
-    """Whether this process runs on Kubernetes, where addresses need other advice."""
+    """Whether this process runs in a Kubernetes pod. Advice about server addresses differs
+    there.
+    """
     return "KUBERNETES_SERVICE_HOST" in os.environ
 
 
@@ -205,10 +207,11 @@ class ServerAddresses:
                 self.spares_to_try[server] = address
 
     def use_spare(self, address: SocketAddress, others: Collection[str] = ()) -> None:
-        """Change to a spare address, because a replica has answered the Hello that went there.
+        """Switch a server to its alternative address `address`, from which a replica has answered a
+        Hello.
 
-        `others` are the servers whose names differ from that replica's. They don't return to the
-        address from DNS, because a new pod can get the old address of another one.
+        `others` are the servers whose names differ from that replica's. They are not switched back
+        to an address from DNS, because a new pod can get the former address of another pod.
         """
         for server, place in self._places.items():
             if place.is_reported and server in others:
@@ -219,7 +222,9 @@ class ServerAddresses:
 
     @property
     def has_news(self) -> bool:
-        """Whether `refresh` has something to process, or a server has `moved`."""
+        """Whether a lookup result or reported address awaits `refresh`, or `moved` lists a server
+        whose IP address has changed.
+        """
         return bool(self._found or self.moved)
 
     def refresh(self) -> bool:

@@ -58,8 +58,8 @@ STANDS_STILL: Final = (
 T = TypeVar("T")
 
 ResultQueue: TypeAlias = SimpleQueue[Value | ClientError]
-"""The queue that gets the result of a call. A Future is not used: if a waiting thread is
-interrupted, it may stay locked, and this thread would block for ever.
+"""The queue that gets the result of a call. A Future is not used: an interrupted caller could leave
+the Future's lock held, and the session thread would then block for ever.
 """
 
 
@@ -329,10 +329,11 @@ class SessionThread:
             raise ClientError(self._why_closed)
 
     def require_thread(self, operation: ClientOperation | None = None) -> None:
-        """Raise ClientError if the thread can't answer.
+        """Raise ClientError if the session thread can't answer: the client is closed, this process
+        is a forked child, or Python is shutting down.
 
-        A forked child has no thread, and perhaps a lock that is never released. While Python shuts
-        down, daemon threads are frozen.
+        A forked child has no session thread, and may have inherited a locked mutex. During
+        shutdown, daemon threads no longer run.
         """
         self._require_open(operation)
         self.require_process()
@@ -355,8 +356,9 @@ class SessionThread:
                 self.wake()
 
     def join(self) -> None:
-        """Wait until the thread has ended, or only waits for blocks that hold a lock. While Python
-        shuts down, the thread is frozen and never ends.
+        """Wait, for a limited time, until the session thread has ended or remains only for `with`
+        blocks that hold a lock. Returns at once in a forked child and while Python shuts down,
+        because the thread does not run then.
         """
         if not (sys.is_finalizing() or self.link.is_forked):
             self._calls_ended.wait(LOCKS_END_US / 1_000_000 + TURN_END_S)  # it may stand still
@@ -472,7 +474,9 @@ class SessionThread:
             self._in_turn.acquire(timeout=TURN_END_S)
 
     def tell_blocks(self) -> None:
-        """Tell the blocks that hold a lock to end."""
+        """Ask the `with` blocks that hold a lock to end, by telling them that the client is
+        closed.
+        """
         self._own_locks.close()
 
 

@@ -68,8 +68,8 @@ def unless_electing(evidence: Evidence) -> Explanation | None:
 
 
 def investigate(ask: Callable[[], Evidence]) -> tuple[Evidence, Finding]:
-    """Collect evidence with `ask`, and judge it. Only during an election the servers are asked
-    again.
+    """Collect evidence about the cluster with `ask`, and return it with its diagnosis. During an
+    election, this is repeated for up to `ELECTION_S`.
     """
     deadline = monotonic_s() + ELECTION_S
     while True:
@@ -99,7 +99,9 @@ def gather(
 
 
 def with_reports(client: DiagnosedCluster, evidence: Evidence) -> Evidence:
-    """Add what gateways and backup jobs report, if it can be read."""
+    """Return `evidence` with the reports that gateways and backup jobs have stored in the cluster.
+    If they can't be read, return it unchanged.
+    """
     if evidence.is_open:
         with suppress(ClientError):
             return with_certificates(evidence, list_certificates(client.list))
@@ -107,7 +109,9 @@ def with_reports(client: DiagnosedCluster, evidence: Evidence) -> Evidence:
 
 
 def list_certificates(list_keys: Callable[..., _Result]) -> _Result:
-    """Read the gateways' reports on certificates, and those of backup jobs."""
+    """List the keys in which gateways report on their certificates, and backup jobs on their
+    backups.
+    """
     # Any replica can answer this, also without a quorum.
     return list_keys(
         CERTIFICATE_REPORT_PREFIX,

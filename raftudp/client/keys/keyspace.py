@@ -1,4 +1,4 @@
-"""Ranges, transactions and leases. These are coroutines like those of `client.methods`."""
+"""etcd's ranges, transactions and leases, as coroutines that `Client` and `AsyncClient` share."""
 
 from __future__ import annotations
 
@@ -305,9 +305,11 @@ class Keyspace:
         """Execute a transaction as `txn` does, and return the result of the callback `finish`.
 
         `finish` gets the transaction's result, its range reads, and a list with the first page of
-        each range, which it may empty. It reads the keys with `read_rest`, and runs again if the
-        transaction is retried. If the caller has run `transactions.request_of` itself, the list
-        `executed` holds the outcome. That list is emptied, so that the pages are freed.
+        each range. `finish` may empty that list. It reads the keys with `read_rest`, and runs again
+        if the transaction is retried.
+
+        A caller that has already executed the operation from `transactions.request_of` passes its
+        outcome in the list `executed`. That list is emptied, so that the pages can be freed.
         """
         may_write = txn.may_write
         for start in range(STARTS_MAXIMUM):
@@ -442,10 +444,11 @@ class Keyspace:
     async def check_lease(
         self, lease: int, within: Prefixes, *, is_urgent: bool = False, timeout: float | None = None
     ) -> None:
-        """Raise LeaseForbidden if a lease now has a key without one of these prefixes. It reads one
-        short page for each prefix at most. Raises LeaseNotFound.
+        """Raise LeaseForbidden if the lease has a key outside the prefixes `within`, or
+        LeaseNotFound if it does not exist. At most one short page of keys is read per prefix.
 
-        An urgent check may miss keys that the leader has not applied yet. It is only for renewals.
+        With `is_urgent`, the check may miss keys that the leader has not applied yet. Use that
+        option only for renewals.
         """
         first = b""
         while first != ABOVE_ALL_KEYS:
@@ -513,9 +516,10 @@ class Keyspace:
     call = calls.run
 
     def begin(self, operation: ClientOperation, receive: ResultReceiver) -> Callable[[], None]:
-        """Start an operation without a task. Returns a function that cancels it.
+        """Start an operation without creating an asyncio task. Returns a function that cancels it.
 
-        `receive` gets the outcome while the session runs. So it must not fail, or use the client.
+        The callback `receive` gets the outcome. It is called from within the session's loop, so it
+        must not raise an exception or use the client.
         """
         assert self._begin is not None, "only the gateways use it, with an `AsyncClient`"
         return self._begin(operation, self._timeout_s, receive)
@@ -555,7 +559,9 @@ class PrefixWatch:
 
 
 class RangeWatch:
-    """A watch of one of etcd's ranges. Its revisions belong to whichever cluster answers."""
+    """A watch of a key range, for etcd's API. It is not tied to one cluster or recovery epoch: it
+    continues from its revision in whichever cluster answers.
+    """
 
     def __init__(self, keyspace: Keyspace, watched: WatchedRange, after: int) -> None:
         self._keyspace = keyspace
@@ -598,7 +604,9 @@ def _key_value(item: Item) -> KeyValue:
 
 
 def renewed_in_log(lease: int, outcome: Value | ClientError) -> LeaseInfo | ClientError:
-    """The result of a `KeepLease`, as `Keyspace.renew` returns it."""
+    """Convert the outcome of a `KeepLease` command, which renews a lease through the Raft log, to
+    the form that `Keyspace.renew` returns.
+    """
     if isinstance(outcome, ClientError):
         return outcome
     receipt = value_or_raise(outcome, Executed).receipt

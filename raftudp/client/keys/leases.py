@@ -172,7 +172,7 @@ class _LeaseJob(KeeperJob):
         super().client_closed()
 
     def begin(self) -> JobSteps:
-        """Grant the lease, or find it."""
+        """Grant the lease, or renew it if this job keeps an existing lease."""
         if not self._own_locks.is_closed:
             yield from self._obtain()
         if self._own_locks.is_closed:
@@ -239,9 +239,10 @@ class _LeaseJob(KeeperJob):
 
 
 class _ChosenLeaseJob(_LeaseJob):
-    """Keeps a lease whose ID the caller has chosen. Another client can have a chosen ID before the
-    grant, and after the expiry. So this job uses the ID only between a confirmed grant and the end
-    of the confirmed time.
+    """Keeps a lease alive whose ID the caller has chosen.
+
+    Another client may use the same ID before this lease is granted, or after it expires. So this
+    job uses the ID only from the confirmed grant until the confirmed time to live ends.
     """
 
     def _obtain(self) -> JobSteps:

@@ -39,7 +39,9 @@ class Pages:
 
 
 class AfterFirstPage(NamedTuple):
-    """A `PageSink` for the rest of a range. `sink` has got the first page."""
+    """A `PageSink` that forwards the remaining pages of a range to `sink`, which already has the
+    first page.
+    """
 
     sink: PageSink
     first: Page
@@ -54,7 +56,7 @@ class AfterFirstPage(NamedTuple):
 
 
 class FirstPage(NamedTuple):
-    """The beginning of a range."""
+    """The first page of keys from a range read."""
 
     found: RangeKeys
     page: Page

@@ -18,7 +18,7 @@ while they wait.
 
 
 class _Batch:
-    """The leases of one request."""
+    """The leases that are renewed together in one request."""
 
     task: asyncio.Task[dict[int, LeaseInfo | ClientError]]
 

@@ -88,7 +88,9 @@ def as_txn(transaction: Transaction, lease: int, user: str) -> Txn:
 
 
 def require_user_key(key: bytes, user: str) -> None:
-    """Raise InvalidRequest for a key that etcd's transactions would see as absent."""
+    """Raise InvalidRequest for a reserved key below `raftudp/`, which etcd's transactions would see
+    as absent. `user` names the calling feature in the message.
+    """
     if not USER_KEYS.shows(key):
         raise InvalidRequest(
             f"{user} can't use keys below {RESERVED_PREFIX.decode()}, such as locks: {key!r}"

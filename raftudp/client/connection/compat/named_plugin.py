@@ -9,10 +9,12 @@ PLUGIN: Final = "raftudp.testing"
 
 
 def load_if_named() -> None:
-    """Load the plugin if pytest is importing a module that has it in its `pytest_plugins`.
+    """Load `raftudp.testing` early if pytest is importing a module that lists it in
+    `pytest_plugins`.
 
-    That line follows the imports that create the client, and pytest reads it only after the whole
-    module has run. So only the module's constants can tell.
+    That module's imports may create a client before `pytest_plugins` is assigned, and pytest reads
+    the variable only after the whole module has run. So this function looks for the plugin's name
+    in the constants of the code on the call stack.
     """
     is_named = False
     frame: FrameType | None = sys._getframe()
