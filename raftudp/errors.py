@@ -1,8 +1,8 @@
 """All exceptions that raftudp raises on purpose.
 
-There are two families: errors of this side (a setting, an argument, a call that is not allowed),
-and errors of the other side (bytes that are not a valid message). Decoding an invalid datagram or
-message raises only a `RemoteError`.
+Local errors come from a setting, an argument, or a call that is not allowed. Remote errors come
+from a peer that sent bytes that are not a valid message. Decoding an invalid datagram or message
+raises only a `RemoteError`.
 """
 
 from __future__ import annotations
@@ -88,8 +88,10 @@ class ConfigurationError(RaftudpError):
 
 
 class KeyFileError(ConfigurationError):
-    """The keys of a key file can't be used. `problem` is the message without `advice`, because the
-    advice does not apply to a running replica.
+    """The keys in a key file can't be used.
+
+    The message consists of `problem` and `advice`. They are also stored separately, because the
+    advice does not apply to a replica that is already running.
     """
 
     def __init__(self, problem: str, advice: str) -> None:
@@ -270,8 +272,8 @@ class ChangesLost(ClientError):
     """
 
     begins_after: int | None = None
-    """The revision after which a replica still had all changes. None if the watch has failed for
-    another reason than a history that is too short.
+    """The revision at which the available history begins: a replica still had all later changes.
+    None if the watch failed for a reason other than missing history.
     """
 
 

@@ -1,12 +1,12 @@
-"""Feature levels: what the entries of a log may contain.
+"""Feature levels: numbers that determine which commands a Raft log may contain.
 
 A log entry raises the level. After that entry, commands may be used that the previous release does
 not know. See raftudp/core/consensus/README.md#feature-levels.
 
 To add a level, add its constant, raise `LEVEL_SUPPORTED`, and name the level in the `Declaration`
-of each new command. The log gets it when a client asks for it. `client.session.feature_gate` does
-so before the first of these commands, except an `Increment`. A new cluster gets the highest level
-of all its members.
+of each new command. An existing cluster moves to the new level when a client requests that level.
+`client.session.feature_gate` makes the request before the first command that needs the level,
+except for an `Increment`. A new cluster starts at the highest level that all its members support.
 """
 
 from __future__ import annotations

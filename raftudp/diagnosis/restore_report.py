@@ -10,8 +10,8 @@ if TYPE_CHECKING:
     from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 
 _FILE: Final = "restore:"
-"""The prefix of a name in `DiagnosisAnswer.figures`. The rest of the name is the backup file, and
-the value is the percentage restored.
+"""The prefix of the `DiagnosisAnswer.figures` entry that reports a restore's progress. The entry is
+named `restore:<backup file>`, and its value is the percentage restored.
 """
 _FLAGS: Final = "restore"
 _INTERRUPTED: Final = 1

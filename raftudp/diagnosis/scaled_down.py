@@ -14,8 +14,8 @@ from raftudp.system.marker.content import MarkerState
 def with_missing_pods(evidence: Evidence, without_pod: Collection[str]) -> Evidence:
     """Return a copy of the evidence that records that the servers in `without_pod` have no pod.
 
-    A member without a pod is reported as a failure, which does not end by itself. Other servers
-    without a pod have left the cluster, and are only in an old list of servers.
+    A member without a pod is reported as failed, and waiting will not bring it back. A non-member
+    without a pod has left the cluster, and appears only in an outdated list of servers.
     """
     marker, members = evidence.marker, evidence.members
     is_recorded = marker is not None and marker.state is not MarkerState.RECOVERING

@@ -29,8 +29,9 @@ def explanation_of(evidence: Evidence, found: Finding) -> Explanation:
 
 
 def hint_of(answer: StatusAnswer, found: Finding, *, has_leader: bool = True) -> str | None:
-    """Return the text with which `status` explains a server's state. Returns None if the state
-    needs no explanation, or if the urgent finding `found` gives it.
+    """Return the hint with which `raftudp status` explains a server's state. Returns None if the
+    state needs no hint, or if `found`, the diagnosis of the whole cluster, is urgent and already
+    explains the state.
     """
     is_member = answer.membership.is_filled_by(ServerId(answer.name, answer.instance_id))
     if answer.is_dismissed:

@@ -19,7 +19,9 @@ from raftudp.formats.wire.replica_states import (
 
 
 def stopped_rollout(answers: Collection[StatusAnswer]) -> Finding | None:
-    """The finding if a replica of this version does not join, because the others are too old."""
+    """Return a finding if an upgraded replica refuses to join because the other members run a
+    version that is too old. Otherwise return None.
+    """
     waiting = sorted(answer.name for answer in answers if answer.state == PEERS_TOO_OLD)
     return advice.ROLLOUT_STOPPED.found(servers=waiting, previous=PREVIOUS) if waiting else None
 
@@ -78,7 +80,9 @@ def unusable_cluster(answers: Collection[StatusAnswer]) -> Finding | None:
 
 
 def objection_to_new_epoch(answers: Collection[StatusAnswer]) -> Finding | None:
-    """The finding if servers are too old for a new recovery epoch."""
+    """Return a finding that names the servers whose version is too old to take part in a new
+    recovery epoch, or None if there are none.
+    """
     # A recovery epoch begins at the minimum feature level, and these servers could not follow.
     names = sorted(answer.name for answer in answers if is_too_old(answer.version))
     return advice.EPOCH_NEEDS_FLOOR.found(servers=names, previous=PREVIOUS) if names else None

@@ -16,8 +16,8 @@ committing any, in microseconds.
 WAIT_US_MINIMUM: Final = 1_000_000
 """The shortest wait for a disk write or for a commit that a replica reports in its diagnosis."""
 FOLLOWERS_BEHIND: Final = "followers_behind"
-"""The name of the `DiagnosisAnswer` value with a bit for each follower that answers, but has lacked
-a committed entry for `BEHIND_US`.
+"""The name of the `DiagnosisAnswer` value that holds a bit mask of the lagging followers. A
+follower lags if it answers the leader but has lacked a committed entry for `BEHIND_US`.
 """
 BEHIND_US: Final = 2_000_000
 FOLLOWERS_LOSSY: Final = "followers_lossy"

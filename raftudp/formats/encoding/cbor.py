@@ -74,7 +74,9 @@ def _encode_with_cbor2(value: object) -> bytes:
 
 
 def _encode_object(encoder: cbor2.CBOREncoder, value: Any) -> None:
-    """Encode a membership. cbor2 calls this for types that it doesn't know."""
+    """Encode an object, such as a membership, as the tuple of its `__match_args__` fields. cbor2
+    calls this hook for types that it doesn't know.
+    """
     encoder.encode(tuple([getattr(value, name) for name in value.__match_args__]))
 
 

@@ -61,9 +61,10 @@ def signed(value: object) -> int:
 
 
 def bound(value: object) -> bytes:
-    """Check the first key or the end of a range.
+    """Check that a value is a valid start or end of a key range.
 
-    A bound may be one byte longer than the longest key, so that it can lie just above that key.
+    A bound may be one byte longer than the longest key, so that it can sort directly after that
+    key.
     """
     return octets(value, KEY_BYTES_MAXIMUM + 1)
 

@@ -140,8 +140,9 @@ _pack_command = _COMMAND_HEAD.pack
 _unpack_command = _COMMAND_HEAD.unpack_from
 _PLAIN_WRITES: Final = frozenset({Put, keyspace.PlainPut, keyspace.Increment, CompareAndSet, Call})
 _UNLOCK_BYTES_MAXIMUM: Final = 1_024
-"""The size of the largest transaction that `is_plain_write` searches for a deletion. A lock of
-etcd's API is released by a short transaction, which has only the lock's key.
+"""The size of the largest transaction that `is_plain_write` searches for a deletion, which might
+release a lock. Larger ones need no search, because etcd's API releases a lock with a short
+transaction that has only the lock's key.
 """
 _EXPECTED_BYTES: Final = 4
 _MACHINE_VERSION_BYTES: Final = 4

@@ -51,8 +51,9 @@ from raftudp.limits import (
 _KINDS: Final = {RecordsSlice: 2, TtlsSlice: 5, MachineSlice: 6, LeasesSlice: 8}
 _RECORD_BYTES_MAXIMUM: Final = LONG_HEAD_BYTES + VALUE_BYTES_MAXIMUM
 _TOKEN_MAXIMUM: Final = TOKEN_MINIMUM_MAXIMUM + TOKEN_MINIMUM_MAXIMUM // 2
-"""The highest fencing token that a restore accepts. A cluster may have issued tokens above
-`TOKEN_MINIMUM_MAXIMUM`, and there must be room for later tokens.
+"""The highest fencing token that a restore accepts. A client can raise tokens to
+`TOKEN_MINIMUM_MAXIMUM`, so the limit is above that value. It still leaves room for tokens that are
+issued after the restore.
 """
 
 
@@ -121,7 +122,7 @@ DECODERS: Final[dict[type, Callable[[object], RestoreOperation]]] = {
 
 
 def _any_text(value: object, bytes_maximum: int) -> str:
-    """Check that a value is text."""
+    """Check that a value is a string, printable or not, of at most `bytes_maximum` bytes."""
     # It need not be printable: replicas with different versions of Python would disagree.
     if type(value) is not str or len(value.encode()) > bytes_maximum:
         raise DecodeError(f"not a text of up to {bytes_maximum} bytes")

@@ -402,8 +402,8 @@ def times_to_live(read: Callable[[int], bytes]) -> Iterator[TtlsSlice]:
 
 
 def keys_and_leases(read: Callable[[int], bytes], are_wanted: Iterator[bool]) -> Iterator[Slice]:
-    """Decode only the leases and some slices of keys of an already validated snapshot. `are_wanted`
-    says for each slice of keys whether to decode it.
+    """Decode only the leases and selected groups of keys from an already validated snapshot.
+    `are_wanted` yields one flag for each record of keys, which says whether to decode that record.
     """
 
     def is_wanted(record: bytes) -> bool:

@@ -132,8 +132,8 @@ class LogEntry(NamedTuple):
 
 
 class SummarisedEntry(NamedTuple):
-    """A `LogEntry` with a summary. `LogEntry` itself can't get a field, because programs unpack
-    it.
+    """A `LogEntry` with a readable summary. It is a separate class, because a new field in
+    `LogEntry` would break programs that unpack that tuple.
     """
 
     term: int
@@ -172,9 +172,7 @@ class HistoryAnswer(NamedTuple):
 
 
 class ChallengeRequest(NamedTuple):
-    """Request a challenge: 16 bytes that are valid for one administrative request and a
-    short time.
-    """
+    """Request a challenge: a short-lived 16-byte nonce for one administrative request."""
 
     request: int
 
@@ -206,7 +204,9 @@ class CreateCluster(NamedTuple):
 
 
 class OpenCluster(NamedTuple):
-    """Open the new cluster to clients. Sent after the marker file has reached its final state."""
+    """Open a new cluster to clients. This action is sent after the marker file, which records that
+    the cluster was created, has reached its final state.
+    """
 
     cluster: Cluster
 
@@ -250,15 +250,16 @@ class RaiseLevel(NamedTuple):
 
 
 class ForceLevel(NamedTuple):
-    """Like `RaiseLevel`, but it does not wait for silent members. A restore uses it."""
+    """Raise the log's feature level like `RaiseLevel`, but without waiting for members that don't
+    answer. A restore uses this action.
+    """
 
     level: int
 
 
 class StartMachine(NamedTuple):
-    """Activate in the log the user's own state machine that the replicas run.
-
-    Only the leader can do it.
+    """Activate the user-defined state machine that the replicas run, by recording it in the log.
+    Only the leader accepts this action.
     """
 
 
@@ -273,7 +274,9 @@ class SkipCommand(NamedTuple):
 
 
 class ForceSkip(NamedTuple):
-    """Like `SkipCommand`, even if later writes of keys could get other results."""
+    """Skip a command of the user's state machine like `SkipCommand`, even if skipping could change
+    the results of later writes of keys.
+    """
 
     skipped: int
 

@@ -1,8 +1,10 @@
-"""Decrypts and encrypts datagrams in batches: with the native module if it is active, otherwise one
-after the other. A `Run`, which stands for consecutive pieces of one large message, is split for
-sending and joined on receipt.
+"""Decrypts and encrypts datagrams in batches.
 
-Both ways give the same datagrams and messages (tests/native compares them).
+The native module does the work if it is active. Otherwise Python code handles one datagram at a
+time, with the same results (tests/native compares them).
+
+A `Run`, which stands for consecutive pieces of one large message, is split for sending and joined
+on receipt.
 """
 
 from __future__ import annotations
@@ -156,7 +158,9 @@ def join_runs(envelopes: Sequence[EnvelopeT], at: int = -1) -> list[EnvelopeT]:
 
 
 def _run_length(envelopes: Sequence[tuple[Any, ...]], start: int, at: int) -> int:
-    """How many pieces from `start` on form a run."""
+    """Count the consecutive pieces, from `envelopes[start]` on, that can be joined into one `Run`.
+    Each envelope has its piece at the index `at`.
+    """
     first = envelopes[start][at]
     piece_bytes = len(first.data)
     if not piece_bytes:

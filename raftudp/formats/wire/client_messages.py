@@ -5,8 +5,8 @@ A `Write` names the *process* that must receive it. Only that process can accept
 because its replay window rejects repeated datagrams. So a refusal is final, and the client can
 distinguish "not executed" from "outcome unknown".
 
-Replicas never send to a client unasked, except probes soon after large answers. The client repeats
-requests that are not answered.
+Replicas send nothing to a client unasked, except path MTU probes soon after large answers. The
+client repeats requests that are not answered.
 """
 
 from enum import IntEnum
@@ -24,8 +24,9 @@ if TYPE_CHECKING:
     from raftudp.formats.wire.admin_messages import AnswerToAdmin, RequestOfAdmin
 
 PROTOCOL: Final = 5
-"""The version of the protocol between clients and replicas. It rises with each release that adds a
-request or an answer, and when it must tell a supported release from one that is too old.
+"""The version of the protocol between clients and replicas. A release raises it when it adds a
+request or an answer, or when a new number is needed to distinguish supported releases from releases
+that are too old.
 """
 
 
@@ -193,8 +194,8 @@ class SessionOpened(NamedTuple):
     level: int
     """The feature level of the store."""
     machine_version: int | None
-    """The version of a user's state machine, if the log already uses the leader's version, so that
-    StartMachine would change nothing. Otherwise None.
+    """The version of the user's state machine that is active in the log, provided that the leader
+    runs the same version. The client then need not send `StartMachine`. Otherwise None.
     """
 
 
@@ -395,9 +396,9 @@ class Watch(NamedTuple):
     place: Place
     """The position in the history up to which the client has all changes."""
     for_etcd: bool
-    """Whether the watch is for etcd's API. True: the watch hides all of raftudp's own keys, may
-    start in the future, and gets an `EventsAnswer`. False: it gets a `WatchPage`, and
-    `with_previous` and `is_new` are ignored.
+    """Whether the watch is for etcd's API. Such a watch hides all of raftudp's internal keys, may
+    start at a future revision, and is answered with an `EventsAnswer`. Any other watch is answered
+    with a `WatchPage`, and ignores `with_previous` and `is_new`.
     """
     with_previous: bool
     is_new: bool
@@ -420,7 +421,9 @@ class WatchPage(NamedTuple):
     loss: Loss
     """Why this replica lacks the requested changes, if it does. Another replica may have them."""
     revision: int
-    """The current revision. With a `loss`, the revision after which the replica has the changes."""
+    """The store's current revision. If `loss` is set, this is instead the revision after which the
+    replica still has the changes.
+    """
     place: Place
     """The position in the history at which the next request must continue."""
     changes: bytes
@@ -459,8 +462,9 @@ class RangePages(NamedTuple):
     revision: int
     """The revision at which to read; 0 means the current revision."""
     entries: int | None
-    """The number of changes of the revision after `revision` that a continued read also sees, as in
-    `Place.entries`. None marks a new read. A compaction does not stop a continued read.
+    """None for a new read, and a number for a read that is being continued. A continued read sees
+    the state at `revision` plus this number of changes from the next revision, as in
+    `Place.entries`. A compaction does not stop a continued read.
     """
     for_etcd: bool
     """Whether the read is for etcd's API. If so, the replica hides all of raftudp's own keys, and
@@ -558,8 +562,9 @@ class RenewalAnswer(NamedTuple):
     request: int
     revision: int
     ttls_ms: tuple[int | None, ...]
-    """For each lease, its time to live, or 0 if there is no such lease. None if a command that
-    is not applied yet may grant or end it: then ask again, or send a `KeepLease`.
+    """The time to live of each requested lease, or 0 if the lease does not exist. An element is
+    None if a command that is not applied yet might grant or end the lease. The client must then ask
+    again, or renew the lease through the log with `KeepLease`.
     """
 
 
@@ -713,8 +718,8 @@ class AddressAnswer(NamedTuple):
 
 
 PROBE: Final = 3 << 61
-"""The lowest `Part.transfer` of an MTU probe: a part that only tests whether datagrams of its size
-arrive. The receiver acknowledges it and keeps nothing.
+"""The lowest `Part.transfer` number that marks a `Part` as a path MTU probe. A probe only tests
+whether datagrams of its size arrive, so the receiver acknowledges and discards it.
 """
 
 
@@ -738,7 +743,9 @@ class ArrivedParts(NamedTuple):
 
 
 class PartsArrived(NamedTuple):
-    """Acknowledges the transfers that got parts since the last acknowledgement."""
+    """Acknowledges the parts of large messages. It lists each message of which parts have arrived
+    since the previous acknowledgement.
+    """
 
     transfers: tuple[ArrivedParts, ...]
 

@@ -136,9 +136,8 @@ class _Process:
 
 
 class PrefixCache(dict[KeyT, bytes]):
-    """A cache of the prefixes of datagram headers. A missing prefix is built on first use.
-
-    The key is the value in which the prefixes differ, such as the route or the client's process ID.
+    """Caches the prefixes of datagram headers: everything before the counter. A missing prefix is
+    built on first use from its key, which is for example a route or a client's process ID.
     """
 
     def __init__(self, build: Callable[[KeyT], bytes]) -> None:

@@ -20,10 +20,10 @@ DecoderRow: TypeAlias = tuple[type[T], Check[T]]
 
 
 def record(kind: type[RecordT], /, **checks: Check[object]) -> Check[RecordT]:
-    """Build a check for an array with the fields of a named tuple. A field without an entry in
-    `checks` must be an integer.
+    """Build a check that validates an array and converts it to the named tuple `kind`.
 
-    Further fields are ignored, and those with a default may be missing. So a message can grow.
+    A field without an entry in `checks` must be an integer. Extra fields are ignored, and fields
+    with a default may be missing, so that later versions can add fields to a message.
     """
     in_order = [checks.pop(field, integer) for field in vars(kind)["_fields"]]
     assert not checks, "each check is for a field"
@@ -47,8 +47,8 @@ def complete(kind: type[RecordT], /, **checks: Check[object]) -> Check[RecordT]:
 def row(
     kind: type[RecordT], finish: Check[RecordT] | None = None, /, **checks: Check[object]
 ) -> DecoderRow[RecordT]:
-    """Build the table row of a message that is a `record`. `finish` gets the decoded message, and
-    checks the rules that involve several fields.
+    """Build the decoder table's row for the message class `kind`, whose fields are checked as in
+    `record`. `finish` gets the decoded message, and checks the rules that involve several fields.
     """
     decode = record(kind, **checks)
     return kind, decode if finish is None else lambda value: finish(decode(value))

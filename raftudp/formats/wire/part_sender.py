@@ -38,9 +38,9 @@ usually of 212,992 bytes, which overflows before it causes a delay that the path
 last part that is sent may exceed the limit.
 """
 LOOPBACK_EXTRA_BYTES: Final = 2 * MIB
-"""The most bytes by which the limit `LOOPBACK_IN_FLIGHT_BYTES` is raised. While almost nothing is
-lost, a sixteenth of all delivered bytes is added. The fixed limit alone would halve the throughput
-to a receiver with a larger buffer.
+"""The maximum number of bytes by which the in-flight limit on loopback can grow beyond
+`LOOPBACK_IN_FLIGHT_BYTES`. While almost nothing is lost, the limit grows by a sixteenth of the
+delivered bytes. A fixed limit would halve the throughput to a receiver with a large socket buffer.
 """
 _NUMBER_BITS: Final = PARTS_MAXIMUM.bit_length()
 """The number of low bits that hold a part's number in the integer by which `Flight` tracks that
@@ -93,15 +93,16 @@ class OutgoingParts(PieceProgress):
 
     @property
     def copies(self) -> int:
-        """The number of times that the receiver may get the whole message: 0, 1, or at least 2.
+        """How many complete copies of the message the receiver could assemble from the parts sent
+        so far. A result of 2 or more means "at least 2".
 
         The receiver accepts each datagram only once, and never joins parts of different transfers.
         """
         return self._earlier_copies + (not self.has_new) + (self.repeated.count == self.count)
 
     def part(self, number: int, count: int = 1) -> Part:
-        """Build the `Part` with this number. Its data covers `count` consecutive parts, for a
-        run.
+        """Build a `Part` with the data of `count` consecutive parts, starting at part `number`. A
+        `count` above 1 is used to build a `Run`.
         """
         data = self._body[number * self.part_bytes : (number + count) * self.part_bytes]
         return Part(self.transfer, number, self.count, self.size_bytes, data)

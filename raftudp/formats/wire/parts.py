@@ -38,9 +38,9 @@ ARRIVED_OVERHEAD_BYTES: Final = 13
 
 ACKNOWLEDGEMENT_DELAY_US: Final = 2_000
 ACKNOWLEDGEMENT_BYTES: Final = 16 * KIB
-"""The number of received bytes at which parts are acknowledged without waiting for
-`ACKNOWLEDGEMENT_DELAY_US`. One acknowledgement for each part would take a sixth of a link, and as
-much processor time as the part.
+"""The number of unacknowledged bytes at which the receiver sends an acknowledgement without waiting
+for `ACKNOWLEDGEMENT_DELAY_US`. Acknowledging every part would take a sixth of the link's bandwidth,
+and as much processor time as the parts themselves.
 """
 
 PeerT = TypeVar("PeerT")
@@ -102,9 +102,9 @@ class PartReceiver:
         longest comes first.
         """
         self._completed: OrderedDict[TransferKey, tuple[int, int]] = OrderedDict()
-        """The number of parts and the completion time in microseconds of the latest complete
-        messages, by sender and transfer number. They are remembered so that a late part does not
-        begin a message again.
+        """Maps each recently completed message (sender and transfer number) to its number of parts
+        and its completion time in microseconds. This keeps a late duplicate part from being taken
+        for the start of a new message.
         """
         self.size_bytes = 0
         """The total size of all incomplete messages, including the parts that have not arrived."""
@@ -205,7 +205,7 @@ class PartReceiver:
 
 
 class Unacknowledged(Generic[PeerT]):
-    """The transfers that got parts since their last acknowledgement, by sender."""
+    """Tracks, for each sender, the large messages whose latest parts are not acknowledged yet."""
 
     def __init__(self) -> None:
         self._transfers: dict[PeerT, dict[int, None]] = {}

@@ -66,7 +66,9 @@ class EtcdApi(Application):
         super().__init__(gateway, routes, gauges)
 
     def is_urgent(self, scope: Scope) -> bool:
-        """Whether a request goes before new work, as lease renewals and health checks do."""
+        """Whether an HTTP request is scheduled ahead of ordinary requests. Lease renewals and
+        health checks are examples.
+        """
         path = scope["path"]
         return path.endswith("/lease/keepalive") or path in CHECK_PATHS or super().is_urgent(scope)
 
@@ -144,7 +146,7 @@ class EtcdApi(Application):
     async def _answer_lasting(
         self, method: Method, caller: EtcdCaller, call: MessageStream
     ) -> None:
-        """Answer a call that may stay open."""
+        """Answer a call that may stay open indefinitely: a stream, or a wait such as for a lock."""
         # Such a call does not count against the limit on running calls, so it can't keep out the
         # call for which it waits.
         origin = caller.origin

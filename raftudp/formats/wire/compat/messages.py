@@ -27,31 +27,34 @@ from raftudp.limits import (
 )
 
 FULL_SEQUENCE: Final = int.from_bytes(b"is full ")
-"""A sequence number that means STORE_FULL if it comes last in a refusal with TOO_LARGE. Clients up
-to version 0.6.0 ignore a refusal whose reason they don't know.
+"""A magic sequence number that encodes the refusal STORE_FULL for clients up to 0.6.0, which ignore
+a refusal whose reason they don't know. The refusal is sent as TOO_LARGE instead, with this number
+appended to its sequence numbers.
 """
 LOWEST_KEY: Final = b"\0"
-"""The lowest non-empty key. An old client's `LeaseRequest` stands for a `LeaseCheck` if its
-non-empty `first_key` is this key, or does not end with this byte.
+"""The lowest non-empty key: a single zero byte. Old clients send a `LeaseCheck` in the form of a
+`LeaseRequest`, which is recognised by a non-empty `first_key` that either equals this key or does
+not end with a zero byte.
 """
 RENEWING_LEASE: Final = 0
 """The lease ID that marks a `LeaseRequest` as a `RenewLeases`. Such a request has the concatenated
 lease IDs in `first_key`.
 """
 NEW_CLIENT: Final = 1 << 61
-"""A flag that clients after version 0.5.0, up to 0.6.0, add to the number of each request. A
-replica then may send what older clients can't decode. Older replicas only repeat the number.
+"""A flag that clients newer than 0.5.0, up to 0.6.0, add to each request number. It allows the
+replica to send answers that older clients can't decode. Older replicas just echo the number.
 """
 
 
 LEVEL_SEQUENCE: Final = (1 << 62) - 1
-"""The sequence number of an extra result that follows the result of an OpenSession. Its revision is
-the feature level of the store. No session reaches this sequence number, so older clients ignore the
-result.
+"""The magic sequence number of an extra `WriteResult` in the answer to `OpenSession`. That result's
+`revision` field carries the store's feature level. No session reaches this sequence number, so
+older clients ignore the result.
 """
 MACHINE_SEQUENCE: Final = LEVEL_SEQUENCE - 1
-"""The sequence number of a second extra result of an OpenSession, which is sent if the log uses the
-leader's version of a user's state machine. Then StartMachine would change nothing.
+"""The magic sequence number of an extra `WriteResult` in the answer to `OpenSession`, which carries
+the version of the user's state machine. The result is sent only if the log already uses the
+leader's version, so that the client need not send `StartMachine`.
 """
 
 
@@ -85,10 +88,11 @@ metrics. There is no such block, so replicas of all versions answer with a refus
 
 
 class ListPages(NamedTuple):
-    """Like `List`, but the replica sends one page after the other, each as a `ListPage` in parts.
+    """Like `List`, but request several pages at once. Each page arrives as a `ListPage`, split into
+    parts.
 
-    Versions up to 0.4 don't know this message. A client sends it only to a replica whose parts were
-    `PACED`.
+    Versions up to 0.4 don't know this message. A client therefore sends it only to a replica that
+    has shown a newer version by setting the flag `PACED` on its parts.
     """
 
     request: int
@@ -154,7 +158,7 @@ class WatchAnswer(NamedTuple):
     more: bool
     """Whether the replica has applied later revisions."""
     changes: bytes
-    """The changes, encoded by `formats.encoding.changes`. Empty if there were none."""
+    """The changes, encoded by `server.replica.compat.changes`. Empty if there were none."""
 
 
 class ContinueWatch(NamedTuple):
@@ -181,8 +185,9 @@ class RangeRequest(NamedTuple):
     revision: int
     """The revision at which to read; 0 means the current revision."""
     entries: int | None
-    """The number of changes of the revision after `revision` that a continued read also sees, as in
-    `Place.entries`. None marks a new read. A compaction does not stop a continued read.
+    """None for a new read, and a number for a read that is being continued. A continued read sees
+    the state at `revision` plus this number of changes from the next revision, as in
+    `Place.entries`. A compaction does not stop a continued read.
     """
 
 

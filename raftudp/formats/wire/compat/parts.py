@@ -17,9 +17,9 @@ from raftudp.limits import (
 )
 
 PACED: Final = 1 << 62
-"""A flag that is added to the number of a transfer by a sender that finds lost parts by itself, and
-wants `PartsArrived`. Versions up to 0.4 don't add it, and acknowledge all parts with
-`PartsReceived`.
+"""A flag in `Part.transfer` which says that the sender detects lost parts itself, and wants
+`PartsArrived` as the acknowledgement. Versions up to 0.4 don't set the flag, and acknowledge all
+parts with `PartsReceived`.
 """
 FIRST_TRANSFER: Final = PACED
 """The lowest `Part.transfer` that this version uses. A lower number shows that the sender runs
@@ -59,7 +59,9 @@ class PartsReceived(PartsArrived):
 
 
 class PartReceiver(current.PartReceiver):
-    """A receiver that acknowledges each transfer in the form that its sender knows."""
+    """Reassembles large messages from their parts, and acknowledges the parts in the format that
+    the sender's version understands.
+    """
 
     def _is_repetition(self, key: current.TransferKey, now_us: int) -> bool:
         # An old replica counts from 1 again when its process starts another instance.
@@ -82,8 +84,8 @@ class PartReceiver(current.PartReceiver):
 
 
 class Unacknowledged(current.Unacknowledged[PeerT]):
-    """The transfers that wait for an acknowledgement. The acknowledgement for an old sender is due
-    at once.
+    """Tracks the large incoming messages whose latest parts are not acknowledged yet. Parts from a
+    sender of version 0.4 or older are acknowledged without delay.
     """
 
     def add(self, peer: PeerT, transfer: int, size_bytes: int, now_us: int) -> None:

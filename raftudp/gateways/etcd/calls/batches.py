@@ -1,4 +1,4 @@
-"""Collects the calls that arrive together, and checks each of their tokens once."""
+"""Groups calls that arrive together with the same credentials, to authenticate each group once."""
 
 from __future__ import annotations
 
@@ -14,11 +14,12 @@ _Key: TypeAlias = tuple[str, str | None, str | None]
 
 
 class Batches:
-    """Begins the calls that arrive together, with one check of their token. The calls of a batch
-    have the same credentials, so a slow check delays no other caller.
+    """Groups calls that arrive together into batches, checks each batch's token once, and starts
+    its calls. The calls of a batch have the same credentials, so a slow check delays no other
+    caller.
 
-    No call joins a batch whose check has begun, and no result is kept for the next batch. So each
-    call is checked after it has arrived.
+    No call joins a batch whose check has begun, and no result is kept for the next batch. So a call
+    is never accepted on the basis of a check from before its arrival.
     """
 
     def __init__(self, submissions: Submissions) -> None:

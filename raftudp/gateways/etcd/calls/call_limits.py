@@ -19,8 +19,8 @@ from raftudp.limits import (
 )
 
 WORK_WITHOUT_TURNS: Final = 96 * CALL_WORK
-"""The total units of work of the running calls up to which calls bypass the fair scheduler
-(`Turns`). Under such a light load, scheduling would only split the batches.
+"""The load up to which calls bypass the fair scheduler (`Turns`), measured as the total estimated
+cost of the running calls. Under such a light load, scheduling would only break up batches of calls.
 """
 FEW_CALLS: Final = 4
 """Number of calls that a connection may run regardless of the gateway's limit on running calls, so
@@ -33,8 +33,10 @@ CALL_BYTES: Final = 5 * KIB
 
 
 class CallLimits:
-    """Counts the open and the running calls. `earlier_calls` is how many calls of its connection
-    were running when a call arrived.
+    """Counts and limits a gateway's open and running unary calls.
+
+    The methods' parameter `earlier_calls` is the number of calls that were already running on the
+    same connection when the new call arrived.
     """
 
     def __init__(self) -> None:
@@ -45,7 +47,9 @@ class CallLimits:
         whose callers are still sending or reading. Streams and waits for locks don't count.
         """
         self.answers = Share(Turns())
-        """The work budget for sending answers. It is separate, so new calls never delay them."""
+        """The share of event-loop time for sending answers. It has its own scheduler, so that new
+        calls never delay answers.
+        """
         self._slots = Slots(ETCD_GATEWAY_CALLS_MAXIMUM)
         self._waiting = Quota(
             ETCD_WAITING_BYTES_MAXIMUM * 4 // 3,

@@ -48,8 +48,8 @@ class Method:
     """
     waits: bool = False
     """Whether the method may wait indefinitely for its single response, as for a lock. Such a call
-    counts against the limits on streams, and `answer` returns a `Later` that waits without keeping
-    the request in memory.
+    counts against the limits on streams. Its `answer` returns a coroutine function that does the
+    waiting, so that the request can be freed first.
     """
 
     @cached_property

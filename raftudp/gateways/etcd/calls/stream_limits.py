@@ -12,8 +12,8 @@ from raftudp.limits import ETCD_STREAMS_MAXIMUM, HTTP_CONNECTIONS_MAXIMUM
 
 
 class StreamLimits:
-    """Limits the open streams. Each kind has its own limit, so that watches can't cost a program
-    its leases or locks.
+    """Limits the number of open streams. Each kind of stream has its own limit, so that too many
+    watches can't block lease renewals or waits for locks.
     """
 
     def __init__(self) -> None:

@@ -48,8 +48,10 @@ class SharedRequest:
 
 
 class Submissions:
-    """Collects the cluster operations (`Plan`) of calls, and submits them together. A read shares
-    only an equal request that is not submitted yet, so it stays linearizable.
+    """Collects the cluster operations (`Plan`) of calls, and submits them together.
+
+    Identical reads share one request. A read never joins a request that is already submitted,
+    because its result might then not be linearizable.
     """
 
     def __init__(self, gateway: Gateway) -> None:
@@ -87,8 +89,8 @@ class Submissions:
     def submit(self) -> None:
         """Submit all collected reads and writes to the cluster's client.
 
-        A write is dropped if its caller has disconnected. That caller may have repeated the write
-        elsewhere, and made later ones.
+        A write is dropped if its caller has disconnected. The caller may have retried the write
+        elsewhere and made newer writes since, which this late write could overwrite.
         """
         reads, writes = self._reads, self._writes
         self._reads, self._writes, self._will_submit = {}, [], False

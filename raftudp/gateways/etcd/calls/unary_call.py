@@ -27,9 +27,11 @@ _Wait: TypeAlias = Callable[[], Awaitable[None]]
 
 
 class UnaryCall:
-    """A call with one request and one response. Each step calls the next one. A step that has to
-    wait gives `_wait` a coroutine function, which goes on afterwards. Every call reaches `end`
-    once. Public methods raise nothing.
+    """A call with one request and one response.
+
+    The call runs as a chain of methods, each of which calls the next. A method that must wait
+    passes a coroutine function to `_wait`, and that coroutine continues the chain. Every call
+    reaches `end` exactly once. Public methods raise nothing.
     """
 
     def __init__(
@@ -101,11 +103,11 @@ class UnaryCall:
         return SMALL_CALL_WORK if method.work_of is None else method.work_of(request)
 
     def _take_turn(self, more_work: int) -> asyncio.Future[None] | None:
-        """Add `more_work` units to the work of the running calls. Returns a future to await if the
-        scheduler delays the call, and otherwise None.
+        """Ask the scheduler for `more_work` units of work, and add them to the gateway's load.
+        Returns a future to await if the call must wait, and otherwise None.
 
-        The call is queued at once. Otherwise the calls of a busy connection would use up one more
-        budget before its task starts.
+        A waiting call joins the scheduler's queue here, not later in its task. Otherwise a busy
+        connection could use up another iteration's budget before that task starts.
         """
         self._work += more_work
         self._limits.work += more_work

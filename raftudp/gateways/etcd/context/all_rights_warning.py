@@ -1,4 +1,6 @@
-"""Tells the log and `raftudp access` that unknown certificates have all rights."""
+"""Warns, in the log and through `raftudp access`, if client certificates with unknown names get all
+rights.
+"""
 
 from __future__ import annotations
 
@@ -19,8 +21,10 @@ _MESSAGE: Final = f"A certificate with an unknown name has all rights. {ALL_RIGH
 
 
 async def warn_of_all_rights(gateway: Gateway, settings: EtcdSettings) -> None:
-    """If certificates with unknown names get all rights, log a warning, and keep a report in the
-    store until cancelled. Otherwise return at once.
+    """Warn if client certificates with unknown names get all rights; otherwise return at once.
+
+    The warning is logged once. It is also stored as an expiring key for `raftudp access`, which
+    this coroutine renews until it is cancelled.
     """
     authenticator, clock = gateway.authenticator, asyncio.get_running_loop().time
     default = settings.default_name(has_users_file=authenticator.has_users_file)

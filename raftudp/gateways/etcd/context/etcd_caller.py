@@ -32,11 +32,12 @@ from raftudp.limits import ETCD_UNCOUNTED_BYTES, HTTP_SMALL_BYTES
 MEMBER_ID: Final = 1
 """The ID of the only member. Callers see the cluster as one member, which is always the leader."""
 _OWN_TOKEN: Final = re.compile(r"raftudp_|raftudp-login\.")
-"""The pattern that recognises raftudp's own tokens and logins, even damaged ones.
+"""The pattern that recognises raftudp's access tokens and login tokens, even damaged ones.
 
-A gateway that gives default rights ignores other credentials, as etcd does: those of a proxy, or a
-token from before the migration from etcd. It refuses raftudp's own if they are invalid, so that a
-program does not get more rights when its token is removed.
+If anonymous callers get default rights, the gateway ignores invalid credentials that don't match,
+as etcd does. They may come from a proxy, or from before a migration from etcd. Invalid credentials
+that match are refused, because otherwise a program whose token was removed could gain rights by
+falling back to the default.
 """
 
 
@@ -121,7 +122,9 @@ class EtcdCaller:
         return 0 if self._reservation is None else self._reservation.size
 
     def reserve(self, size_bytes: int) -> bool:
-        """Reserve `size_bytes` until the answer is sent. Returns False if that needs a wait."""
+        """Try to reserve `size_bytes` of memory for the answer, until the answer is sent. Returns
+        False if the memory is not available now.
+        """
         if self._reservation is not None and size_bytes <= self._reservation.size:
             return self._reservation.resize(size_bytes)
         return size_bytes <= ETCD_UNCOUNTED_BYTES or self._reservation_for(size_bytes).resize(
@@ -172,7 +175,7 @@ class EtcdCaller:
 
     def require_certificate(self) -> None:
         """Refuse the call if it lacks a required client certificate. The TLS handshake can't
-        require one, because probes have none.
+        enforce this, because health probes connect without a certificate.
         """
         if self.origin.certificate_name is None and self.shared.settings.client_cert_auth:
             self.gateway.tls_refusals.note(WITHOUT_CERTIFICATE, self.origin.address, monotonic())
@@ -225,7 +228,9 @@ class EtcdCaller:
             await self.confirm()
 
     async def confirm_with_patience(self) -> None:
-        """Like `confirm`. Without a quorum, this waits until the token can be checked again."""
+        """Check the caller's token again, like `confirm`. If the cluster does not answer, as
+        without a quorum, retry until it does.
+        """
         while True:
             try:
                 return await self.confirm()

@@ -55,11 +55,11 @@ class LatestRevision:
         self.is_late = self._is_recent = False
 
     async def refresh(self, *, requires_leader: bool) -> None:
-        """Read the revision. Afterwards, `revision` includes every write that any gateway has
-        answered before the call.
+        """Read the cluster's current revision. Afterwards, `revision` includes every write that any
+        gateway has acknowledged before this call.
 
-        Without a quorum, this raises ClientError if it requires a leader, or if no revision is
-        known. Otherwise it returns with what is known.
+        Without a quorum, this raises ClientError if `requires_leader` is set or no revision is
+        known. Otherwise it returns, and `revision` may be stale.
         """
         wanted = self._begun + 1
         while self._ended < wanted:

@@ -23,7 +23,7 @@ CHECKS_MAXIMUM: Final = 64
 
 
 class LeaseRights:
-    """Checks the renewals of tokens that may write only some prefixes."""
+    """Checks whether a token that may write only some key prefixes may renew a lease."""
 
     def __init__(self, space: Keyspace) -> None:
         self._space = space

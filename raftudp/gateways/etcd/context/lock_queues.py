@@ -86,14 +86,16 @@ class QueuePlaces:
 
 
 class FirstKeyObserver:
-    """Collects the changes of the first key of a queue."""
+    """Collects changes of the first key in a lock or election queue: the holder or leader."""
 
     def __init__(self) -> None:
         self._unsent: deque[tuple[QueuePlace, int]] = deque(maxlen=UNSENT_MAXIMUM)
         self._posted = asyncio.Event()
 
     def post(self, first: QueuePlace, revision: int) -> None:
-        """Record that a key became the first one at `revision`, or was written while first."""
+        """Record that the key `first` reached the head of the queue at `revision`, or was written
+        while at the head.
+        """
         self._unsent.append((first, revision))
         self._posted.set()
 
@@ -185,8 +187,8 @@ class LockQueue(FeedReader):
             changed.set()
 
     def catch_up(self) -> None:
-        """Start a task that reads the queue's changes until the queue can rejoin the
-        shared feed.
+        """Start a task that reads the queue's missed changes from the replicas, until the queue can
+        follow the gateway's shared change feed again.
         """
         self._reader = self._queues.gateway.start_task(self._read(has_keys=True))
 

@@ -201,7 +201,8 @@ def certified_host(certificate_file: Path, ip: str) -> str | None:
     """Return a host for which the certificate is valid: `ip` itself, or a DNS name for that
     address. Returns None if there is neither. This function blocks.
 
-    It takes the name with the fewest addresses, because one with more may stand for all gateways.
+    Of several DNS names, the name that resolves to the fewest addresses is chosen, because a name
+    with more addresses may be shared by all gateways.
     """
     try:
         own, *_ = (der for label, der in read_blocks(certificate_file) if label in pem.CERTIFICATES)

@@ -1,5 +1,7 @@
-"""Ends watches, renewals and waits for locks when their token ends, the leader is lost, or the
-gateway stops. The checks are made once for all, so a quiet stream takes no processor time.
+"""Ends watches, lease renewal streams and waits for locks when their token becomes invalid, the
+leader is lost, or the gateway stops.
+
+The checks are shared by all streams, so an idle stream takes no processor time.
 """
 
 from __future__ import annotations
