@@ -14,8 +14,8 @@ MIB = 1024 * KIB
 KEY_BYTES_MAXIMUM = 4 * KIB
 VALUE_BYTES_MAXIMUM = 1_536 * KIB
 COMMAND_BYTES_MAXIMUM = 8 * KEY_BYTES_MAXIMUM + 2 * VALUE_BYTES_MAXIMUM
-"""The maximum size of an encoded command. A transaction can compare and replace the largest value,
-and name its key several times.
+"""The maximum size of an encoded command. It has room for a transaction that compares and replaces
+a value of the maximum size, and contains its key several times.
 """
 RESERVED_PREFIX = b"raftudp/"
 """The prefix of the keys of raftudp itself. etcd's clients can't see or change them."""
@@ -42,15 +42,15 @@ IMPORT_ENTRY_CHARACTERS_MAXIMUM = 10 * MIB
 if each byte is `\\u0000`.
 """
 LINE_CHARACTERS_MAXIMUM = 16 * MIB
-"""The maximum length of a line of commands or of a log. The largest value with an escape sequence
-for each byte has 6 MiB, and a command can have two.
+"""The maximum length of a line of shell commands or of a log. It has room for a command with two
+values of the maximum size, which take 6 MiB each if every byte is escaped.
 """
 LOG_BYTES_MAXIMUM = 1_024 * MIB
 """The maximum size of a log that `raftudp timeline` reads, decompressed: about four million lines.
 """
 MERGED_LINES_MAXIMUM = 250_000
-"""The maximum number of lines that `raftudp logs` holds back to sort them. They must fit into the
-pod for the shell.
+"""The maximum number of lines that `raftudp logs` buffers in order to sort them. On Kubernetes,
+they must fit into the memory of the pod that runs the shell.
 """
 PAGE_EVENTS_MAXIMUM = 1_000
 """The maximum number of events that a gateway keeps for its dashboard, not counting commit events.
@@ -101,8 +101,8 @@ carries it (RFC 9000, section 14).
 DATAGRAM_BYTES_LOOPBACK = 60_000
 """The default limit of the UDP payload on any path. Only loopback carries so much."""
 LARGE_DATAGRAM_BYTES = 600
-"""The datagram size above which a client, or a replica that answers it, has a reason to measure the
-MTU of the network path.
+"""The size above which a datagram between a client and a replica counts as large. Sending large
+datagrams can trigger a measurement of the network path's MTU.
 """
 PATHS_MAXIMUM = 4_096
 """The maximum number of receivers for which a process remembers the usable datagram size."""
@@ -167,12 +167,12 @@ SNAPSHOT_SLICE_BYTES = 64 * KIB
 a record of its own.
 """
 SNAPSHOT_SLICE_RESULTS = 1_024
-"""The number of sessions and results in one record of a snapshot. The last session may exceed the
-limit.
+"""The target number of client sessions and their cached results, counted together, in one record of
+a snapshot. A session is never split, so a record may have more.
 """
 SNAPSHOT_RECORD_BYTES_MAXIMUM = COMMAND_BYTES_MAXIMUM + 1 * KIB
-"""The maximum size of one encoded record of a snapshot. The largest one has the parts of a large
-command.
+"""The maximum size of one encoded record of a snapshot. The largest kind of record holds the parts
+of a command that spans several log entries.
 """
 SNAPSHOT_BLOCK_BYTES = 128 * KIB
 """The size of the blocks in which a snapshot is read from a file."""
@@ -257,15 +257,19 @@ BACKUP_BLOCK_BYTES = 256 * KIB
 BACKUP_BLOCKS_AHEAD = 64
 """The most blocks of a backup that a client asks for beyond the first one that it lacks."""
 BACKUP_INPUT_BYTES_MAXIMUM = 64 * 1_024 * MIB
-"""The maximum size of a backup from a pipe. It is copied, because it is read several times."""
+"""The maximum size of a backup that is read from a pipe. Such a backup needs a temporary copy,
+because it is read several times.
+"""
 BACKUP_COPY_MEMORY_BYTES = 16 * MIB
 """The size up to which a temporary copy of a backup is kept in memory rather than in a file."""
 ETCD_RECORD_BYTES_MAXIMUM = 64 * MIB
-"""The maximum size of one record in a snapshot of etcd. An old one may be larger than any value
-that is restored.
+"""The maximum size of one record in a snapshot of etcd. It exceeds raftudp's limit for values,
+because the snapshot may hold larger historical values, which are not restored.
 """
 ETCD_REVISION_MAXIMUM = 2**51
-"""The highest revision that a snapshot of etcd may have. There must be room for later ones."""
+"""The highest revision that a snapshot of etcd may have. The limit leaves room for the revisions of
+writes after the restore.
+"""
 ETCD_INDEX_CACHE_BYTES = 16 * MIB
 """The memory for the index of the keys in a snapshot of etcd. A larger index is in a temporary
 file.
@@ -344,14 +348,17 @@ DATAGRAMS_PER_WAKEUP = 256
 ITERATION_WORK_MAXIMUM = (
     10 * ITERATION_SHARE_WORK + 6 * STEP_WORK_MAXIMUM + DATAGRAMS_PER_WAKEUP * PROMPT_WORK_MAXIMUM
 )
-"""An upper bound for the units of work in one event-loop iteration.
+"""An upper bound for the units of work in one event-loop iteration. It is the sum of three terms.
 
-The five shares of `WorkBudget` count as ten, because some are divided among several kinds of work.
-Four shares can each be exceeded by a step that can't be interrupted, and accepting a transaction
-counts as three such steps.
+The first is for the five budgets of `WorkBudget`, counted as ten because some serve several kinds
+of work. The second is for overruns by steps that can't be interrupted: four budgets can each be
+overrun once, and accepting a transaction counts as three steps. The third is for small requests,
+which are accepted even if the budget is used up.
 """
 IN_FLIGHT_BYTES_MAXIMUM = 16 * MIB
-"""The most bytes that are sent to one receiver and not acknowledged yet: 1 Gbit/s for 134 ms."""
+"""The maximum number of bytes that are sent to one receiver and not acknowledged yet. It is enough
+for 1 Gbit/s at a round-trip time of 134 ms.
+"""
 REORDER_BYTES_MAXIMUM = IN_FLIGHT_BYTES_MAXIMUM
 """The maximum total size of the entries, or pieces of a snapshot, that a follower keeps after a
 missing one.
@@ -361,8 +368,10 @@ UNCOMMITTED_BYTES_MAXIMUM = 64 * MIB
 refused as overload.
 """
 COMMITTED_PER_STEP_MAXIMUM = 4_608
-"""The maximum number of committed entries that the core hands out in one step. After a restart, a
-whole log may be committed at once. The largest command has fewer entries.
+"""The maximum number of committed entries that the Raft core delivers for applying in one step.
+
+The limit is needed because a whole log may be committed at once after a restart. It is higher than
+the number of entries that the largest command spans.
 """
 SMALL_WRITE_PARTS_MAXIMUM = 16
 """The maximum number of comparisons and operations in a transaction that the native module admits
@@ -420,8 +429,8 @@ COMPARED_KEYS_MAXIMUM = 65_536
 COMPARED_KEY_BYTES = 16 * KIB
 """The number of bytes of a value that count as one more key for `COMPARED_KEYS_MAXIMUM`."""
 KEPT_VALUES_BYTES_MAXIMUM = 16 * MIB
-"""The maximum total size of the values that the writes of one of etcd's transactions may keep
-(`ignore_value`). Each is copied.
+"""The maximum total size of the existing values that one etcd transaction may preserve with
+`ignore_value`. The limit is needed because each such value is copied.
 """
 SINGLY_DELETED_KEYS_MAXIMUM = 1_024
 """The most keys of a range that are deleted one by one. A larger range is deleted by removing whole
@@ -450,8 +459,8 @@ MACHINE_COMPARED_BYTES_MAXIMUM = 1 * MIB
 results of its commands are compared at any size.
 """
 COUNTER_MAXIMUM = 10**18 - 1
-"""The largest absolute value that an `Increment` handles. The whole range, shifted to be
-non-negative, fits into a number of a `Receipt`.
+"""The largest absolute value that an `Increment` handles. A `Receipt` can't hold negative numbers,
+so it stores the counter plus this constant, and that sum must still fit.
 """
 CALL_BYTES_MAXIMUM = 1 * MIB
 """The maximum size of a command or a query for a user's own state machine."""
@@ -468,14 +477,14 @@ CALL_RESULTS_BYTES_MAXIMUM = 80 * MIB
 expires.
 """
 TTL_MS_MINIMUM = 1_000
-"""The shortest time to live of a key or lease. A client renews a lease three times in that time,
-and a leader may have failed meanwhile.
+"""The shortest time to live of a key or lease. It must allow for a client's three renewals per
+period, and for a failure of the leader between them.
 """
 TTL_MS_MAXIMUM = 366 * 24 * 3_600_000
 """The longest time to live of a key: a year."""
 TOKEN_MINIMUM_MAXIMUM = 2**62
-"""The highest value that a client can demand as the minimum of a new fencing token. There must be
-room for later tokens.
+"""The highest value that a client can demand as the minimum of a new fencing token. The limit
+leaves room for the higher tokens that are issued later.
 """
 OWNER_BYTES_MAXIMUM = 256
 """The maximum size of the text that says who holds a lock."""
@@ -546,16 +555,17 @@ ETCD_CALLS_MAXIMUM = 1_024
 further ones.
 """
 ETCD_GATEWAY_CALLS_MAXIMUM = 8_192
-"""The maximum number of running calls of all connections together, besides the first few of each.
-Further ones wait.
+"""The maximum number of gRPC calls that run at the same time at one etcd gateway. Further calls
+wait. The first few calls of each connection are not counted.
 """
 ETCD_WAITING_BYTES_MAXIMUM = 96 * MIB
-"""The maximum memory of the waiting calls of one token: enough for over 16,000 small ones. All
-tokens together get a third more. Further calls are refused.
+"""The maximum memory of the gRPC calls that are queued for one access token: enough for over 16,000
+small calls. The limit for all tokens together is 4/3 of this value. Calls beyond either limit are
+refused.
 """
 ETCD_OPEN_CALLS_MAXIMUM = 36_864
-"""The maximum number of open calls: running and waiting ones, and those whose caller has yet to
-send or to read.
+"""The maximum number of open gRPC calls. A call is open while it runs or is queued, and while its
+caller is still sending the request or reading the answer.
 """
 ETCD_UNCOUNTED_BYTES = 4 * KIB
 """The size of the largest answer for which an etcd gateway reserves no memory. The limits on the
@@ -618,7 +628,8 @@ they don't use a connection that is closing.
 TOKEN_RECORD_PREFIX = SYSTEM_PREFIX + b"tokens/"
 """The prefix of the keys that hold the records of tokens."""
 ACCESS_PREFIX = SYSTEM_PREFIX + b"access/"
-"""The prefix of the keys that say which rights and logins have ended. A restore only adds to them.
+"""The prefix of the keys that record former users and tokens, and invalidated logins. A restore can
+add to this information, but never removes any.
 """
 TOKEN_MARK_PREFIX = ACCESS_PREFIX + b"tokens/"
 USER_MARK_PREFIX = ACCESS_PREFIX + b"users/"
@@ -629,7 +640,7 @@ all older sessions count as ended too.
 """
 ALL_RIGHTS_REPORT_PREFIX = ETCD_GATEWAY_PREFIX + b"/all-rights/"
 """The prefix of the key that a gateway writes if it gives all rights to unknown certificates. The
-name of its host follows.
+rest of the key is the gateway's host name.
 """
 RIGHTS_PREFIXES = (TOKEN_RECORD_PREFIX, ACCESS_PREFIX)
 """The prefixes of the keys that decide a caller's rights. Gateways read these keys before they
@@ -678,8 +689,8 @@ PASSWORD_BYTES_MAXIMUM = 1 * KIB
 
 # The load generator.
 BENCHMARK_CLIENTS_MAXIMUM = 8_192
-"""The maximum number of clients of a benchmark. Each client has a session. More clients would end
-the sessions of other users.
+"""The maximum number of clients of a benchmark. Each client has a session, and the store keeps a
+limited number of sessions, so more clients would evict those of other users.
 """
 BENCHMARK_OUTSTANDING_MAXIMUM = PENDING_WRITES_MAXIMUM
 BENCHMARK_LEVELS_MAXIMUM = 64

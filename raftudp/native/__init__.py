@@ -85,5 +85,7 @@ def describe() -> str:
 
 
 def is_missing() -> bool:
-    """Whether the module is not active although it could be, and nobody disabled it."""
+    """Whether the native module failed to load, although this platform supports it and the user has
+    not disabled it.
+    """
     return _why_not not in {"", _DISABLED, _NOT_LINUX, _FREE_THREADED}

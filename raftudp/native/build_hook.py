@@ -93,9 +93,9 @@ def compile_module(folder: Path, built: Path, machine: str) -> None:
 
 
 def compiler(machine: str) -> list[str]:
-    """The command of the compiler. Raises FileNotFoundError if there is none.
+    """Return the command that runs the C compiler. Raises FileNotFoundError if there is none.
 
-    The package ziglang has a C compiler for all machines.
+    The package ziglang provides a compiler that can build for any processor architecture.
     """
     zig = [sys.executable, "-m", "ziglang", "cc"]
     if machine:

@@ -1,5 +1,5 @@
-"""Background tasks that record ended logins, and the names that have had rights of their own, in
-the cluster.
+"""Background tasks that store two kinds of facts in the cluster: which logins have ended, and which
+names have belonged to a user or token.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ FULL_PAUSE_S: Final = 30.0
 def start_housekeeping(gateway: Gateway, *, is_etcd: bool) -> None:
     """Start the background tasks for tokens and logins. Call this before the first request.
 
-    Only etcd's API has default rights, so only it needs to record which names had rights of their
-    own (see `LimitedNames`).
+    Only etcd's API gives default rights to unknown callers. So only that API records the names of
+    users and tokens, which must never get those rights (see `LimitedNames`).
     """
     gateway.authenticator.users.name_file("etcd" if is_etcd else "http")
     gateway.keep_running(partial(_keep_logins, gateway))
@@ -86,8 +86,8 @@ async def _check_tokens(gateway: Gateway) -> None:
     """Record and warn of each token that is disabled because a user has the same name. If the
     gateway accepts client certificates, also record all token names in `LimitedNames`.
 
-    The users file can't be refused for such a conflict: it must hold without a cluster, and after a
-    restore has brought back old tokens.
+    Such a conflict does not make the users file invalid. The file must stay usable while the
+    cluster is unreachable, and after a restore has brought back old tokens.
     """
     authenticator = gateway.authenticator
     for item in await gateway.client.list(TOKEN_RECORD_PREFIX):

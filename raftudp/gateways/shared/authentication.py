@@ -38,8 +38,8 @@ RECORD_AGE_US_MAXIMUM: Final = 500_000
 record was requested from the cluster to the start of the check.
 """
 CHECK_AGE_US_MAXIMUM: Final = 50_000
-"""Time for which a request relies on its last token check instead of checking again. In a slow
-cluster, each check would need a read of the token's record.
+"""Time for which a request relies on its last token check instead of checking again. Without this
+allowance, every check in a slow cluster would read the token's record again.
 """
 CHECK_INTERVAL_S: Final = 0.4
 """Interval at which a waiting request checks its token again. The sum with `RECORD_AGE_US_MAXIMUM`
@@ -68,8 +68,8 @@ class CallerNames(NamedTuple):
     common_name: str
     """The common name of the caller's verified certificate, or ''."""
     default: str | None
-    """The user or token whose rights apply if `common_name` has never had rights of its own. If
-    None, such a caller is refused.
+    """The user or token whose rights the caller gets if `common_name` has never been the name of a
+    user or token. If None, such a caller is refused.
     """
 
 
@@ -295,8 +295,10 @@ class Authenticator:
                 raise HttpError(503, _UNCHECKED) from error
 
     async def _token_named(self, name: str) -> ValidToken | None:
-        """The token with this name, or None. Raises HttpError if a former user of the same name had
-        disabled that token: the token may allow more than the user had.
+        """Return the token with this name, or None.
+
+        Raises HttpError if the token was once disabled because a user had the same name. Otherwise,
+        removing that user would give its name the token's rights, which may be greater.
         """
         found = await self._find_token(name, lambda _: True)
         if found is not None and self.limited.was_user(name):
@@ -377,11 +379,12 @@ class Authenticator:
         return identity
 
     async def _recent(self, name: str, since_us: int) -> _Read:
-        """Return a read of the token record of `name` that began at or after `since_us`, from the
-        cache if possible. Requests share reads, so this waits for up to two reads.
+        """Return the token record of `name` from a read that began at or after `since_us`, using
+        the cache if possible.
 
-        A read that was already running may have had little time left. If it fails, the request
-        waits for the next one until its own timeout.
+        Concurrent requests share one read. If the running read began too early, this call waits for
+        the next read too. It also does so, until its own timeout, if that earlier read fails,
+        because the read may have been close to its deadline.
         """
         read = self._latest.get(name)
         if read is not None and read.asked_us >= since_us:
@@ -442,7 +445,9 @@ def _equal_to(sha256: bytes) -> Callable[[bytes], bool]:
 
 
 def _matching(record: TokenRecord | None, matches: Callable[[bytes], bool]) -> ValidToken | None:
-    """The token of the record whose hash `matches`. Raises HttpError if it has expired."""
+    """Return the token in `record` whose hash is accepted by `matches`, or None. Raises HttpError
+    if that token has expired.
+    """
     if record is None:
         return None
     for token in record.hashes:

@@ -61,8 +61,8 @@ class Certificate:
         paths = certificate_file, settings.tls_key_file, settings.tls_client_ca_file
         self.paths = [*filter(None, paths)]
         self.context = _Context(ssl.PROTOCOL_TLS_SERVER)
-        """The TLS context for new connections. Each context has its own sessions, so no session
-        outlasts an authority.
+        """The TLS context for new connections. Each reload creates a new context, so a client can't
+        resume its TLS session after its certificate authority was removed.
         """
         self.has_rules = bool(settings.client_crl_file or settings.client_hostnames)
         """Whether a revocation list or a list of allowed host names is configured. Either can
@@ -109,8 +109,8 @@ class Certificate:
         """Check the client's certificate after a handshake. Returns the reason to refuse it, or
         None.
 
-        The handshake may have begun before the TLS files changed. If it resumed a session, it
-        checked nothing.
+        The handshake's own check is not enough: it may have used TLS files that have since changed,
+        and it is skipped when a TLS session is resumed.
         """
         peer: dict[str, Any] | None = connection.getpeercert()
         if not peer:
@@ -191,8 +191,8 @@ class Certificate:
 
 
 def _fault_of_key(key: bytes, certificate: bytes) -> str | None:
-    """Explain why OpenSSL has refused a private key, or return None if no fault is found. The
-    module `ssl` loses the reason if it reads from a pipe.
+    """Explain why OpenSSL has refused a private key, or return None if no fault is found. Python's
+    `ssl` module does not report OpenSSL's reason when it reads the key from a pipe.
     """
     try:
         public_key = load_der_private_key(key, None).public_key()
@@ -258,8 +258,8 @@ def _expiries(certificates: Iterable[bytes], path: Path) -> list[Expiry]:
 
 @lru_cache(maxsize=256)
 def _is_signed_by(certificate: bytes, authorities: frozenset[bytes]) -> bool:
-    """Whether an authority has signed a certificate. It is also true for an authority that was
-    renewed with the same name and key.
+    """Whether `certificate` was signed by one of `authorities`, or is itself one of them. An
+    authority that was renewed with the same name and key still counts as the signer.
     """
     for signed in _parsed([certificate]):
         for authority in _parsed(authorities):

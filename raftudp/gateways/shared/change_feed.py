@@ -23,11 +23,11 @@ from raftudp.gateways.shared.turns import PIECE_WORK, Share, pieces
 
 LATE_BATCHES_MAXIMUM: Final = 64
 READERS_PER_LATE_BATCH: Final = 4
-"""Number of readers for which a feed may read one more batch without catching up with the cluster,
-in addition to `LATE_BATCHES_MAXIMUM` consecutive batches.
+"""Number of readers that extend a feed's limit for lagging by one batch.
 
-Beyond that limit, the feed removes its readers. Each then needs one request to skip the changes of
-other keys, so a feed with many readers goes on for longer.
+A feed removes its readers after too many consecutive batches without catching up with the cluster.
+The limit is `LATE_BATCHES_MAXIMUM + reader_count // READERS_PER_LATE_BATCH`. It grows with the
+readers because each removed reader needs its own request to catch up.
 """
 FAR_REVISIONS: Final = STEP // 2
 """Number of revisions by which a reader must be ahead of its feed to be kept out of it. Such a gap
@@ -69,7 +69,9 @@ class Reading:
 
 
 class Batch:
-    """The changes of one range in some whole revisions. All readers of the range share it."""
+    """The changes to one key range during consecutive revisions. A revision is never split between
+    batches. All readers of the key range share the same batch.
+    """
 
     def __init__(self, revision: int, reading: Reading) -> None:
         self.revision: Final = revision
@@ -152,7 +154,9 @@ class FeedReader(ABC):
 
     @property
     def is_current(self) -> bool:
-        """Whether the reader has posted exactly the changes up to the feed's revision."""
+        """Whether the reader has queued all changes up to the feed's revision for its caller, and
+        no later changes.
+        """
         return self.is_in_feed and self.revision <= self.feed.revision
 
     def join(self, current: int | None) -> bool:
@@ -172,7 +176,9 @@ class FeedReader(ABC):
             self.join(None if batch.reading.has_more else batch.revision)
 
     def take(self, batch: Batch) -> None:
-        """Post a batch of the feed, or leave the feed if the caller is too slow."""
+        """Queue a batch from the feed for the caller, or leave the feed if the caller is
+        too slow.
+        """
         if self.is_in_feed and self.has_room_for(batch):
             self._advance(batch)
         else:
@@ -187,7 +193,7 @@ class FeedReader(ABC):
             self.catch_up()
 
     def stop(self) -> None:
-        """Post no more changes."""
+        """Stop queueing changes for the caller."""
         self.is_stopped = True
         if self.is_in_feed:
             self._leave()

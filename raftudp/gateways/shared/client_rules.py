@@ -1,7 +1,7 @@
-"""Which certificates of a trusted authority are refused: by revocation lists, and by their names.
+"""Checks client certificates against revocation lists and allowed host names.
 
-OpenSSL's own check of revocation lists is not used. Unlike etcd, it refuses all clients of an
-authority that has no list, or whose list is past its next update.
+OpenSSL's own revocation check is not used. Unlike etcd, OpenSSL refuses all clients of an authority
+whose revocation list is missing or overdue for an update.
 """
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ Revoked: TypeAlias = dict[x509.Name, set[int]]
 def read_revoked(path: Path, *, is_shared: bool = False) -> Revoked:
     """Read one revocation list in DER format, or several in PEM format. Raises ConfigurationError.
 
-    As in etcd, signatures and dates are not checked: a list can only take rights away. `is_shared`
-    says that another option names the file too, and uses its other blocks.
+    As in etcd, signatures and dates are not checked: a list can only take rights away. If
+    `is_shared`, another option uses the same file, so it may contain other kinds of PEM blocks.
     """
     revoked: Revoked = {}
     try:
@@ -55,10 +55,11 @@ def _lists(data: bytes, labels: Collection[str]) -> list[x509.CertificateRevocat
 def first_revoked(
     revoked: Revoked, sent: Sequence[x509.Certificate], authorities: Sequence[x509.Certificate]
 ) -> str | None:
-    """Describes the revoked certificate on which a client depends, if there is one.
+    """Describe the first revoked certificate in a client's chain, or return None if there is none.
 
-    As in etcd, only the serial number counts for the certificates that the client has sent. It can
-    leave out an intermediate one that is among the gateway's authorities, so those are checked too.
+    As in etcd, the certificates that the client has `sent` are matched by serial number alone.
+    Their issuers in `authorities` are checked too, because a client can omit an intermediate
+    certificate that the gateway already has.
     """
     with warnings.catch_warnings(action="ignore"):  # ignore warnings about serial numbers below 1
         found = [one for one in sent if any(one.serial_number in each for each in revoked.values())]

@@ -367,8 +367,10 @@ class Connection(asyncio.Protocol):
 
     @property
     def unread_bytes(self) -> int:
-        """The bytes in the transport's write buffer while writing is paused. Up to twice
-        `HTTP_SMALL_BYTES` count as 0, which exempts streams, because they are sent in small parts.
+        """The size of the transport's write buffer while writing is paused, otherwise 0.
+
+        A size of up to twice `HTTP_SMALL_BYTES` also counts as 0. This exempts streamed answers,
+        which are sent in small parts, from the limit on unread answers.
         """
         is_waiting = not (self.writable.is_set() or self.transport.is_closing())
         size = self.transport.get_write_buffer_size() if is_waiting else 0
@@ -488,8 +490,9 @@ class Connection(asyncio.Protocol):
     def _check_progress(self, due_s: float) -> None:
         """Close the connection if it has been idle for too long, or its caller reads nothing.
 
-        Only the kernel sees a slow caller read. Its buffer can have megabytes, and it takes more
-        from the event loop only when a large part of that is free.
+        Progress is taken from the kernel's TCP statistics, because the event loop can't see a slow
+        caller read. The kernel's send buffer can hold megabytes, and accepts more data only when
+        much of it is free.
         """
         now_s = self._loop.time()
         if now_s - due_s >= PAUSE_S:  # the gateway's own pause does not count

@@ -93,7 +93,8 @@ class GatewayLog:
     def audit_change(
         self, change: tuple[str, str, str, str], keys: Sequence[bytes], size_bytes: int
     ) -> None:
-        """Write an audit line with `keys` and `bytes`. `change` has `audit`'s first arguments.
+        """Write the audit line of a write, with its keys and size. `change` is the tuple (token
+        name, address, operation, outcome).
 
         A JSON line is formatted here, because structlog would take four times as long.
         """

@@ -1,4 +1,4 @@
-"""A caller whose token was checked: how long it stays valid, and the audit log of its changes."""
+"""Represents an authenticated caller: rechecks its token, and writes audit lines for its writes."""
 
 from __future__ import annotations
 
@@ -70,10 +70,11 @@ class KnownCaller:
             self._confirmed_us = boot_us()
 
     async def wait_for_log(self, *, is_urgent: bool = False, wait_s: float = 0.0) -> float:
-        """Wait until the log's reader has taken the earlier lines. Returns the seconds waited.
+        """If the log's output has fallen behind, wait until the queued lines are written. Returns
+        the seconds waited.
 
-        The request is refused after the gateway's timeout, or after `wait_s` if that is longer.
-        The first wait of a request sets the deadline for its later ones.
+        Raises LogStalled after the gateway's timeout, or after `wait_s` if that is longer. All
+        waits of one request share the deadline of its first wait.
         """
         gateway = self._gateway
         if not gateway.log.is_behind(is_urgent=is_urgent):

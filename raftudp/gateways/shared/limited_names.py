@@ -1,6 +1,7 @@
-"""Remembers which names had rights of their own, so that they never get the default rights.
+"""Remembers which names have belonged to a user or token, so that they never get the default rights
+of unknown callers.
 
-Each fact is an empty key, called a mark. Marks are never deleted.
+Each fact is stored as a key with an empty value, called a mark. Marks are never deleted.
 """
 
 from __future__ import annotations
@@ -13,8 +14,8 @@ from raftudp.limits import TOKEN_MARK_PREFIX, USER_MARK_PREFIX
 
 
 class LimitedNames:
-    """One gateway's copy of the marks: empty keys that record which names had rights of their own.
-    Its coroutines raise ClientError.
+    """One gateway's copy of the marks: keys with empty values that record which names have belonged
+    to a user or token. Its coroutines raise ClientError.
     """
 
     def __init__(self, client: AsyncClient) -> None:
@@ -27,8 +28,8 @@ class LimitedNames:
         """Read from the cluster which names have been users, but only at the start and after a
         restore.
 
-        A new users file reaches the gateways one after the other. Those that still lack it must not
-        mistake its new users for removed ones.
+        Reading more often would be unsafe, because a new users file reaches the gateways at
+        different times. A gateway with the old file would mistake the new users for removed ones.
         """
         if not self.is_loaded:
             self._marks.update(item.key for item in await self._client.list(USER_MARK_PREFIX))
@@ -59,8 +60,10 @@ class LimitedNames:
         self._add(TOKEN_MARK_PREFIX + name.encode())
 
     async def had_token(self, name: str) -> bool:
-        """Whether there was a token with this name. Call this after the record was found absent:
-        its mark is written before it is deleted.
+        """Whether a token with this name has ever existed.
+
+        Call this only after finding that the token has no record. That order is safe, because the
+        key that remembers the name is written before the record is deleted.
         """
         mark = TOKEN_MARK_PREFIX + name.encode()
         if mark not in self._marks and await self._client.get(mark) is not None:
@@ -73,11 +76,13 @@ class LimitedNames:
             self._unsaved.add(mark)
 
     def save_again(self) -> None:
-        """Make the next `save` write all known marks, because the cluster may have lost some."""
+        """Make the next `save` write all of this object's keys again, because the cluster may have
+        lost some.
+        """
         self._unsaved |= self._marks
 
     async def save(self) -> None:
-        """Write the marks that the cluster lacks."""
+        """Write the unsaved marks (keys that record former users and tokens) to the cluster."""
         for mark in [*self._unsaved]:
             await self._client.update(mark, lambda value: value or b"")
             self._unsaved.discard(mark)

@@ -27,10 +27,10 @@ It is the largest that Linux allows by default.
 
 
 class LogBacklog:
-    """A file for structlog that does not block the event loop.
+    """A file-like object for structlog that does not block the event loop.
 
-    While the reader keeps up, the caller writes itself, so a line precedes its answer. Otherwise
-    the lines wait in memory, and a thread writes them.
+    While the output has room, each line is written at once, so a request is logged before it is
+    answered. Otherwise the lines wait in memory, and a thread writes them.
     """
 
     def __init__(self, descriptor: int) -> None:

@@ -1,7 +1,7 @@
-"""Keeps a gateway's copies of login records equal to those in the cluster.
+"""Synchronises a gateway's copies of login records with the records in the cluster.
 
-Users and the administrator need no quorum. So no request fails here: if the cluster does not
-answer in time, the copy decides.
+Users and the administrator must be able to authenticate while the cluster has no quorum. So if the
+cluster does not answer in time, a request uses the local copy instead of failing.
 """
 
 from __future__ import annotations

@@ -2,13 +2,15 @@
 
 An attempt passes up to three queues, one after the other. Each lets in one attempt at a time:
 
-1. The connection's queue. So a thousand guesses on one connection take one place in the next queue.
-2. The queue of its address and user, which delays it after failures. The right password waits too,
-   because a quick answer would tell a guesser as much as a slow refusal. After each failure, the
-   newest attempts go first. So a real user passes the guesses that have piled up at its address.
-3. Only if it needs the slow hash: the queue of its address. So addresses take turns at the threads.
+1. One queue per connection. A thousand guesses on one connection therefore take only one place in
+   the next queue.
+2. One queue per address and user, which delays attempts after failures. A correct password waits
+   too, or a guesser could tell from the delay alone that a guess is wrong. After each failure, the
+   newest attempts go first, so a real user overtakes the guesses queued from the same address.
+3. One queue per address, only for attempts that need the slow hash. It shares the hashing threads
+   fairly among addresses.
 
-Nothing is counted for a user alone, so a guesser can't lock a user out.
+Failures are never counted per user alone, so a guesser can't lock a user out.
 """
 
 from __future__ import annotations
@@ -69,7 +71,7 @@ class _Waiter(NamedTuple):
 
 
 class _Queue:
-    """A lock whose waiters can be put into another order."""
+    """A lock for password attempts, whose waiters can be reordered."""
 
     def __init__(self) -> None:
         self.length = 0

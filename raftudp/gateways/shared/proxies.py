@@ -1,7 +1,8 @@
-"""What a proxy says about a request in its headers `X-Forwarded-*`.
+"""Reads the `X-Forwarded-*` headers that a proxy adds to a request.
 
-Any caller can send these headers. So the caller's address, which is logged, is taken only from a
-trusted proxy. The others change only the link and the cookie in the caller's own answer.
+Any caller can forge these headers, so the caller's address, which is logged, is taken only from a
+trusted proxy. The other headers are accepted from anyone, because they affect only the link and the
+cookie in the caller's own answer.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Limits what all requests of a gateway use together, and what those of one token use."""
+"""Limits the resources that a gateway's requests use, both in total and per token."""
 
 from __future__ import annotations
 
@@ -82,10 +82,11 @@ class Quota:
 
 
 class Memory:
-    """A pool of bytes for large requests or answers. If too few are free, callers wait in order.
+    """A memory budget for large requests or answers. If too few bytes are free, callers wait in
+    order.
 
-    No caller waits while it holds bytes, so callers can't block each other for ever. A small claim
-    may pass those that wait, but only with bytes that the first of them will not need.
+    No caller waits while it holds bytes, so there is no deadlock. A small reservation may overtake
+    waiting ones, but only if it leaves enough bytes for the first waiter.
     """
 
     def __init__(self, maximum: int, connection_bytes: int = 0) -> None:
@@ -157,8 +158,8 @@ class _Part(Memory):
     """One connection's share of a `Memory`.
 
     The calls of a connection may reserve half of the memory together; a single call may take more.
-    The last quarter is kept for connections that have reserved nothing. So stalled callers, however
-    many calls they have, leave the others room for one call at a time.
+    The last quarter is kept for connections that have reserved nothing. So however many calls are
+    stalled on some connections, other connections still have room for one call at a time.
     """
 
     def __init__(self, whole: Memory) -> None:
@@ -188,7 +189,9 @@ class _Part(Memory):
             pass
 
     def _admit_own(self) -> bool:
-        """Give memory to this part's calls. Returns whether no call waits any more."""
+        """Give free memory to this connection's waiting calls. Returns True if none is left
+        waiting.
+        """
         super()._admit()
         self.whole._blocked.pop(self, None)
         if self._waiting:

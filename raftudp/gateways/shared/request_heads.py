@@ -17,7 +17,9 @@ _URL_ADVICE: Final = "write spaces and other special characters in the URL as %X
 
 
 def through_empty_line(data: bytearray) -> int:
-    """How many bytes can be parsed without passing the end of a head, or of a chunked body."""
+    """Return the number of bytes up to and including the first empty line, or `len(data)` if there
+    is none. Parsing only these bytes can't run past the end of a request head or a chunked body.
+    """
     if data.startswith((b"\n", b"\r\n")):  # the line before may have arrived earlier
         return data.index(b"\n") + 1
     found = _EMPTY_LINE.search(data)
@@ -28,8 +30,8 @@ def with_cr_lf(part: bytearray) -> bytearray:
     """Convert the bare LF line ends in a part of a request head to CR LF (RFC 9112, section 2.2). A
     bare CR stays an error.
 
-    The parser's own option for a bare LF would also apply to chunks. There, a proxy could see
-    another end of the body than the gateway.
+    The parser's own option to accept a bare LF is not used, because it also applies to chunked
+    bodies. A proxy and the gateway could then disagree about where a body ends.
     """
     return part.replace(b"\r\n", b"\n").replace(b"\n", b"\r\n")
 

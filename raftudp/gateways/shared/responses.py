@@ -62,7 +62,9 @@ class LogStalled(HttpError):
 
 
 class BytesResponse(Response):
-    """A response from parts that are encoded already, which is faster."""
+    """A response whose body and headers are already bytes. It is faster to create than starlette's
+    `Response`.
+    """
 
     body: bytes
 

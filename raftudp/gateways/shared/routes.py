@@ -24,7 +24,9 @@ def open_route(path: str, **handlers: OpenHandler) -> Route:
 
 
 class RouteTable:
-    """Finds the route of a request. starlette's router tries one after the other, which is slow."""
+    """Finds the route of a request. It replaces starlette's router, which is slow because it tries
+    each route in turn.
+    """
 
     def __init__(self, routes: Sequence[Route]) -> None:
         self._by_path = {each.path: each for each in routes if not each.param_convertors}

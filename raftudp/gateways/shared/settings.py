@@ -1,4 +1,6 @@
-"""What a gateway needs before it starts. This module works without the extra `http`."""
+"""A gateway's settings, and the checks made before it starts. This module works without the
+optional dependencies of `raftudp[http]`.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +45,7 @@ NO_LIMITS: Final = TokenLimits(None, {})
 
 @dataclass(frozen=True, slots=True)
 class GatewaySettings:
-    """The settings that both kinds of gateway have."""
+    """The settings that the HTTP gateway and the etcd gateway have in common."""
 
     servers: tuple[str, ...]
     key_file: Path | None

@@ -13,11 +13,11 @@ _Callers: TypeAlias = dict[asyncio.Future[ResultT], None]
 
 
 class SharedReads(Generic[RequestT, ResultT]):
-    """Lets equal reads share one request. Many clients often read the same keys, such as the name
-    of a leader.
+    """Lets identical reads share one request to the cluster. Many clients often read the same keys,
+    such as the name of a leader.
 
-    A read joins only a request that has not been sent yet. So it stays linearizable: the cluster
-    answers it at a moment after it has arrived.
+    A read joins only a request that has not been sent yet. The cluster therefore answers after the
+    read began, which keeps the read linearizable.
     """
 
     def __init__(self, ask: Callable[[RequestT], Awaitable[ResultT]], wait_s: float = 0) -> None:
@@ -55,10 +55,11 @@ class SharedReads(Generic[RequestT, ResultT]):
             raise
 
     async def read_short(self, request: RequestT) -> ResultT:
-        """Like `read`, but for a single key, where sharing costs more than it saves for one caller.
+        """Like `read`, but for a single key. Such a request is usually sent directly, to avoid the
+        overhead of sharing.
 
-        The read is shared only if an equal unshared one is running, or if the last shared request
-        was equal and had several callers.
+        It is shared only if an identical direct request is running, or if the last shared request
+        was identical and had several callers.
         """
         if request in self._alone or request == self._popular:
             return await self.read(request)

@@ -1,7 +1,8 @@
-"""The alert for a client that OpenSSL has accepted, and that this gateway refuses.
+"""Builds the TLS alert for a client whose certificate OpenSSL accepted but the gateway refuses.
 
-Python has no callback to check a certificate, and no call to send an alert. So the record is made
-here. It only explains the refusal: without it, the client is refused all the same.
+Python's `ssl` module can neither run a custom certificate check during a handshake nor send an
+alert, so the TLS record is built here. The alert only explains the refusal; the client is refused
+even if no alert can be sent.
 """
 
 from __future__ import annotations
@@ -63,10 +64,11 @@ class AlertWriter:
                 self._secret = bytes.fromhex(found[1].decode())
 
     def record(self, reason: TlsReason) -> bytes:
-        """The alert as a record of TLS. It replaces the output of the handshake's last step, and
-        nothing may follow it.
+        """Return the alert as a TLS record. The caller must send it in place of the output of the
+        handshake's last step, and send nothing after it.
 
-        Empty if it needs a key that is not known. See RFC 8446, sections 5.2 and 7.3.
+        The result is empty if the record must be encrypted and the key is unknown. See RFC 8446,
+        sections 5.2 and 7.3.
         """
         alert = bytes((_FATAL, _DESCRIPTIONS.get(reason, ssl.ALERT_DESCRIPTION_BAD_CERTIFICATE)))
         if self._tls.version() == "TLSv1.2":

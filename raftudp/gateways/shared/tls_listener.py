@@ -36,8 +36,8 @@ _PLAIN_ANSWER: Final = (
     b"content-length: %d\r\n\r\n%b" % (len(_USE_TLS), _USE_TLS)
 )
 _ON_REFUSAL: Final[ContextVar[Callable[[TlsRefusal], None]]] = ContextVar("on_refusal")
-"""The callback for a refused handshake. Only a context variable can pass it through the event loop
-from a connection to its `wrap_bio`.
+"""The current connection's callback for a refused handshake. It is a context variable because the
+event loop calls `wrap_bio`, which needs the callback, and offers no way to pass an argument.
 """
 
 
@@ -98,8 +98,9 @@ class _Handshake:
 class _LatestContext(ssl.SSLContext):
     """A TLS context that delegates each new connection to the most recently loaded context.
 
-    To change the context in `sni_callback` is not enough. Sessions would stay with the first one,
-    and a caller could resume its session after its authority was removed.
+    Switching the context in `sni_callback` would not be enough. TLS sessions would stay in the
+    original context, so a client could resume its session after its certificate authority was
+    removed.
     """
 
     certificate: Certificate

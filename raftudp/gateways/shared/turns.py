@@ -46,7 +46,9 @@ T = TypeVar("T")
 
 
 class Turns:
-    """One budget of work per event-loop iteration, and the pieces of work that wait for it."""
+    """A fair scheduler that allows a limited amount of work in each event-loop iteration, and
+    queues the rest.
+    """
 
     def __init__(self) -> None:
         self._left = ITERATION_WORK

@@ -1,4 +1,4 @@
-"""The declared users of a running gateway, and the signed texts that prove a login."""
+"""The users from a running gateway's users file, and their signed login tokens."""
 
 from __future__ import annotations
 
@@ -22,14 +22,15 @@ from raftudp.gateways.shared.password_checks import PasswordChecks
 _LOGIN: Final = re.compile(r"raftudp-login\.([\w.~%-]+)\.([0-9a-f]{64})", re.ASCII)
 _PURPOSE: Final = b"raftudp logins of users"
 REFRESH_S: Final = 5.0
-"""How often the login record of an active user is read from the cluster. The record tells of logins
-that other gateways have ended, as after a brief change of the users file that this gateway missed.
+"""Interval at which an active user's login record is read from the cluster, to learn which logins
+other gateways have invalidated. For example, another gateway may have seen a brief change of the
+users file that this gateway missed.
 """
 
 
 class LoginKeys:
-    """The keys that sign logins. They are derived from the cluster keys, so all gateways have them,
-    and what they sign is of no use for guessing a password.
+    """The keys that sign login tokens. They are derived from the cluster keys, so all gateways have
+    the same ones. Without the keys, a login token is of no use for guessing the password.
     """
 
     def __init__(self, key_file: Path | None, other_key: Callable[[], bytes]) -> None:
@@ -74,8 +75,8 @@ def _id_of(key: bytes) -> str:
 
 
 class _Fingerprint(NamedTuple):
-    """A cached result of `Users.fingerprint`. It holds until the users file, the record or the keys
-    change.
+    """A cached result of `Users.fingerprint`. It is valid until the users file, the user's login
+    record or the signing keys change.
     """
 
     record: LoginRecord

@@ -26,11 +26,11 @@ class InvalidContents(ConfigurationError):
 
 
 class WatchedFiles:
-    """Files that belong together, such as a certificate and its key.
+    """Reloads a group of related files, such as a certificate and its key, when they change.
 
-    It compares contents, not times. So it does not matter whether a file is overwritten, renamed,
-    or replaced through a link, as Kubernetes does with a Secret. For a large file, it compares
-    the inode and the time of its last change, which no tool can set back.
+    Files are compared by content, so it does not matter whether one is overwritten, renamed, or
+    replaced through a link, as Kubernetes does with a Secret. A large file is instead compared by
+    its inode, size and ctime, which no tool can set back.
     """
 
     def __init__(
@@ -93,8 +93,8 @@ class WatchedFiles:
         return True
 
     def _load_again(self) -> None:
-        """Load the files again, unless one of them is a pipe. In that case, raise
-        ConfigurationError if any of the other files has changed.
+        """Load the files again. If one of them is a pipe, which can't be read twice, nothing is
+        loaded; ConfigurationError is then raised if any other file has changed.
         """
         # To open a pipe again could block the gateway.
         pipes = [*filter(_is_pipe, self._paths)]

@@ -1,5 +1,5 @@
-"""What creating, recovering and restoring a cluster have in common: they ask the servers until a
-condition holds or the time is over, and open the cluster to clients.
+"""Shared code of the commands that create, recover and restore a cluster. Each polls the servers
+until a condition holds or its timeout passes, and then opens the cluster to clients.
 """
 
 from __future__ import annotations
@@ -77,12 +77,16 @@ def show_nothing(_work: str, _share: float | None) -> None:
 
 
 def replace_nothing(_names: Collection[str]) -> Sequence[str]:
-    """Do nothing. Outside of Kubernetes, servers that do not answer are started by a person."""
+    """The default for `CommandSettings.replace_stuck`, which replaces no server. Outside
+    Kubernetes, an administrator restarts the servers that do not answer.
+    """
     return ()
 
 
 class CommandSettings(NamedTuple):
-    """Settings of an administrator's command; tests and the simulator replace clock and random."""
+    """Settings of an administrative command. Tests and the simulator replace its clock and its
+    source of randomness.
+    """
 
     timeout_s: float = TIMEOUT_S
     progress: Callable[[str], None] = say_nothing
@@ -90,7 +94,9 @@ class CommandSettings(NamedTuple):
     key_file: str | None = None
     """The path of the key file, for the commands that error messages suggest."""
     prompt: Prompt = Prompt.TERMINAL
-    """Where the administrator types the commands that error messages suggest."""
+    """Whether the administrator works in a terminal or in raftudp's shell. Error messages adapt
+    their suggested commands to this.
+    """
     replace_stuck: Callable[[Collection[str]], Sequence[str]] = replace_nothing
     """Called with the names of the servers that do not answer. On Kubernetes, it deletes those of
     their pods that block the rollout of a corrected deployment, and returns their names.

@@ -151,7 +151,9 @@ class _ReadAhead:
         """The total number of blocks in the backup; 0 until the replica has reported it."""
 
     def fetch(self, number: int, server: str | None, timeout_s: float) -> Fetched:
-        """Fetch one block. Ask for the same `number` until it has data, then for the next one."""
+        """Fetch block `number`. The result has no data if the replica has not produced the block
+        yet. The caller must then ask for the same block again before it goes on to the next.
+        """
         if server is not None and number:
             self._ask_ahead(number, server, timeout_s)
         fetched = self._arrived.pop(number, None) or self._wait_for(number)

@@ -1,7 +1,9 @@
-"""The parts of a backup that a restore into a new cluster may leave out, for `raftudp inspect`.
+"""Extracts the parts of a backup that a restore into a new cluster may leave out, for `raftudp
+inspect`.
 
-Only keys below `raftudp/`, keys with a lease, and keys of known programs have such rules. Most
-slices have none of them, and need not be decoded again.
+Only keys below `raftudp/`, keys with a lease, and keys of known programs such as Patroni can be
+left out. Most slices (groups of consecutive keys) have no such key, so they need not be decoded
+again.
 """
 
 from __future__ import annotations
@@ -26,7 +28,9 @@ RUN_KEYS: Final = 256
 
 @dataclass(slots=True)
 class _SliceRun:
-    """Consecutive slices of keys."""
+    """A summary of consecutive slices of a backup: their key range, and whether any key has a
+    lease.
+    """
 
     first_key: bytes = b""
     last_key: bytes = b""
@@ -36,8 +40,8 @@ class _SliceRun:
 
 
 class SliceNotes:
-    """Records the key ranges of a backup's slices, and which have leases, during the backup's
-    check.
+    """Records the key ranges of a backup's slices, and which ranges contain keys with a lease. It
+    is filled while the backup is verified.
     """
 
     def __init__(self) -> None:
@@ -58,7 +62,9 @@ class SliceNotes:
             run.has_leases = run.has_leases or bool(leased_keys(*taken))
 
     def are_needed(self, prefixes: set[bytes]) -> Iterator[bool]:
-        """For each slice of keys: whether it may have a key with a lease or one of the prefixes."""
+        """Yield one flag for each slice of keys in the backup: True if the slice may contain a key
+        that has a lease or starts with one of `prefixes`.
+        """
         for run in self._runs:
             is_near = any(run.first_key[: len(one)] <= one <= run.last_key for one in prefixes)
             yield from repeat(is_near or run.has_leases, run.slices)
