@@ -1,6 +1,7 @@
 """Calculation of quorums.
 
-A quorum is a majority of *all* members. Only members that have an instance count towards it.
+A quorum is a majority of *all* members. A vacant member (one whose instance was removed and not yet
+replaced) counts in that total, but can't be part of a quorum.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
-"""Linearizable reads (dissertation, section 6.4). They need no log entry, only a round to a quorum.
+"""Linearizable reads (dissertation, section 6.4). They need no log entry, only a round of
+heartbeats that a quorum answers.
 
-A read gets the leader's commit index at its arrival, once the leader has committed an entry of its
-own term. It can be answered when a quorum has answered a round that was *sent after* the read
-arrived. All reads of a step share one round.
+The read index of a read is the leader's commit index when the read arrives, once the leader has
+committed an entry of its own term. The read can be answered when a quorum has answered a round that
+was *sent after* the read arrived. All reads of a step share one round.
 """
 
 from __future__ import annotations
@@ -23,7 +24,9 @@ asked. After that, all followers are asked.
 
 
 def accept(leadership: Leadership, token: Hashable) -> None:
-    """Accept a read. It gets its index and round at the end of the step."""
+    """Queue a linearizable read. It gets its read index, and the round of heartbeats that must
+    confirm it, at the end of the step.
+    """
     leadership.unindexed_reads.append(token)
 
 
@@ -46,10 +49,11 @@ def index(state: State, leadership: Leadership) -> bool:
 
 
 def choose_followers(state: State, leadership: Leadership, now_us: int) -> Collection[ServerId]:
-    """The followers that get the next round for reads.
+    """Choose the followers that are asked to confirm the leadership for the waiting reads.
 
-    While nothing is written and no round is late, the fastest quorum is enough. The choice affects
-    only speed: `confirmed` always requires a quorum.
+    If nothing is being written and no earlier read still waits, only the fastest followers that
+    complete a quorum are asked. The choice affects only speed: `confirmed` always requires a
+    quorum.
     """
     leadership.read_deadline_us = NEVER
     is_idle = (

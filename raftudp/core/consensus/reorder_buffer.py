@@ -18,9 +18,10 @@ from raftudp.limits import REORDER_BYTES_MAXIMUM
 
 @dataclass(slots=True)
 class ReorderBuffer:
-    """Messages by the index of the entry before them. All are of one term.
+    """Holds AppendEntries that arrived out of order, keyed by `previous_log_index`. All are of the
+    same term.
 
-    A leader sends no more than fits (`Progress.is_buffer_full`).
+    A leader sends no more than the buffer can hold (`Progress.is_buffer_full`).
     """
 
     _messages: dict[Index, tuple[AppendEntries, int]] = field(default_factory=dict)

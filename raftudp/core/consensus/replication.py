@@ -150,11 +150,12 @@ def _accepts_beyond(answer: AppendEntriesResponse | EntryPiecesReceived, index: 
 
 
 def reject(state: State, message: AppendEntries | EntryPiece) -> AppendEntriesResponse:
-    """The response to a leader of an old term. It carries the current term, so that the leader
-    steps down.
+    """Build the rejection of a message from an old term. It carries the current term, so that the
+    old leader steps down.
 
-    It names no round: the same server may lead the current term from a new process. That process
-    counts its rounds from the start, and would take this for an answer to one of them.
+    The rejection does not repeat the message's round number. The sender may have restarted and now
+    lead the current term. It then numbers its rounds from the start, and would mistake the
+    rejection for an answer to a new round.
     """
     return rejection(state.current_term, 0, message.previous_log_index, (0, 0), 0)
 
@@ -186,14 +187,15 @@ def append(state: State, entries: list[Entry]) -> Index:
 def append_commands(state: State, commands: Sequence[bytes]) -> Index:
     """Append commands to the leader's log. Returns the index of the last entry.
 
-    The feature level need not be committed: a log that has these entries has its entry too.
+    The LEVEL entry that permits these commands need not be committed yet, because any log that has
+    the commands also has that earlier entry.
     """
     term, kind = state.current_term, EntryKind.COMMAND
     return append(state, [Entry(term, kind, command) for command in commands])
 
 
 def resize(state: State, name: str, body_bytes: int) -> None:
-    """Build messages of this size for the server with this name from now on."""
+    """Set the size limit, `body_bytes`, for future messages to the server `name`."""
     state.replication.body_bytes[name] = body_bytes
     if state.leadership is None:
         return
@@ -264,8 +266,8 @@ def handle_pieces_received(
     report: EntryPiecesReceived,
     now_us: int,
 ) -> None:
-    """Process a follower's report of pieces. It confirms a round, and says nothing about the
-    follower's log.
+    """Process a follower's report of which pieces of a large entry have arrived. The report counts
+    as an answer to its round of messages, but says nothing about the follower's log.
     """
     progress = leadership.progress.get(follower)
     if progress is None or progress.has_lost_data or report.round > state.replication.round:
@@ -342,14 +344,14 @@ def flush(
     asked: Collection[ServerId] | None,
     now_us: int,
 ) -> list[tuple[ServerId, ToFollower]]:
-    """Return the messages to send at the end of a step, as far as each follower's path allows.
+    """Return the leader's messages to send at the end of a step, as far as congestion control
+    allows for each follower.
 
-    With `heartbeat` every follower gets a message, and lost probes are repeated. With `asked` a
-    round begins, and these followers get a message to confirm it. Followers that need the same
-    entries get the same message object, so it is built only once.
+    If `heartbeat` is true, every follower gets a message, and unanswered probes of a follower's log
+    are repeated. If `asked` is given, a new round begins, and the followers in `asked` get a
+    message to answer. Followers that need the same entries share one message object.
 
-    A follower that does not support the log's feature level, or has not said so yet, gets no
-    entries.
+    A follower gets entries only after it has reported that it supports the log's feature level.
     """
     round_ = state.replication.round + 1
     level, last_index = state.log.level, state.log.last_index
@@ -408,7 +410,10 @@ def flush(
 def _without_entries(
     state: State, follower: ServerId, progress: Progress, is_heartbeat: bool, now_us: int
 ) -> list[ToFollower]:
-    """The message of the next round for a follower that gets no entries in it."""
+    """Build the message for a follower that gets no entries in the next round. It is usually an
+    empty AppendEntries. A member that does not support the feature level gets `LeftBehind` or
+    nothing.
+    """
     round_, previous = state.replication.round + 1, progress.next_index - 1
     if not progress.can_read(state.log.level) and _is_member_left_behind(state, follower):
         # A follower that is too old has said no level, and gets nothing. If it supports this level,
@@ -466,7 +471,9 @@ def _wants_copy(state: State, progress: Progress, messages: list[ToFollower]) ->
 def _entries_for(
     state: State, leadership: Leadership, progress: Progress, built: _Built, now_us: int
 ) -> list[ToFollower]:
-    """The messages with entries that may leave for a follower now: lost ones first."""
+    """Return the messages with entries that may be sent to a follower now, retransmissions
+    first.
+    """
     if progress.mode is not Mode.REPLICATE:
         return _probe_for(state, progress)
     transfer, path, round_ = progress.entries, progress.path, state.replication.round + 1
@@ -495,7 +502,9 @@ def _entries_for(
 
 
 def _probe_for(state: State, progress: Progress) -> list[ToFollower]:
-    """The one message that finds out whether the logs agree before `next_index`, if it is due."""
+    """Return a probe: one AppendEntries that tests whether the follower's log matches before
+    `next_index`. The list is empty if no probe is due.
+    """
     is_waiting = progress.mode is Mode.SNAPSHOT or progress.probe_sent
     if is_waiting or (message := _next_new(state, progress)) is None:
         return []
@@ -554,7 +563,9 @@ def _build(state: State, previous: Index, last: Index) -> AppendEntries:
 
 
 def _build_pieces(state: State, message: SentMessage, numbers: range) -> EntryPiece:
-    """Build the pieces `numbers` of a message for the next round."""
+    """Build the EntryPiece that carries the pieces `numbers` of a large entry, for the next round
+    of messages.
+    """
     entry_term, kind, command = state.log.entry_at(message.last)
     assert kind is EntryKind.COMMAND and type(command) is bytes
     piece_bytes = message.piece_bytes

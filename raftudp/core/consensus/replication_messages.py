@@ -1,7 +1,7 @@
 """The messages between servers that carry entries and snapshots, and their answers.
 
-They follow the rules of `messages`. They are separate because the native module needs their classes
-in every process, also in a client.
+The rules in the module `messages` apply to them too. They have their own module because the native
+module needs their classes in every process, even in a client.
 """
 
 from typing import NamedTuple

@@ -71,8 +71,8 @@ class Leadership:
     entries that were replaced.
     """
     disk_lag: Lag = field(default_factory=Lag)
-    """How long `persisted_index` has been below a commit index. The followers can commit entries
-    without the leader's disk.
+    """Tracks how long the leader's own disk has lacked a committed entry. This can happen because a
+    quorum of followers is enough for a commit.
     """
     may_commit: bool = False
     """Whether the commit index must be calculated again, because a server has stored more entries
@@ -127,8 +127,8 @@ class Leadership:
     stopping: dict[ServerId, int] = field(default_factory=dict)
     """Members that asked for permission to stop, and when."""
     released: dict[ServerId, int] = field(default_factory=dict)
-    """The members that got permission to stop, and when. The leader does not count on such a member
-    until it has restarted, or still answers long afterwards.
+    """The members that got permission to stop, and when. The leader treats such a member as
+    stopped, unless it has restarted or is still answering long after the permission.
     """
 
 
@@ -171,9 +171,9 @@ class Newcomer:
     answered_after_us: int = 0
     """How long the answer to the latest challenge took."""
     delay_us: int = 0
-    """The newcomer's usual response time, which extends the leader's timeouts for it. It is the
-    shorter of the last two values of `answered_after_us`, because one late answer may have been
-    held somewhere.
+    """The newcomer's usual response time, which extends the leader's timeouts for this newcomer. It
+    is the shorter of the last two values of `answered_after_us`, so that a single delayed answer
+    does not count.
     """
     proved_us: int = -NEVER
     """The latest time at which the newcomer is known to have been running: when the latest

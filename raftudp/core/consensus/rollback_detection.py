@@ -63,7 +63,9 @@ def record(state: State, member: ServerId, news: ObservedState) -> None:
 
 
 def record_followers(state: State) -> None:
-    """Keep what followers acknowledged to this leader, when it steps down."""
+    """Record each follower's match index when this leader steps down, so that a later rollback of
+    the follower's disk can be detected.
+    """
     for follower, progress in state.as_leader.progress.items():
         if progress.match_index:
             seen = ObservedState(state.current_term, None, progress.match_index)

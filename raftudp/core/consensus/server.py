@@ -207,10 +207,10 @@ class Server:
         return outputs
 
     def _may_skip_rest(self, outputs: Outputs, inputs: Sequence[Input], now_us: int) -> bool:
-        """Whether the rest of the step can be skipped.
+        """Whether the rest of the step can be skipped: all inputs were misaddressed messages, this
+        server is not the leader, and no timer is due.
 
-        That is the case if no message was for this instance, it is not a leader, and no timer is
-        due. Messages for previous instances of this name are frequent.
+        This case is common, because messages still arrive for earlier instances of this replica.
         """
         return (
             outputs.misaddressed == len(inputs)
@@ -373,7 +373,9 @@ class Server:
         return skipping.applicable(self._state, applied)
 
     def snapshot_head(self, index: Index) -> SnapshotHead:
-        """The head of a snapshot up to `index`, which must be the base or an entry of the log."""
+        """Return the metadata for a snapshot that ends at `index`. `index` must be in the log, or
+        be the last compacted index.
+        """
         return self._state.log.head_at(index)
 
     # ---- messages from other servers
@@ -439,10 +441,11 @@ class Server:
         return self._check_epoch(addressed, addressed.cluster)
 
     def _check_epoch(self, addressed: AddressedMessage, cluster: Cluster) -> bool:
-        """Whether a message of this cluster and recovery epoch is for this server.
+        """Whether `cluster`, the cluster ID and recovery epoch of a message, matches this server's.
+        Always true for an empty server.
 
-        It also acts on a different epoch. A sender in an older epoch is told to restart empty, if
-        this server's epoch is open. This instance ends if a newer epoch is open.
+        If the sender's epoch is older and this server's epoch is open for clients, an `EpochNotice`
+        tells the sender to restart empty. An `EpochNotice` from a newer epoch ends this instance.
         """
         state = self._state
         mine = state.cluster
@@ -969,9 +972,12 @@ class Server:
         self._outputs.proposals.append(Proposal(token, None, index, term))
 
     def _raise_level(self, token: Hashable, level: int, now_us: int, *, is_forced: bool) -> None:
-        """Answer a request for a feature level. The request is accepted if `level` is committed.
-        Otherwise it is refused, and a LEVEL entry is appended if needed and possible. This also
-        works before a recovered cluster is open, because the previous release asks at that time.
+        """Answer a request to raise the feature level. The request is accepted if `level` is
+        already committed. Otherwise it is refused, and a LEVEL entry is appended if needed and
+        possible.
+
+        This also works before a recovered cluster is open for clients, because the previous release
+        sends the request that early.
         """
         state = self._state
         refusal, member = self._commands_refusal([b""]), ""
@@ -989,7 +995,9 @@ class Server:
         self._outputs.proposals.append(Proposal(token, refusal, member=member))
 
     def _use_machine(self, token: Hashable, command: bytes, now_us: int) -> None:
-        """Append the command that names this server's state machine, if all members run it."""
+        """Append `command`, which activates the user's state machine, if all members run that
+        machine.
+        """
         state = self._state
         refusal, member = self._commands_refusal([command]), ""
         if refusal is None:
@@ -1002,7 +1010,7 @@ class Server:
         self._outputs.proposals.append(Proposal(token, refusal, member=member))
 
     def _skip_failed(self) -> None:
-        """Append a SKIP entry for the command that has failed."""
+        """Append a SKIP entry for the command at which the user's state machine has failed."""
         state = self._state
         entry = Entry(state.current_term, EntryKind.SKIP, Skip(state.skipping.failed_index))
         replication.append(state, [entry])
@@ -1094,10 +1102,10 @@ class Server:
         discovery.update_quorum_lost(state, now_us)
 
     def _request_own_removal(self, now_us: int) -> None:
-        """Ask the leader to remove this server, until that is done.
+        """Ask the leader to remove this server. The request is repeated at each heartbeat interval.
 
-        A leader transfers leadership instead, at the request of its runtime. A learner is no
-        member, but there may be a vacant one with its name.
+        A leader sends nothing; its runtime requests a leadership transfer instead. A learner does
+        send the request, because the membership may have a vacant member with its name.
         """
         state = self._state
         state.shutdown.leave_deadline_us = now_us + state.configuration.heartbeat_us
@@ -1156,7 +1164,7 @@ class Server:
                 self._answer(*confirmed)
 
     def _update_membership(self, now_us: int) -> None:
-        """Update newcomers and removals, and make one change if it is allowed."""
+        """Advance the pending joins and removals, and append at most one membership change."""
         state = self._state
         levels.forget_levels_of_too_old(state, now_us)
         levels.note_outdated(state)

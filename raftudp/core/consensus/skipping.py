@@ -16,13 +16,13 @@ from raftudp.limits import COMMITTED_PER_STEP_MAXIMUM
 
 
 class Applicable(NamedTuple):
-    """The next entries for the store."""
+    """The log entries that the store may apply next."""
 
     entries: Sequence[Entry] = ()
     is_skipped: bool = False
-    """Whether the first of `entries` is a skipped command, and the last one its SKIP entry. They
-    must then be applied without a step in between, so that no snapshot and no reported commit index
-    ends among them.
+    """Whether the first of `entries` is a skipped command, and the last one its SKIP entry. If so,
+    all of them must be applied before the next `Server.step`, so that no snapshot or reported
+    commit index covers only some of them.
     """
 
 

@@ -101,9 +101,11 @@ class SnapshotTransfer:
         return bool(self._pieces.lost) or self._pieces.has_new or self._is_to_probe
 
     def take_next(self, datagram_bytes: int, room_bytes: int, now_us: int) -> range:
-        """Return the numbers of the run that is sent now. Call this only after `has_more`.
+        """Return the numbers of the consecutive pieces to send next, and record them as sent. Call
+        this only if `has_more` is true.
 
-        Each piece takes `datagram_bytes`. Only the last one may go beyond `room_bytes`.
+        Each piece uses `datagram_bytes` of the budget `room_bytes`. Only the last piece may exceed
+        the budget.
         """
         if self._is_to_probe:
             # The follower has this piece, so the answer never names it: it is not in the flight.

@@ -60,10 +60,11 @@ def is_wanted(state: State) -> bool:
 
 
 def flush(state: State, heartbeat: bool, now_us: int) -> list[PieceToSend]:
-    """Return the runs of pieces to send now, as far as each follower's path allows.
+    """Return the snapshot pieces to send now, in ranges of consecutive pieces, as far as congestion
+    control allows for each follower.
 
-    They name the latest round that was sent. So an answer shows that the follower was running after
-    that round.
+    The pieces carry the number of the leader's latest round of messages. So an answer shows that
+    the follower was running after that round.
     """
     leadership = state.as_leader
     own = leadership.own_snapshot
@@ -111,7 +112,9 @@ def _cut_for(state: State, progress: Progress, own: OwnSnapshot) -> Cut:
 def _runs_for(
     state: State, progress: Progress, piece_bytes: int, ready: int, now_us: int
 ) -> list[range]:
-    """The numbers of the pieces that may leave for one follower now, if `ready` pieces exist."""
+    """Return the ranges of piece numbers to send to one follower now. `ready` is the number of
+    pieces that were produced so far.
+    """
     transfer, path = progress.snapshot, progress.path
     assert transfer is not None
     ahead = pieces_ahead(piece_bytes)
@@ -177,7 +180,9 @@ def first_needed_index(state: State, now_us: int) -> Index:
 
 
 def _is_useful(state: State) -> bool:
-    """Whether the log continues where the runtime's snapshot ends."""
+    """Whether the leader has a snapshot for followers, and its log still has all entries after that
+    snapshot.
+    """
     own = state.as_leader.own_snapshot
     return own is not None and own.index >= state.log.base.index
 
@@ -214,7 +219,10 @@ def handle_pieces(
 
 
 def respond(state: State) -> tuple[ServerId, PiecesReceived] | None:
-    """Return one answer to all pieces of this step. Call this if `has_new_pieces`."""
+    """Return the leader and one acknowledgement of all snapshot pieces that arrived in this step.
+    None if no snapshot is arriving from the current leader. Call this if
+    `state.snapshots.has_new_pieces` is true.
+    """
     incoming, state.snapshots.has_new_pieces = state.snapshots.incoming, False
     if incoming is None or incoming.leader != state.leader:
         return None
@@ -254,7 +262,9 @@ def _accepted(state: State, round_: int, index: Index) -> AppendEntriesResponse:
 
 
 def drop_damaged(state: State, damaged: SnapshotDamaged) -> None:
-    """Drop damaged pieces. The next piece starts the transfer again."""
+    """Discard the incoming snapshot if it is the one reported as damaged. The next piece that
+    arrives restarts the transfer.
+    """
     incoming = state.snapshots.incoming
     if incoming is not None and (incoming.leader, incoming.snapshot) == (
         damaged.leader,

@@ -176,7 +176,9 @@ class State:
 
     @property
     def floor(self) -> int:
-        """The lowest feature level that the log has while this server leads."""
+        """The minimum feature level. When this server leads, it raises the log to at least this
+        level.
+        """
         return min(self.configuration.floor, self.configuration.level)
 
     @property
@@ -197,11 +199,12 @@ class State:
         return self.membership.is_filled_by(self.configuration.identity)
 
     def is_healthy(self, identity: ServerId, since_us: int, asked_us: int = -NEVER) -> bool:
-        """Whether this leader can count on a member.
+        """Whether this leader can count on a member for a quorum.
 
-        It must have answered a round, and have had all entries committed then. That round was sent
-        at or after `asked_us`, and at or after `since_us` less the member's usual delay. It must
-        not have permission to stop.
+        A follower must have answered a recent round of messages, and hold all entries that were
+        committed when that round was sent. A round is recent if it was sent no earlier than both
+        `asked_us` and `since_us` minus the follower's usual delay. A follower with permission to
+        stop never counts.
 
         The leader itself counts if its disk has the entries that were committed before `asked_us`,
         and is not far behind. Otherwise writes would wait for that disk once a follower is gone.

@@ -2,10 +2,10 @@
 
 See raftudp/core/consensus/README.md#stopping-and-coming-back.
 
-Its instance stays a member, because a vacant member and a stopped server count alike. The leader
-starts a new round of heartbeats after the request. It gives permission if a quorum of all members
-is formed and caught up without this server, and without those that got permission before. So if two
-servers are told to stop at once, the second one stops when the first is back.
+The stopping server stays in the membership, because making its member vacant would not change the
+quorum. After the request, the leader starts a new round of heartbeats. It gives permission if a
+quorum answers and is caught up, not counting this server and those that already have permission. So
+if two of three servers are told to stop at once, the second stops only when the first is back.
 """
 
 from __future__ import annotations

@@ -76,10 +76,11 @@ def _pre_vote_rtt_us(state: State) -> int:
 
 
 def _failed_elections(state: State) -> int:
-    """Return the number of terms before the current one in which nothing was committed, since the
-    process began.
+    """Return the number of consecutive terms before the current one in which nothing was committed.
+    Terms from before this process started don't count.
 
-    A term needs a successful pre-vote, so the time without a majority does not count.
+    The number does not grow while no majority is reachable, because a new term needs a successful
+    pre-vote.
     """
     settled = max(state.timeouts.first_term, state.log.term_at(state.commit_index))
     return state.current_term - settled - 1
@@ -89,11 +90,12 @@ def _failed_elections(state: State) -> int:
 
 
 def is_quorum_silent(state: State, heard_us: int, now_us: int) -> bool:
-    """Whether the leader must step down, if a quorum last answered at `heard_us` (check quorum:
-    dissertation, section 6.2).
+    """Whether the leader must step down, given that a quorum last answered at `heard_us` (check
+    quorum: dissertation, section 6.2).
 
-    The leader waits for two election timeouts, because a round trip that suddenly grows is a
-    silence of that length. After a long silence it waits for twice as long as that took.
+    The usual limit is two election timeouts, because a sudden rise of the round-trip time looks
+    like silence. After a recent long silence, the limit grows to twice the length of that silence,
+    up to `SILENCE_US_MAXIMUM`.
     """
     leadership = state.as_leader
     silence_us = now_us - leadership.quorum_heard_us

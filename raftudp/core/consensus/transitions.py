@@ -122,10 +122,10 @@ def end(state: State, why: str) -> None:
 
 
 def refresh_role(state: State) -> None:
-    """Update the role after the latest membership changed.
+    """Update this server's role after the membership has changed.
 
-    A follower that is not a member becomes a learner and can't start elections. A member that has a
-    wrong address reports its address.
+    A follower that is not a member becomes a learner and can't start elections. If the membership
+    has a wrong address for this server, a flag is set so that the server reports its real address.
     """
     member = state.membership.member(state.identity.name)
     state.discovery.has_wrong_address = (

@@ -79,7 +79,7 @@ class EntryKind(IntEnum):
     """A part of a large command. It continues in the next entry of the same term."""
     MEMBERSHIP = 3
     OPEN = 4
-    """Clients are served from here on, in the epoch that the entry names."""
+    """Opens the cluster for clients, in the recovery epoch that the entry names."""
     LEVEL = 5
     """Raises the feature level of the log (`raftudp.feature_level`).
 
@@ -93,7 +93,7 @@ class Skip(NamedTuple):
     """The data of a SKIP entry."""
 
     skipped: Index
-    """The index of an earlier command for a user's state machine."""
+    """The log index of the command to skip: an earlier command for the user's state machine."""
 
 
 class Member(NamedTuple):

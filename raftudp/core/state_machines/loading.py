@@ -75,7 +75,7 @@ def _check(name: str, found: type[Any]) -> None:
 
 
 def explained(error: BaseException) -> str:
-    """The error and its place in the user's code, on one line."""
+    """Describe an exception on one line, with its file and line number in the user's code."""
     frames = traceback.extract_tb(error.__traceback__)
     own = [frame for frame in frames if frame.filename != __file__ and frame.filename[0] != "<"]
     text = " ".join(str(error).split())

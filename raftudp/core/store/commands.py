@@ -94,7 +94,9 @@ class ExpireKey(NamedTuple):
 
     key: bytes
     renewed_at: int
-    """The index of the key's latest renewal that the leader knew."""
+    """The log index of the key's latest renewal, as the leader knew it when it proposed the
+    expiry.
+    """
 
 
 class OpenSession(NamedTuple):
@@ -145,10 +147,12 @@ class RestoreMachine(NamedTuple):
     earlier.
     """
     version: int
-    """The version that saved the state, in the last piece; 0 in all other pieces."""
+    """The version of the state machine that saved the state. Set only in the last piece; otherwise
+    0.
+    """
     expected: bytes
-    """The SHA-256 that the present state must have, in the last piece. If empty, the state must be
-    that of a new machine.
+    """The SHA-256 that the state machine's current state must have for the restore to succeed. Only
+    the last piece's value counts. If it is empty, the state must be that of a new machine.
     """
     data: bytes
     """This piece of the saved state. The last piece ends with the SHA-256 of the whole state, so
@@ -199,9 +203,10 @@ def level_of(operation: Operation) -> int:
 
 
 def changed_keys(operation: Operation) -> list[tuple[bytes, bool]]:
-    """The single keys that an operation may change, and for each whether it is deleted.
+    """Return (key, is deleted) for each individual key that an operation may change.
 
-    The result is empty for a Txn, because a Txn can't reach the keys that raftudp reserves.
+    The result is empty for a Txn. A Txn can't change the keys that raftudp reserves, so callers
+    that watch those keys miss nothing.
     """
     match operation:
         case Put(key) | PlainPut(key) | CompareAndSet(key) | PutWithTtl(key):
@@ -218,8 +223,8 @@ def changed_keys(operation: Operation) -> list[tuple[bytes, bool]]:
 
 
 def decoding_work(operation: Operation) -> int:
-    """The units of work to decode the parts of a transaction or a block (`core.store.work`);
-    otherwise 0.
+    """The cost of decoding a transaction or a `RestoreBlock`, in units of work (`core.store.work`).
+    0 for other operations.
     """
     if type(operation) is Transaction:
         return sum(map(len, operation))
@@ -259,8 +264,8 @@ class Outcome(IntEnum):
 
     DONE = 0
     ABSENT = 1
-    """A Delete found no such key, which still counts as successful. For a command of a restore,
-    that restore is not pending.
+    """A Delete found no such key, which still counts as successful; or a restore command named a
+    restore that is not pending.
     """
     DIFFERENT = 2
     """A condition of the command, such as an expected value or revision, was not met. Nothing was
@@ -307,7 +312,7 @@ class CallAnswer(NamedTuple):
 
 RESTORED: Final = b"restored"
 CHANGED: Final = b"changed"
-"""The answers to a RestoreMachine. `CHANGED` means that the present state is not as expected."""
+"""The answer to a RestoreMachine if the state machine's current state is not the expected one."""
 
 
 class Result(NamedTuple):

@@ -64,9 +64,11 @@ def is_release(operation: commands.Operation, keeping: Keeping, store: KeyValueS
 
 
 def is_executed(operation: commands.Operation, *, is_closed: bool) -> bool:
-    """Whether a command is executed during a restore, apart from the cases of `revoked_token` and
-    `is_release`. `is_closed` says that reads are refused too. In that case no outcome may say that
-    a key, a lease or a revision is absent.
+    """Whether a command may be executed while a restore is pending. `revoked_token` and
+    `is_release` allow some further commands.
+
+    `is_closed` means that the restore blocks reads too. A command is then also refused if its
+    result could report a key, lease or revision as absent only because it is not restored yet.
     """
     match operation:
         case commands.RenewTtl(key):

@@ -1,5 +1,7 @@
-"""Which commands a log below level 6 may have. All others are invalid there, and change nothing,
-as in the releases that could not decode them.
+"""Defines which commands are valid in a log below feature level 6.
+
+Any other command changes nothing in such a log. This matches the earlier releases, which could not
+decode it.
 """
 
 from __future__ import annotations
@@ -41,7 +43,9 @@ _LEVELS: Final[dict[type[Operation], int]] = {
 
 
 def first_level_of(operation: Operation) -> int:
-    """The feature level that the log needs for this operation, unless it `exceeds_old_limits`."""
+    """The lowest feature level at which this operation is valid, ignoring its size.
+    `exceeds_old_limits` checks the size.
+    """
     if (type(operation) is Txn or type(operation) is RevokeLease) and operation.within is not None:
         return ONE_REVISION
     if type(operation) is RestoreKey and (operation.ttl_ms or operation.mod_revision):

@@ -29,7 +29,9 @@ class CommandParts:
         self._parts = [joined]
 
     def frozen(self) -> PartsSlice:
-        """A copy for a snapshot. Its fields are the arguments of the constructor."""
+        """Return a copy of the collected parts for a snapshot. `CommandParts(*copy)` rebuilds this
+        object.
+        """
         return PartsSlice(self.term, self._size_bytes, b"".join(self._parts))
 
     def add(self, term: int, data: bytes, level: int) -> None:
@@ -45,8 +47,9 @@ class CommandParts:
     def command(
         self, term: int, data: bytes, level: int, decode: Callable[[bytes], Command]
     ) -> tuple[Command, int]:
-        """The command that ends with this entry, and its size. The parts stay as they are. Raises
-        DecodeError if it is invalid at this level.
+        """Decode the command that consists of the collected parts followed by `data`, and return it
+        with its size. The collected parts are not changed. Raises DecodeError if the command is
+        invalid at the feature level `level`.
         """
         if self.term:
             whole = CommandParts(*self.frozen())

@@ -1,8 +1,8 @@
-"""A sequence of changes in blocks, with an index by key.
+"""The history of key changes, stored in blocks that are indexed by key.
 
-A change is stored as references to the key and to the records, which the store has or had as well.
-So recording it costs little, and no value is stored twice. A block gets its index when it is first
-searched. So writes don't pay for an index that nobody uses.
+A change holds references to the store's own key and record objects. So recording it costs little,
+and no value is stored twice. A block is indexed when it is first searched, so writes don't pay for
+an index that nobody uses.
 """
 
 from __future__ import annotations
@@ -43,8 +43,8 @@ class ChangesMissing(Exception):  # an answer, not a fault
 
 
 class Block:
-    """Consecutive changes. A complete block has tuples, which the garbage collector does not visit.
-    The changes of one revision may be in several blocks.
+    """A batch of consecutive changes in a `ChangeLog`. The changes of one revision may span several
+    blocks. A full block stores its changes in tuples, which the garbage collector does not visit.
     """
 
     __slots__ = (
@@ -85,8 +85,8 @@ class Block:
         """The position in `keys` of each key of `_sorted_keys`."""
 
     def search(self, first: int, start: bytes, end: bytes) -> tuple[list[int], int]:
-        """Find the entries, from number `first` on, whose keys are in [start, end) or that stand
-        for a range. Returns their numbers and the units of work used.
+        """Find the changes of keys in [start, end), from the position `first` in this block on.
+        Deletions of whole ranges always match. Returns the positions and the units of work used.
         """
         keys, indexed, passed = self.keys, len(self._order), PASSED_PER_KEY
         if len(keys) - max(first, indexed) > UNSORTED_MAXIMUM:
@@ -177,9 +177,11 @@ class ChangeLog:
         self.add(key, record, b"")
 
     def complete_block(self) -> None:
-        """Start a new block, and drop the oldest ones beyond the limit.
+        """Close the current block of changes, start a new one, and drop old blocks if the memory
+        limit is exceeded.
 
-        The latest revision stays, however large it is: watches have not seen it yet.
+        The changes of the latest revision are never dropped, because watches have not seen them
+        yet.
         """
         block, blocks = self._open, self.blocks
         block.keys, block.records = tuple(self.keys), tuple(self.records)
@@ -198,8 +200,8 @@ class ChangeLog:
             self._drop_oldest()
 
     def drop_up_to(self, revision: int, kept_bytes: int) -> int:
-        """Drop the oldest block, if it has no later revision and at least `kept_bytes` remain.
-        Returns the units of work used, or 0 if nothing was dropped.
+        """Drop the oldest block, if it has no change after `revision` and the remaining blocks hold
+        at least `kept_bytes`. Returns the units of work used, or 0 if nothing was dropped.
         """
         if not self.blocks or self.blocks[0].last_revision > revision:
             return 0
@@ -218,12 +220,16 @@ class ChangeLog:
 
     @property
     def oldest_with_previous(self) -> Block | None:
-        """The oldest complete block that has its previous records."""
+        """The oldest complete block that still keeps the records that its changes replaced, or
+        None.
+        """
         has_one = self._without_previous < len(self.blocks)
         return self.blocks[self._without_previous] if has_one else None
 
     def drop_previous(self) -> int:
-        """Drop the previous records of `oldest_with_previous`. Returns the units of work used."""
+        """Drop the replaced records (`Block.previous`) of the oldest block that still keeps them.
+        Returns the units of work used.
+        """
         block = self.blocks[self._without_previous]
         self._without_previous += 1
         self.previous_bytes -= block.previous_bytes
@@ -262,7 +268,9 @@ class ChangeLog:
         return self._open.first + len(self.keys)
 
     def position_after(self, revision: int) -> int:
-        """The position of the first change with a higher revision. Raises ChangesMissing."""
+        """The position of the first change after `revision`. Raises ChangesMissing if the history
+        does not reach back that far.
+        """
         if revision < self.begins_after:
             raise ChangesMissing(self.begins_after)
         block = self._open

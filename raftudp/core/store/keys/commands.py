@@ -100,7 +100,9 @@ class PutKey(NamedTuple):
     keeps_value: bool = False
     """Keep the key's present value. The key must exist."""
     keeps_lease: bool = False
-    """Keep the key's lease, or begin its own time to live again. The key must exist."""
+    """Whether the key keeps its lease or its own time to live, in which case the key must exist. A
+    kept time to live restarts, unless it is a counter's window (`TimeToLive.is_window`).
+    """
 
 
 class DeleteRange(NamedTuple):
@@ -111,10 +113,11 @@ class DeleteRange(NamedTuple):
 
 
 class Refuse(NamedTuple):
-    """Fail the whole transaction.
+    """A step that fails the whole transaction with `failure`.
 
-    It stands for a read at an earlier revision that has failed. Replicas have different histories,
-    so a command can't depend on them. The client makes such reads before it sends the command.
+    The client uses it in place of a read at an earlier revision that has failed. The client makes
+    such reads before it sends the transaction, because replicas keep different amounts of history,
+    and a command must have the same result on all of them.
     """
 
     failure: Failure
@@ -195,9 +198,10 @@ class DeletePrefix(NamedTuple):
 
 
 class Increment(NamedTuple):
-    """Add to the number in a key (`counters`). An absent key counts as 0.
+    """Add `by` to the decimal integer stored under `key` (see `counters`). An absent key counts as
+    0.
 
-    A key keeps its lease or its own time to live, as in a `PutKey` that keeps them.
+    The key keeps its lease or its own time to live, as with `PutKey.keeps_lease`.
     """
 
     key: bytes
@@ -209,9 +213,9 @@ class Increment(NamedTuple):
     existing key gets no new expiry, and the command fails for a key with its own time to live.
     """
     ttl_ms: int = 0
-    """The time to live that the key gets if it has no expiry yet, as for the window of a rate limit
-    (`TimeToLive.is_window`). An existing time to live is then not restarted. Ignored if this field
-    or `lease` is 0.
+    """The time to live for a counter that has no expiry yet, such as the window of a rate limit
+    (`TimeToLive.is_window`). It applies only if both this field and `lease` are nonzero. Such an
+    increment does not restart an existing time to live.
     """
 
 
@@ -275,8 +279,8 @@ class Compact(NamedTuple):
 
 
 class AdvanceRevision(NamedTuple):
-    """Raise the revision to `minimum` or above. A restore sends it. The leader raises the minimum
-    by its time of day.
+    """The command with which a restore raises the store's revision to at least `minimum`. Before
+    appending it, the leader raises `minimum` to at least a revision derived from the time of day.
     """
 
     minimum: int
@@ -290,14 +294,16 @@ class AdvanceEpoch(NamedTuple):
     minimum: int
     epoch: int
     confirmed: int | None = None
-    """The log index up to which the surviving replica knew its entries to be committed. Later
-    entries may have the revisions of lost writes, so their keys get the revision of this command.
-    With None, no key changes.
+    """The commit index that the surviving replica knew before the recovery. Keys written after this
+    index get the revision of this command, because lost writes may have used their old revisions.
+    If None, all keys keep their revisions.
     """
 
 
 class RestoreKey(NamedTuple):
-    """Write a key of a backup, if its present value is `expected`. None means that it is absent."""
+    """Write one key of a backup, if the key's current value is `expected`. If `expected` is None,
+    the key must be absent.
+    """
 
     key: bytes
     expected: bytes | None
@@ -312,10 +318,10 @@ class RestoreKey(NamedTuple):
 
 
 class FinishRestore(NamedTuple):
-    """The end of a restore of etcd's snapshot.
+    """The command that ends the restore of an etcd snapshot.
 
-    Earlier revisions count as compacted. If the store has exactly the snapshot's keys, etcd's
-    callers can continue from the snapshot's revision.
+    Earlier revisions then count as compacted. If the store has exactly the snapshot's keys, etcd
+    clients can continue from the snapshot's revision.
     """
 
     revision: int
@@ -419,7 +425,7 @@ DECLARATIONS: Final[dict[type[Any], Declaration]] = {
 
 
 def declared_fields(operation: tuple[Any, ...], *kinds: FieldKind) -> list[Any]:
-    """The values of a declared command's fields of these kinds."""
+    """Return the values of the command's fields whose kind in `DECLARATIONS` is one of `kinds`."""
     fields = zip(DECLARATIONS[type(operation)].fields, operation, strict=False)
     return [value for kind, value in fields if kind in kinds]
 
@@ -446,10 +452,11 @@ class Receipt(NamedTuple):
     """
 
     def ranges_of(self, txn: Txn) -> list[tuple[GetRange, int]]:
-        """Each read that was executed, with the number of the transaction's changes before it.
+        """Return each read that `txn` executed, with the number of changes that `txn` made before
+        it.
 
-        A faulty client can reuse a sequence number for another command, so `txn` may not match this
-        receipt. That must not stop the leader.
+        A `txn` that does not match this receipt raises no exception. A faulty client can cause that
+        by reusing a sequence number, and must not crash the leader.
         """
         branch = txn.success if any(self.succeeded) else txn.failure
         if len(self.succeeded) == 1 and GetRange not in map(type, branch):

@@ -1,8 +1,8 @@
 """The arithmetic of the `Increment` command, and the encoding of its result in a `Receipt`.
 
-The command handles only plain decimal numbers of up to 18 digits. So its work is limited, its
-result fits into a receipt, and no setting of Python changes it. For any other value it fails, and
-the client reads and compares instead.
+The command handles only plain decimal numbers of up to 18 digits. So its cost is bounded, and its
+result fits into a receipt and depends on no setting of Python. For any other value the command
+fails, and the client falls back to a read and a conditional write.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ def sum_of(record: bytes | None, by: int) -> int | None:
 
 
 def to_receipt(number: int) -> int:
-    """Shift a counter's value for a receipt, which can't hold negative numbers."""
+    """Add a fixed offset to a counter's value, because a `Receipt` can't hold negative numbers."""
     return number + COUNTER_MAXIMUM
 
 

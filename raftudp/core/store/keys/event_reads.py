@@ -1,7 +1,7 @@
-"""Reads the changes of ranges of keys, for all kinds of watches.
+"""Reads the changes to ranges of keys, for all kinds of watches.
 
-The history is searched by its index. If it no longer reaches back far enough, the records of the
-keys and the names of deleted keys may still prove that nothing was missed.
+The changes come from the history. A watch that is older than the history can still continue, if the
+keys' modification revisions and the log of deleted keys prove that it has missed nothing.
 """
 
 from __future__ import annotations
@@ -44,7 +44,8 @@ def read_events(
     only if all returned events belong to that revision. The revisions of the events are log
     indexes.
 
-    Raises ChangesMissing, if there are no changes before the missing ones.
+    If the history has a gap, the changes before the gap are returned. If there are none,
+    ChangesMissing is raised.
     """
     history, last, end = store.history, store.changed_at, store.history.changes.end
     if place.after >= last:

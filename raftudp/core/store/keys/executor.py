@@ -1,9 +1,9 @@
-"""The executor: it makes every change of keys, except those of the native module.
+"""Executes the commands that change keys. Only the native module changes keys without it.
 
-It executes the commands of `keys.commands`. `core.store.short_commands` translates the others.
-
-A command depends only on the replicated state. Its reads are not executed here: the receipt says at
-which place in the history each one belongs, and only the replica that answers the client reads.
+The commands are those of `keys.commands`; `core.store.short_commands` translates the other commands
+for the executor. A command depends only on the replicated state. The reads in a transaction are not
+executed here. The receipt records each read's position in the history, and only the replica that
+answers the client performs the reads.
 """
 
 from __future__ import annotations
@@ -84,9 +84,11 @@ _NUMBER_OF: Final = {
     Target.LEASE: lease_of,
 }
 COMPARISON_WORK: Final = 3
-"""The units of work for a comparison, besides its keys."""
+"""The fixed cost of a comparison in units of work, without the cost of the keys that it visits."""
 CUT_WORK: Final = 4 * SEEK_WORK
-"""The units of work to delete a range, besides the keys that are deleted one by one."""
+"""The fixed cost of deleting a range in units of work, without the keys that are deleted one by
+one.
+"""
 CHECKED_KEY_WORK: Final = 3
 """The units of work to add a key to a checksum."""
 LEASED_KEY_WORK: Final = 2 * CHANGE_WORK
@@ -99,7 +101,9 @@ data limit.
 
 
 class KeyWrites(NamedTuple):
-    """Changes of single keys that can't fail. No key is written or deleted twice."""
+    """A batch of unconditional puts and deletes of single keys. No key is written or
+    deleted twice.
+    """
 
     puts: Sequence[tuple[bytes, bytes]] = ()
     """Keys and values. The keys lose their lease and their time to live."""
@@ -414,7 +418,9 @@ class KeyspaceExecutor:
         return Receipt(failure, before, store.revision, succeeded, tuple(changes), tuple(numbers))
 
     def _failure_of(self, steps: list[Step]) -> Failure:
-        """The first failure in the order in which etcd checks: all writes, then all reads."""
+        """Return why the transaction's `steps` would fail, or `Failure.NONE`. As in etcd, all
+        writes are checked before the reads.
+        """
         refusal, keeps_values = Failure.NONE, False
         for step in steps:
             if isinstance(step, PutKey):

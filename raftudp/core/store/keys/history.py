@@ -61,8 +61,8 @@ class HistoryLimits(NamedTuple):
     """How long a history may be."""
 
     size_bytes: int = HISTORY_BYTES_DEFAULT_MINIMUM
-    """The total memory of the history. Two fifths are for the changes, two for the values that were
-    replaced or deleted, and one for the names of deleted keys.
+    """The memory limit of the history. Two fifths are for the changes, two fifths for values that
+    were replaced or deleted, and one fifth for the names of deleted keys.
     """
     block_changes: int = HISTORY_BLOCK_CHANGES
     """The maximum number of changes in one block of the history. The oldest changes are dropped a
@@ -94,8 +94,8 @@ class ChangeHistory:
         block = limits.block_changes, min(HISTORY_BLOCK_BYTES, 2 * fifth // _BLOCKS_MINIMUM)
         self.changes: Final = ChangeLog(2 * fifth, *block, begins_after)
         self.deletions: Final = ChangeLog(fifth, *block, begins_after)
-        """The deleted keys, without their values. A key's record says when it was written last. So
-        only deletions must be remembered to know that keys have not changed.
+        """The log of deleted keys, without their values. Together with the revisions of the
+        existing keys, it can prove that a range has not changed since a given revision.
         """
         self._old_values_bytes_maximum = 2 * fifth
         self._ranges: OrderedDict[bytes, DeletedRange] = OrderedDict()
@@ -104,8 +104,8 @@ class ChangeHistory:
         """The memory of the ranges in `_ranges` that `count_range` has counted."""
         self._range_deleted_at = 0
         self.given_up = 0
-        """The log index of the revision of the latest `Compact`. The replica may free the changes
-        below it.
+        """The revision up to which the latest `Compact` command compacted, as a log index. The
+        replica may free the changes below it.
         """
 
     def started_after(self, revision: int) -> ChangeHistory:
@@ -145,8 +145,10 @@ class ChangeHistory:
     # ---- old values
 
     def count_range(self, deleted: DeletedRange, leftovers: Leftovers) -> None:
-        """Count the memory of a deleted range, once its size is known. A range that is too large by
-        itself must not push out all other values. Only its keys are kept then, if they fit.
+        """Add a deleted range to the history's memory use, once its size is known.
+
+        If the range alone exceeds the limit for old values, its values are dropped, so that it does
+        not evict all other values. If even its keys exceed the limit, the whole range is dropped.
         """
         bytes_maximum = self._old_values_bytes_maximum
         if deleted.keys_bytes + KEY_MEMORY_BYTES * len(deleted.records) > bytes_maximum:
@@ -165,8 +167,9 @@ class ChangeHistory:
         return bool(self._ranges_bytes) and index_of(next(iter(self._ranges))) <= self.begins_after
 
     def drop_old_values(self, unused: list[OrderedRecords]) -> int:
-        """Drop the oldest values. A range is added to `unused`, to be freed. Returns the units of
-        work used.
+        """Drop the oldest replaced or deleted values: those of one block, or one deleted range. A
+        dropped range is appended to `unused` for the caller to free. Returns the units of work
+        used.
         """
         block = self.changes.oldest_with_previous
         oldest = next(iter(self._ranges)) if self._ranges_bytes else None
@@ -175,8 +178,9 @@ class ChangeHistory:
         return self._drop_range(oldest, unused)
 
     def drop_values_up_to(self, revision: int, leftovers: Leftovers) -> int:
-        """Drop some values that were replaced or deleted up to a revision. All ranges must have
-        been counted. Returns the units of work used, or 0 if nothing is left.
+        """Drop some of the values that were replaced or deleted up to `revision`. `count_range`
+        must have been called for all deleted ranges. Returns the units of work used, or 0 if
+        nothing is left.
         """
         block = self.changes.oldest_with_previous
         if block is not None and block.last_revision <= revision:
@@ -209,7 +213,9 @@ class ChangeHistory:
     # ---- reading
 
     def position_of(self, place: Place) -> int:
-        """Where a place is in `changes`. Raises ChangesMissing."""
+        """Convert a `Place` to a position in `changes`. Raises ChangesMissing if the history does
+        not reach back that far.
+        """
         return min(self.changes.position_after(place.after) + place.entries, self.changes.end)
 
     def count_at(self, revision: int) -> int:

@@ -21,8 +21,8 @@ def prefix_end(prefix: bytes) -> bytes:
 
 
 def range_after(prefix: bytes, after: bytes | None) -> tuple[bytes, bytes]:
-    """The keys with a prefix that follow `after`, as one of etcd's ranges. Its first key may be one
-    byte longer than the longest key.
+    """Return the etcd range (start, end) of the keys that begin with `prefix` and sort after
+    `after`. The start may be one byte longer than the maximum key length.
     """
     start, end = prefix if after is None else max(prefix, after + b"\0"), prefix_end(prefix)
     return start, NO_END if end is ABOVE_ALL_KEYS else end

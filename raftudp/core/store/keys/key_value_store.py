@@ -32,11 +32,11 @@ from raftudp.limits import KEY_MEMORY_BYTES, REVISION_BYTES
 
 
 class KeyValueStore:
-    """Keys, values and revisions.
+    """The in-memory store of keys, values and revisions.
 
-    Each value is stored in one bytes object, with its numbers in front. So a key needs only two
-    objects, and the garbage collector visits neither of them. A million keys of 16 bytes with
-    values of 64 bytes take 230 MB.
+    Each value shares one bytes object with a header that holds its revisions, version and lease. So
+    a key needs only two objects, and the garbage collector visits neither of them. A million keys
+    of 16 bytes with values of 64 bytes take 230 MB.
     """
 
     def __init__(
@@ -119,9 +119,10 @@ class KeyValueStore:
         return None if record is None else self._item(key, record)
 
     def has_value(self, key: bytes, value: bytes | None) -> bool:
-        """Whether `key` has this value. None means that it is absent.
+        """Whether `key` has this value, or is absent if `value` is None.
 
-        The value is not copied: small commands can name thousands of large ones.
+        The stored value is compared without being copied, because one small command can refer to
+        thousands of large values.
         """
         record = self.records.get(key)
         if record is None or value is None:
@@ -177,14 +178,16 @@ class KeyValueStore:
         self.put(item.key, item.value, index, item.lease, record_of(index, item))
 
     def _count(self, key: bytes, lease: int) -> None:
-        """Add a key's new long record to `long_heads_bytes` and to the index of leases."""
+        """Account for a new record with a long header: update `long_heads_bytes` and the index of
+        leases.
+        """
         self.long_heads_bytes += LONG_HEAD_BYTES - REVISION_BYTES
         if lease:
             self.leases.attach(lease, key)
 
     def _uncount(self, key: bytes, record: bytes) -> None:
-        """Remove a key's replaced or deleted long record from `long_heads_bytes` and from the index
-        of leases.
+        """Account for the removal of a record with a long header: update `long_heads_bytes` and the
+        index of leases.
         """
         self.long_heads_bytes -= LONG_HEAD_BYTES - REVISION_BYTES
         if lease := lease_of(record):
@@ -236,9 +239,9 @@ class KeyValueStore:
         return self._frozen is None and bool(self._leftovers.unused)  # a freeze may read them
 
     def clean_up(self) -> int:
-        """Do one step of dropping old values, and of what is left after large ranges were deleted.
-        Until that is done, `size_bytes` includes some of their keys. Returns the units of work
-        used.
+        """Do one step of deferred cleanup: drop old values from the history, or count and free the
+        keys of large deleted ranges. `size_bytes` includes such keys until they are counted.
+        Returns the units of work used.
         """
         leftovers = self._leftovers
         if self.history.has_surplus:

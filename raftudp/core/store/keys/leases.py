@@ -17,9 +17,9 @@ from raftudp.limits import LEASE_ID_BYTES
 FIND_WORK: Final = BLOCK_KEYS_MAXIMUM // PASSED_PER_KEY
 """The units of work to find the next key of a lease in the index."""
 INDEX_BLOCK_KEYS: Final = 84
-"""The most keys in each of the dicts that make up `Leases.index`. Ending a lease scans such a dict.
-With `BLOCK_KEYS_MAXIMUM` keys, that would take longer than to create the lease, and expiry would
-fall behind. A dict with 128 slots holds 84 keys.
+"""The most keys in each of the dicts that make up `Leases.index`; 84 keys fit into a dict with 128
+slots. The dicts are small because ending a lease scans one. With `BLOCK_KEYS_MAXIMUM` keys, leases
+could be created faster than they can be expired.
 """
 _STALE_PER_STEP: Final = 256
 
@@ -65,8 +65,9 @@ class Leases:
             self.index.delete(lease_name(lease) + key)
 
     def keys_of(self, lease: int, first: bytes, count: int) -> tuple[list[bytes], bytes | None]:
-        """The keys of a lease among `count` entries of the index, from `first` on and in order.
-        Also returns where to continue, or None. There may be no keys, although more follow.
+        """Return up to `count` keys of a lease in order, starting at `first`, and the key at which
+        to continue (None at the end). Stale index entries are left out, so the list may be empty
+        although more keys follow.
         """
         name = lease_name(lease)
         entries = self.index.keys_between(name + first, name + ABOVE_ALL_KEYS)
@@ -75,10 +76,11 @@ class Leases:
         return [key for key in keys if self._has(key, lease)], following
 
     def is_within(self, lease: int, prefixes: Prefixes) -> Stepwise[bool]:
-        """Whether each key of a lease has one of the prefixes. It looks at one key for each prefix.
+        """Whether every key of a lease begins with one of `prefixes`. After a key matches, the
+        other keys with that prefix are skipped.
 
-        Replicas differ in the deleted keys that their index still has. These don't count. They are
-        dropped on the way, so only the first command that meets them takes longer.
+        Index entries of deleted keys are ignored, because they differ between replicas. They are
+        also removed, so that they slow down only one command.
         """
         name = start = lease_name(lease)
         end = name + ABOVE_ALL_KEYS

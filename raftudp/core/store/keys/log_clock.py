@@ -1,4 +1,5 @@
-"""The *log's clock* is the sum of the time that all leaders have measured.
+"""The *log's clock*: a replicated clock that adds up the time that successive leaders have
+measured.
 
 A leader advances the clock with a `Tick` every few seconds. A long time to live stores the clock's
 reading at its start. For example, a key's time to live begins at 100 s, and a new leader finds the
@@ -25,7 +26,9 @@ commands after an entry may include time from before its commit.
 
 @dataclass(slots=True)
 class LogClock:
-    """The state of the log's clock. One object serves keys and leases, and outlasts a restore."""
+    """The replicated clock that measures long times to live across changes of leader. Keys and
+    leases share one clock, and a restore does not replace it.
+    """
 
     reading_us: int = 0
     recovered_us: int = 0
