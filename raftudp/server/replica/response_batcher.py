@@ -59,8 +59,8 @@ T = TypeVar("T")
 
 
 class ResponseBatcher:
-    """Answers that will be sent at the end of the iteration. Values that are too large for a
-    datagram share answers with each other, which are sent in parts.
+    """Collects the answers that are sent at the end of an event-loop iteration. Read results that
+    are too large for a datagram are grouped into separate answers, which are sent in parts.
     """
 
     def __init__(self, body_bytes: Callable[[Origin], int]) -> None:

@@ -223,7 +223,10 @@ class ClientService:
         return [one for one in requests if type(one.request) is not Watch]
 
     def _take_requests(self, allowance: int, now_us: int) -> int:
-        """Handle requests, and propose the leader's own commands that they need."""
+        """Handle client requests, and propose the internal commands that are due: `AdvanceEpoch`,
+        and the comparison of the user's state machine between replicas. Returns the units of work
+        used.
+        """
         work = self._dispatcher.run(allowance, now_us)
         if self._keyspace.is_advance_wanted and self.availability.leads:
             self._core_inputs += self._keyspace.core_inputs(now_us)

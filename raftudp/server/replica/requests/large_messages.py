@@ -313,8 +313,10 @@ class LargeMessages:
         self.outgoing_bytes += len(body)
 
     def _add_page(self, client: _Client, allowance: int, now_us: int) -> int:
-        """Send the next page of a list. The lists of a client take turns. Without memory, a list
-        ends early. Returns the units of work used."""
+        """Read and send the next page of one of this client's range reads, in round-robin order. If
+        the memory for large answers is used up, that range read is dropped. Returns the units of
+        work used.
+        """
         request, pages = client.lists.popitem(last=False)
         if not self._has_room(client, MESSAGE_BYTES_MAXIMUM):
             return 0

@@ -1,12 +1,12 @@
-"""Clients that wait for locks, in the order in which they came.
+"""Queues the clients that wait for locks, in order of arrival.
 
-When a lock is released, the leader tells the client that has waited for longest, and only this one.
-If the lock is still free after a while, because the client has died, it tells the next one. So a
-release leads to few attempts, however many clients wait.
+When a lock is released, the leader notifies only the client that has waited longest. If the lock is
+still free after a while, for example because that client has died, the leader notifies the next
+client. So a release leads to few attempts, however many clients wait.
 
-This is only advice. What decides who gets a lock is the write of its key, which is made only if the
-key is absent. So nothing here is stored, and a new leader needs nothing from the old one: clients
-ask again, and name the place that they have in the queue. It gives them a moment for that.
+The queues are only advisory. A client gets a lock by writing its key, which succeeds only if the
+key is absent. So the queues are neither stored nor passed to a new leader. Instead, clients ask
+again and state their position in the queue, and the new leader waits briefly for them.
 """
 
 from __future__ import annotations
@@ -157,9 +157,10 @@ class LockQueues:
         self.alarm.set()
 
     def expect_releases(self, keys: Sequence[bytes], now_us: int) -> None:
-        """Offer each lock among `keys` to its next client, because these keys are about to be
-        deleted. The client's attempt follows the release in the log. If the budget is used up,
-        the lock is offered only after the release."""
+        """Offer each lock among `keys` to its next client in advance, because a command that
+        deletes these keys is being proposed. The client's attempt will come after that command in
+        the log. If the work budget is used up, the lock is offered only after its release.
+        """
         for key in keys:
             queue = self.by_key.get(key)
             if queue is None:

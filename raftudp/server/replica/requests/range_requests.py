@@ -80,7 +80,9 @@ def _keep_history(
     wanted: RangePages,
     page: RangePage,
 ) -> None:
-    """Keep the history that the next pages need."""
+    """Prevent a compaction from freeing the history of changes that the remaining pages of this
+    range read need.
+    """
     # `Compact` must not stop a list that has begun.
     total, keys, _ = page.page
     # A range of etcd's API ends at its limit. Other lists use the limit for their pages.
@@ -102,8 +104,9 @@ def _numbers(state: ReplicatedState, wanted: RangePages) -> tuple[int, int, int]
     """Return the current revision, the revision to read at, and the offset to subtract from the
     latter to get its log index.
 
-    A list that another replica began below the serving level names a log index. It continues so
-    until the next advance: after a recovery, its index may be that of a lost entry.
+    A paginated list that began on another replica below `SERVING_LEVEL` gives a log index instead
+    of a revision, so its offset is 0. That is accepted only until the revisions are next advanced,
+    because after a recovery the index may refer to a lost entry.
     """
     store = state.store
     current = store.revision if wanted.for_etcd else state.revision

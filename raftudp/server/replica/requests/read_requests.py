@@ -1,14 +1,15 @@
-"""Handles the reads of clients. Stale reads are due at once, linearizable ones when the store has
-applied their read index. Then a read of one small key is answered, and all other reads are queued
-in `WorkQueues`.
+"""Handles the reads of clients.
 
-Linearizable reads share a read index and its round to the followers (dissertation, section 6.4).
-Reads that arrive during a round wait for its end, and share the next one. They never join the
-current round, because it was sent before they arrived.
+A stale read can run at once, and a linearizable read when the store has applied its read index. A
+read of one small key is then answered directly. All other reads are queued in `WorkQueues`.
+
+Linearizable reads share a read index, and the round of heartbeats that confirms it (Raft
+dissertation, section 6.4). Reads that arrive during a round wait for its end, and share the next
+round. They never join the current round, because it was sent before they arrived.
 
 Renewals of leases are *urgent*. So are the reads that a gateway makes before a renewal: the record
-of the caller's token, and the check of its rights on the lease. Urgent reads wait for their round,
-but not for commands that don't concern them.
+of the caller's token, and the check of the caller's rights on the lease. Urgent reads wait for
+their round, but not until unrelated commands are applied.
 """
 
 from __future__ import annotations
@@ -92,7 +93,9 @@ from raftudp.server.replica.snapshots.backup_requests import Backups
 ReadItem: TypeAlias = (
     GetRequest | RangePages | Ask | LifetimeRequest | Backup | KeyspaceRead | Renewal
 )
-"""A read that is answered from the store at a read index. A backup needs one only to start."""
+"""The request types that are answered from the store at a read index. A backup needs a read index
+only for its start.
+"""
 _BOUND_BYTES: Final = 256
 """The length to which the key in `LifetimeAnswer.no_ttl_before` is cut. A prefix sorts before the
 whole key, so the answer stays true, and it fits into one datagram.
@@ -187,7 +190,9 @@ class Reads:
         time ends when the read index is granted.
         """
         self.round_alarm: Final = Alarm(self._round_deadline_us)
-        """The alarm that says when `start_round` must be called. This alarm is never early."""
+        """The alarm that says when `start_round` must be called. Unlike other alarms, it never
+        fires before the work is due.
+        """
         self.alarm: Final = Alarm(self._deadline_us)
         """The alarm that says when `answer_due` must be called."""
 
@@ -576,7 +581,8 @@ class Reads:
         """Queue the steps of a read in `WorkQueues`, or refuse the read if there is no room.
         Returns the units of work used.
 
-        A retransmitted read shares the job of its earlier copy, which has had a read index too.
+        A retransmission of a queued read gets no job of its own. That is safe, because the original
+        has already waited for its read index.
         """
         size = work_of(1, len(one[-1])) if isinstance(one, TxnRequest | Ask) else 1
         caller = (origin.process, type(one))

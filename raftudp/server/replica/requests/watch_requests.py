@@ -1,12 +1,12 @@
-"""Handles the watches of clients. A watch waits here until one of its keys changes, or until its
-time is up.
+"""Handles the watches of clients.
 
-The client repeats a request that gets no answer, and asks again after each answer. So nothing is
-lost if a datagram or this process is, and a client that disappears leaves nothing behind.
+A watch waits here until one of its keys changes, or until it times out. The client repeats a
+request that gets no answer, and asks again after each answer. So a lost datagram or a crash of this
+process loses no change, and a client that disappears leaves no state behind.
 
-A watch that may have changes is queued in `WorkQueues` with the other reads. Many watches of one
-prefix share all work except the datagrams: the prefix is looked up once for each change, and the
-changes are read and encoded once.
+A watch that may have changes is queued in `WorkQueues` with the other reads. Watches of the same
+prefix share all work except sending: the prefix is looked up once for each change, and the changes
+are read and encoded once.
 """
 
 from __future__ import annotations
@@ -79,8 +79,9 @@ class Watches:
         *,
         refusal: Callable[[], RefusalReason | None] = lambda: None,
     ) -> None:
-        """`refusal` returns the reason why this replica may not learn of changes now. Watches
-        without changes are refused then, so that their clients ask another replica.
+        """`refusal` returns a reason if this replica might currently miss new changes, and
+        otherwise None. While there is a reason, watches without changes are refused, so that their
+        clients ask another replica.
         """
         self._release = release
         self._state_machine = state_machine

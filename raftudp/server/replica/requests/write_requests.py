@@ -228,8 +228,10 @@ class WriteRequests:
     def accept_small_writes(
         self, requests: Sequence[ReceivedRequest], cluster: Cluster, allowance: int, now_us: int
     ) -> tuple[Sequence[ReceivedRequest], int]:
-        """Accept the Writes that have only new small writes, while no limit is near. These need
-        no decision for each command. Returns all other requests, and the units of work used."""
+        """The fast path of `receive`: accept each Write whose commands are all new and small,
+        without checking them one by one. It is not used near a limit, such as the data limit.
+        Returns the remaining requests, and the units of work used.
+        """
         is_restoring = self._state_machine.restore is not None
         if is_restoring or self.data_limit.is_near or self._keyspace.refusal_of_all():
             return requests, 0
@@ -290,13 +292,12 @@ class WriteRequests:
         may_be_long: bool = True,
     ) -> tuple[list[Postponed], int]:
         """Handle a Write: answer commands whose result is known, and collect the others for a
-        proposal. With `refusal`, refuse all. Returns the postponed commands, and the units of work
-        used.
+        proposal. If `refusal` is given, refuse all commands. Returns the postponed commands, and
+        the units of work used.
 
         Commands beyond the first `STEP_WORK` units of work are postponed. Commands that are
         expensive to apply are postponed too, if `LogWork.has_room` or `may_be_long` is false.
-
-        Raises DecodeError before anything is changed, if its content is not commands of one client.
+        Raises DecodeError, and changes nothing, unless the Write has valid commands of one client.
         """
         state_machine, pending = self._state_machine, self.pending
         proposed = ProposedWrite(origin, write.attempt, now_us, self._proposal, [])
@@ -351,7 +352,9 @@ class WriteRequests:
         return postponed, work
 
     def _adds_to_late_expiry(self, operation: Operation | None, now_us: int) -> bool:
-        """Whether expiry is late, and this command would create another time to live."""
+        """Whether the expiry of keys or leases has a backlog, and this command would create another
+        key or lease that must expire.
+        """
         if not (self._ttl_expiry.is_late(now_us) or self._keyspace.expiry.is_late(now_us)):
             return False
         match operation:
@@ -453,18 +456,21 @@ class WriteRequests:
         return data
 
     def _is_portable(self, name: str) -> bool:
-        """Whether all replicas can decode this class name, whatever their version of Python.
+        """Whether all replicas can decode this name of a state machine class, whatever their
+        version of Python.
 
-        A name must be printable, and each version knows more characters. All know Unicode 3.2, and
-        the name of the class that they have loaded. A restore of another class fails anyway.
+        The decoder requires a printable name, and older versions of Python consider fewer
+        characters printable. Two kinds of name are safe: those within Unicode 3.2, and that of the
+        class which the replicas have loaded. A restore for any other class would fail anyway.
         """
         own = self._state_machine.own_machine.latest
         is_own = own is not None and own.name == name
         return is_own or all(ucd_3_2_0.category(character) != "Cn" for character in name)
 
     def _with_time(self, data: bytes, operation: Operation | None) -> bytes:
-        """If a write wants a fencing token, raise its minimum to the time of day. So tokens rise
-        even if data was lost, or if there is a new cluster.
+        """Return the encoded command, with the minimum of its fencing token raised to the time of
+        day if it asks for a token. Tokens thus keep rising even after a loss of data, or in a new
+        cluster.
         """
         if not isinstance(operation, PutWithTtl) or operation.token_minimum is None:
             return data
@@ -694,9 +700,9 @@ class WriteRequests:
     ) -> None:
         """Answer a client that asks about a command which this replica does not have.
 
-        The refusal PENDING_LOST makes the client send the command again. No answer is sent if that
-        copy would fail: the first copy or its refusal may only be delayed, and with two copies a
-        failure leaves the outcome unknown.
+        The refusal PENDING_LOST makes the client resend the command. No answer is sent if the
+        resent command would fail. The original or its refusal may only be delayed, and a client
+        that has sent a command twice must report a failure as an unknown outcome.
         """
         client_id, opened_at, sequence = key
         if sequence and (

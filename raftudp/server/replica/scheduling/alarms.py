@@ -39,7 +39,9 @@ class Alarm:
             self.armed.add(self)
 
     def reset(self) -> None:
-        """Ask the component for its deadline, usually after it has worked."""
+        """Recompute the due time from the component's `deadline_us`, usually after the component
+        has run.
+        """
         self.due_us = self.deadline_us()
         if self.due_us < NEVER:
             self.armed.add(self)

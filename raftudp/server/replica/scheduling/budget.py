@@ -1,12 +1,12 @@
 """The *budget* is how much work one iteration of the event loop may do besides Raft's messages.
 
-Work is counted in keys (`core.store.work`). Each kind of work has its own *share* of the budget, so
-that no kind can stop another. An *allowance* is the limit for one call, usually the rest of a
-share.
+One unit of work is the cost of reading a key (`core.store.work`). Each kind of work has its own
+*share* of the budget, so that no kind can starve another. An *allowance* is the limit for one call,
+usually the rest of a share.
 
-For example, `Dispatcher.run` gets an allowance of 4,096, takes some requests in, and returns the
-work 100. Then 3,996 are left of the share for requests. A step is never interrupted, so the last
-one may exceed the allowance. See raftudp/server/replica/README.md#the-budget.
+For example, `Dispatcher.run` gets an allowance of 4,096 units, handles some requests, and reports
+that it used 100. Then 3,996 are left of the share for requests. A step is never interrupted, so the
+last step may exceed the allowance. See raftudp/server/replica/README.md#the-budget.
 """
 
 from __future__ import annotations
@@ -105,11 +105,13 @@ class WorkBudget:
         self.commands = min(self.commands, 0)
 
     def grant_background(self, *, is_idle: bool) -> None:
-        """Grant work to `reads` and `housekeeping`, after requests and commands were handled.
+        """Add this iteration's budget for background work (`reads` and `housekeeping`). Call this
+        after requests and commands were handled.
 
-        A write takes several iterations, and waits for the background work of each. So that work is
-        small beside little other work, and grows with it. It then neither delays a single client
-        nor falls behind under load. An idle replica begins its next iteration at once.
+        The amount grows with the work that requests and commands have used. Under light load it is
+        small, because a write takes several iterations and waits for the background work of each.
+        Under heavy load it is large enough to keep up. An idle replica needs no large amount,
+        because it can begin its next iteration at once.
         """
         foreground = min(2 * self.share - self.requests - self.commands, self.share)
         least = self.share // (8 if is_idle else 32)

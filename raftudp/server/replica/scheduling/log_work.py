@@ -32,7 +32,9 @@ class LogWork:
 
     @property
     def has_room(self) -> bool:
-        """Whether one more long command may be proposed, however long it is."""
+        """Whether another expensive command may be proposed. The cost of that command itself does
+        not matter.
+        """
         return self.work < self._work_maximum
 
     @property

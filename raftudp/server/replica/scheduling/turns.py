@@ -1,11 +1,12 @@
-"""Lets the work of several callers take turns, step by step (fair queuing).
+"""Shares a replica's time between callers by running their jobs in small steps (fair queuing).
 
-Each caller has a queue. The next step is that of the queue that has had the least work done, so a
-caller with little to ask comes before those who ask for much. Long work has a second queue, because
-one process, such as a gateway, may ask for many users.
+Each caller has a queue. The next step comes from the queue that has received the least work so far,
+so light callers go before heavy ones. A caller's expensive jobs have a second queue. This keeps
+them from blocking its cheap jobs, which matters when one process, such as a gateway, serves many
+users.
 
-A client repeats a request until it is answered. So work that was not asked for again is dropped:
-its caller has gone.
+A client repeats a request until it is answered. So a job whose request is no longer repeated is
+dropped, because its caller has gone.
 """
 
 from __future__ import annotations
@@ -184,9 +185,11 @@ class WorkQueues:
         return max(work, 1)
 
     def _enqueue(self, key: tuple[Hashable, bool], job: _Job, work: int) -> None:
-        """Add a job to its queue. A new queue waits until the others have done `work` units of
-        work, or one share if that is less. Otherwise callers who ask for one thing after the other
-        would always be first.
+        """Add a job to its queue, and create the queue if necessary.
+
+        A new queue starts as if it had already received `work` units of work, at most
+        `WorkBudget.share`. Otherwise a caller that sends one request at a time would get a new
+        queue each time, and would always run first.
         """
         queue = self._queues.get(key)
         if queue is None:

@@ -148,8 +148,11 @@ class Backups:
 
     @property
     def has_work(self) -> bool:
-        """Whether to call `produce` now. A `MemberBackup` waits for its client, which builds a copy
-        of the store and may share this replica's memory. A third copy would not fit.
+        """Whether `produce` should be called now.
+
+        A `MemberBackup` is produced only a few blocks ahead of its client. That client builds a
+        copy of the store, possibly under the same memory limit as this replica, so there may be no
+        room for the whole encoded backup as a third copy.
         """
         is_ahead = self.with_log and len(self._blocks) > len(self._sent) + BACKUP_BLOCKS_AHEAD
         return not is_ahead and (self._source is not None or self._tail is not None)

@@ -1,9 +1,8 @@
-"""Decides when and how far the log is compacted. Applied entries can be dropped, because the store
-contains their effects.
+"""Decides when and how far the log is compacted.
 
-A follower that lags a little gets entries from the log. One that lags more, or starts empty, gets a
-snapshot. So the latest entries are kept for the first kind, and for the second kind the entries
-that follow its snapshot, up to a limit.
+Applied entries can be dropped, because the store contains their effects. The latest entries are
+kept, so that a follower that lags a little can catch up from the log. A follower that lags more, or
+starts empty, gets a snapshot. The entries after that snapshot are kept too, up to a limit.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Computes digests of the store, with which a client checks that all replicas hold the same data.
 
-The client names an index that the replicas have applied last, or will reach soon. When a replica
-has applied it, the store is frozen and read in small steps, like a snapshot, while it continues to
-apply commands. Everybody else who needs the frozen store has priority. The client then names
-another index.
+The client asks for a log index that the replicas have just applied, or will reach soon. At that
+index, each replica freezes its store and reads it in small steps, as for a snapshot, while it
+continues to apply commands. Snapshots and backups have priority: if they need to freeze the store,
+the digest is dropped, and the client asks for another index.
 """
 
 from __future__ import annotations
@@ -73,7 +73,9 @@ class Digests:
 
     @property
     def is_computing(self) -> bool:
-        """Whether `compute` has something to do. The store is frozen until then."""
+        """Whether a digest is being computed. The store stays frozen until the digest is
+        finished.
+        """
         return self._current is not None
 
     def begin(self, *, is_frozen: bool) -> None:

@@ -31,8 +31,8 @@ class SnapshotFiles(Protocol):
         """Whether the log is so long that this replica should save a snapshot."""
 
     def note_work(self, work: int) -> None:
-        """Count units of work towards the next snapshot. This is for work that a restart would
-        repeat, and that the size of the log does not show.
+        """Count the work of applying a command, so that the next snapshot is due sooner. A restart
+        would have to repeat this work, and the size of the log alone does not reflect it.
         """
 
     def begin_own(self) -> SnapshotStream:

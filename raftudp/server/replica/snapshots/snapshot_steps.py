@@ -1,9 +1,11 @@
-"""Produces and loads snapshots (paper, section 7), a limited amount of work at a time.
+"""Produces and loads snapshots (Raft paper, section 7), a limited amount of work at a time.
 
-A snapshot that is sent: the store is frozen at once, then read and encoded over many event-loop
-iterations, while it continues to apply commands. The bytes are kept until they are released, and
-the core says which of them are sent. A snapshot that arrives: each run is decoded and loaded
-into a separate state machine at once, so that little is left to do after the last one.
+To send a snapshot, the replica freezes the store, and then reads and encodes it over many
+event-loop iterations while it continues to apply commands. The bytes are kept until the snapshot is
+released. The Raft core decides which of them are sent.
+
+A received snapshot is decoded and loaded into a separate state machine as its pieces arrive, so
+that little is left to do after the last piece.
 """
 
 from __future__ import annotations
@@ -312,7 +314,9 @@ class _Transfer:
             raise DecodeError("an incomplete snapshot")
 
     def _shared(self, arrived: Slice) -> Slice:
-        """Let a slice share memory with the present store."""
+        """Return a received slice of the snapshot, with its data replaced by equal objects of the
+        current store where possible. This saves memory.
+        """
         # Done for each snapshot, because only its end shows whether it has a restore.
         present = self._present
         if present is None:
@@ -348,7 +352,9 @@ class IncomingSnapshots:
 
     @property
     def is_active(self) -> bool:
-        """Whether a snapshot is held, or a part of one."""
+        """Whether a snapshot from the leader is being received, or is complete and not installed
+        yet.
+        """
         return self._transfer is not None
 
     @property
