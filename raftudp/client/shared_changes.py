@@ -7,7 +7,9 @@ from raftudp.core.store.keys.changes import KeyChange
 
 
 class SharedChanges(tuple[KeyChange, ...]):
-    """The changes of one answer. Watches that have shared the request have the same object."""
+    """The key changes in one answer to a watch request. All watches that shared the request use the
+    same instance.
+    """
 
     def __init__(self, _changes: object) -> None:
         # Not a `cached_property`: in Python 3.11 it has a lock, which a fork may leave locked.

@@ -1,4 +1,6 @@
-"""Lets a few long calls run at a time, and chooses the next one."""
+"""A semaphore that limits how many long calls run at a time, and chooses which waiting call is
+next.
+"""
 
 from __future__ import annotations
 
@@ -13,10 +15,11 @@ that no call waits for ever. The other slots go to the newest call.
 
 
 class Slots:
-    """A semaphore that serves the oldest caller first, unless callers give up while they wait.
+    """A semaphore that normally serves the oldest waiting caller first.
 
-    Then the oldest one is about to give up too, and all work would be done for callers that leave
-    before it ends. So the newest one goes first, until nobody waits.
+    Once callers give up while they wait, it serves the newest caller first, until nobody waits. In
+    such an overload, the oldest caller would probably give up before its call ends, and the work
+    would be wasted.
     """
 
     def __init__(self, count: int) -> None:

@@ -1,7 +1,7 @@
-"""The requests of `init`, `recover`, `skip` and `backup`.
+"""The individual requests that make up the commands `init`, `recover`, `skip` and `backup`.
 
-In the wrong order they can lose data. `raftudp.operations.administration` sends them in the safe
-one.
+Sending them in the wrong order can lose data. `raftudp.operations.administration` sends them in the
+safe order.
 """
 
 from __future__ import annotations
@@ -76,7 +76,9 @@ class AdminSteps:
         return self._call(Administer(None, OpenCluster(cluster)), Administered, timeout)
 
     def skip_command(self, index: int, *, timeout: float, force: bool = False) -> Administered:
-        """Tell the leader to skip a command."""
+        """Tell the leader to skip the command at the log index `index`, for which the user's state
+        machine lacks memory.
+        """
         skip = ForceSkip(index) if force else SkipCommand(index)
         return self._call(Administer(None, skip), Administered, timeout)
 

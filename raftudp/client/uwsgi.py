@@ -1,7 +1,7 @@
-"""Keeps the threads of a client from outlasting its calls, in a process that uWSGI will fork.
+"""Ends a client's threads between calls, in a process that uWSGI will fork.
 
-uWSGI forks without Python's global lock. If another thread has that lock, the new worker waits for
-it for ever, before any Python code runs. No hook runs before such a fork.
+uWSGI forks without holding the GIL. If another thread holds the GIL at that moment, the new worker
+deadlocks before any Python code runs. No hook runs before such a fork.
 """
 
 from __future__ import annotations
@@ -22,8 +22,11 @@ END_POLL_S: Final = 0.0005
 
 
 def uwsgi_will_fork() -> bool:
-    """Whether uWSGI may still fork this process. True in the master, always. Without a master, true
-    until the first process becomes a worker: no Python code runs between that and its forks.
+    """Whether uWSGI may still fork this process.
+
+    This is always true in uWSGI's master process. Without a master, it is true until the first
+    process becomes a worker. That process then forks the other workers before it runs any more
+    Python code.
     """
     uwsgi = sys.modules.get("uwsgi")
     if uwsgi is None or not hasattr(uwsgi, "worker_id"):  # a module that only has this name
@@ -32,8 +35,8 @@ def uwsgi_will_fork() -> bool:
 
 
 class Pause:
-    """Pauses a session's loop while it is idle. Where uWSGI will fork, a session's loop has a
-    thread only while it has work.
+    """Ends the thread of a session's loop while the session is idle, and starts a new thread when
+    there is work. This happens only in a process that uWSGI will fork.
     """
 
     def __init__(
@@ -79,7 +82,9 @@ class Pause:
 
 
 class PassingThreads:
-    """Starts the threads of one client. Where uWSGI will fork, callers wait for their end."""
+    """Starts the threads of one client. In a process that uWSGI will fork, it also tracks them, so
+    that a call can wait for them to end before it returns.
+    """
 
     def __init__(self, start: Callable[[Callable[[], None], tuple[()]], int]) -> None:
         self._start = start

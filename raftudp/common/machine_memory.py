@@ -15,11 +15,14 @@ RESERVED_BYTES: Final = 160 * MIB
 """The memory reserved for the program, which takes 50 MiB, and the log, which takes up to 100 MiB.
 """
 SHARE_PERCENT: Final = 40
-"""The percentage of the memory beyond `RESERVED_BYTES` that is the default data limit. Data can be
-in memory twice: a follower that gets a snapshot keeps its old data until the new data is complete,
-and while a snapshot is made, old values of changed keys are kept. Freed memory that can't be used
-again took up to a tenth more. The rest is for the history of changes. With less than 768 MiB of
-memory, the history's default size exceeds that rest.
+"""The default data limit, as a percentage of the memory beyond `RESERVED_BYTES`.
+
+The limit must leave room for a second copy of the data. A follower that receives a snapshot keeps
+its old data until the new data is complete, and a replica that makes a snapshot keeps the old
+values of changed keys. Fragmentation was measured to add up to a tenth.
+
+The remaining memory is for the history of changes. Below 768 MiB of memory, it is less than the
+history's default size.
 """
 SMALLEST_SHARE: Final = 16
 """The divisor that bounds the default data limit from below: that limit is at least a sixteenth of

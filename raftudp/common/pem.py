@@ -1,6 +1,7 @@
 """Reads all blocks of a file in PEM format (RFC 7468), or refuses the file.
 
-OpenSSL and `cryptography` skip what they don't recognise. They would use a file in part.
+OpenSSL and `cryptography` skip what they don't recognise, so they would silently use only part of a
+damaged file.
 """
 
 from __future__ import annotations

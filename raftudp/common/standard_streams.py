@@ -69,13 +69,15 @@ class _OutputLost(BaseException):
 
 
 class _Output(io.BufferedWriter):
-    """Standard output. Its errors are raised as `_OutputLost`, so that they can't be mistaken for
-    errors of another file.
+    """A wrapper of standard output that raises write errors as `_OutputLost`, so that they can't be
+    mistaken for errors of another file.
 
-    The raw file under this class and `_Errors` must not be implemented in Python. Otherwise an
-    interrupt just after its `write` looks like a failed write, and the text is written again.
-    `flush` uses no global name unless it fails, because the interpreter calls it after clearing
-    this module.
+    The raw file that this class or `_Errors` wraps must not be implemented in Python. Otherwise a
+    Ctrl-C just after the raw `write` would look like a failed write, and the text would be written
+    twice.
+
+    A successful `flush` uses no global names, because at exit the interpreter calls it after
+    clearing this module.
     """
 
     def write(self, data: ReadableBuffer, /) -> int:

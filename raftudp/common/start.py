@@ -45,7 +45,8 @@ def start_collecting() -> None:
 def start_again(is_told_to_stop: Callable[[], bool]) -> None:
     """Replace this process with a new run of the same command.
 
-    Returns only if the process was told to stop. A later SIGTERM reaches the new program.
+    Returns instead if `is_told_to_stop()` is true. A SIGTERM that arrives after that check is
+    delivered to the new program.
     """
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
     if not is_told_to_stop():

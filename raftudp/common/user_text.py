@@ -67,8 +67,8 @@ def decode(data: bytes, encoding: str | None = None) -> str:
 
 
 def decode_chunks(chunks: Iterable[bytes], encoding: str | None = None) -> Iterator[str]:
-    """Like `decode`, piece by piece, and all lines end with LF. No chunk may be empty, and the
-    first one must have all of a byte-order mark.
+    """Decode a file chunk by chunk, like `decode`, and convert all line ends to LF. No chunk may be
+    empty. If there is a byte-order mark, the first chunk must contain all of it.
     """
     chunks = iter(chunks)
     data = next(chunks, b"")

@@ -173,7 +173,9 @@ class Session:
             self._timers.schedule(due_us, repeat)
 
     def _drop_own(self, handle: int) -> None:
-        """End a request that reads ahead, without a result."""
+        """Cancel a request that the session itself started to prefetch a watch's changes. No
+        completion is reported.
+        """
         request = self._requests.by_handle[handle]
         assert isinstance(request, PendingRequest)
         request.drop()
@@ -231,11 +233,11 @@ class Session:
             PendingChanges(submission, wanted, self._watched, self._deadlines)
 
     def _spare_writes(self) -> Writes:
-        """Return the `Writes` of a second replicated session that carries only renewals, creating
-        it on first use.
+        """Return the `Writes` of a second replicated session that carries only renewals of locks
+        and leases, creating it on first use.
 
-        Reserving a few sequence numbers for renewals would not be enough: one late write blocks all
-        numbers that are far beyond its own.
+        Reserving a few sequence numbers for renewals would not be enough, because the store limits
+        how far a sequence number may be ahead of the oldest unfinished write.
         """
         if len(self._all_writes) == 1:
             client_id = self._random.randbytes(IDENTIFIER_BYTES)
@@ -350,7 +352,9 @@ class Session:
             self.terms.receive(server, answer, now_us)
 
     def _server_of(self, source: AnswerSource, answer: Answer) -> KnownServer | None:
-        """The server that answered. For a Hello, the one that was asked."""
+        """Return the server that sent `answer`, or None if it is unknown. The answer to a Hello is
+        attributed to the server to which the Hello was sent.
+        """
         asked: KnownServer | None = None
         if isinstance(answer, HelloAnswer):
             asked = self._search.asked(answer.request)
@@ -457,7 +461,7 @@ class Session:
         return None if self.roster.cluster is None else self.roster.cluster.cluster_id
 
     def is_pacing(self, server: str, now_us: int) -> bool:
-        """Whether the transport is pacing what it sends to `server`; see
+        """Whether `server` has recently sent parts of an answer with congestion control; see
         `RequestTransport.is_pacing`. Any thread may call this.
         """
         return self._transport.is_pacing(server, now_us)
@@ -556,7 +560,9 @@ class Session:
 
     @property
     def is_ending_locks(self) -> bool:
-        """Whether locks are being released, or may have been taken without a caller."""
+        """Whether a lock release, or an attempt to take a lock whose caller has given up, is
+        unfinished.
+        """
         return bool(self._endings)
 
     def abandon(self, why: str, *, releases_locks: bool = False) -> None:

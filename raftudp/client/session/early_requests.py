@@ -26,14 +26,18 @@ from raftudp.formats.wire.client_messages import (
 )
 
 PROBE_OFFSET: Final = 2**62
-"""The offset that is added to a write's attempt number to number its probe. A probe is a copy of a
-write whose answer is late. It is addressed to no process, so it is never executed.
+"""The offset that is added to a write's attempt number to number its probe.
+
+A probe is a copy of a write whose answer is late. It carries no valid server process ID, so it is
+never executed. The server's refusal of the probe tells the client to resend the write.
 """
 CREDITS_PER_PAGE: Final = 1 / 48
 CREDITS_PER_TURN: Final = 1 / 2
-"""Credits that are earned by an answer with changes, and by a `LockTurn` (the leader's notice that
-a waiter may try the lock). Credits pay for resending requests before their timeout. A lock that is
-waited for takes at least 14 datagrams, and resending only one.
+"""The credits that a session earns for a watch answer with changes (`CREDITS_PER_PAGE`), and for
+the leader's notice that it may try a lock (`CREDITS_PER_TURN`).
+
+Resending a request before its timeout costs a credit. Locks can afford more credits: waiting for a
+lock takes at least 14 datagrams, and resending adds only one.
 """
 KEPT_US: Final = 2_000_000
 """How long an answered Watch or LockWait request is remembered. A replica resends an answer only
@@ -76,7 +80,9 @@ class EarlyRequests:
         """The keys of `_answered`, by request number."""
 
     def plan(self, server: KnownServer, delivery: Delivery, now_us: int) -> int:
-        """Returns when to `repeat` a request that was just sent, or NEVER."""
+        """Return the time at which a request that was just sent should be resent early if it is
+        still unanswered, or `NEVER`.
+        """
         request = delivery.request
         # After two copies of an Admin, a refusal does not prove that it was not executed.
         if request is None or type(request) is Admin or server.unanswered_count:
@@ -125,8 +131,8 @@ class EarlyRequests:
                 self._transport.send(server.address, request, now_us, delivery.cluster)
 
     def note_end(self, server: KnownServer, delivery: Delivery) -> None:
-        """Record the response time of a request that no longer waits, if the server has answered
-        since it was sent. Requests that the replica may delay are not measured.
+        """Record the response time of a request that has ended, if the server has answered since it
+        was sent. Watches and lock waits whose answer the replica may delay are not measured.
         """
         request, sent_us, now_us = delivery.request, delivery.progress_us, server.answered_us
         if request is None or now_us is None or now_us < sent_us:

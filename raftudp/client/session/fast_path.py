@@ -125,8 +125,8 @@ class FastPathSession(Session):
     _request: _Request | None = None
     """The pending request of the fast path, or None."""
     is_quiet = False
-    """Whether nothing has happened outside the fast path since the last `take_outgoing`. Then there
-    is nothing to send but `take_request`.
+    """Whether nothing has happened outside the fast path since the last `take_outgoing`. If so,
+    only the request that `take_request` returns needs to be sent.
     """
 
     def submit(self, operation: ClientOperation, now_us: int, deadline_us: int) -> int:

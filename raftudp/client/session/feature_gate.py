@@ -1,14 +1,15 @@
 """Decides whether the cluster supports a write, and asks the leader to enable a missing feature.
 
-A write waits until the cluster has the feature level that the write needs, and has enabled the
-user's state machine if the write needs that. Both then hold for every later leader of the recovery
-epoch. The level shows that no member runs an older version, which could not apply the command.
+A write waits until the cluster has the feature level that the write needs. The level shows that no
+member runs an older version, which could not apply the command. A command for the user's state
+machine also waits until that state machine is enabled. Once met, these conditions hold for every
+later leader of the recovery epoch.
 
-The leader reports both when it opens a session. So a request is needed only for the cluster's first
-use of a state machine, or after an update.
+The leader reports both conditions when it opens a session. So an extra request is needed only for
+the cluster's first use of a state machine, or after an upgrade.
 
-An `Increment` never raises the level, because a cluster of 0.10.0 could then not go back to 0.9.0.
-It waits only for a question about the level, and fails if that is still too low.
+An `Increment` never raises the level, because a cluster that runs 0.10.0 could then not be
+downgraded to 0.9.0. The client only queries the level, and the write fails if the level is too low.
 """
 
 from __future__ import annotations
@@ -117,7 +118,9 @@ class LevelQuestion(PendingQuestion):
         """Do nothing. Any server answers a Hello, so the answer does not confirm the leader."""
 
     def explain(self) -> NoAnswer:
-        """Why the writes still wait."""
+        """Build the error that tells the waiting writes why the query of the feature level is
+        unanswered.
+        """
         return self.why_unanswered()
 
     def finish(self, value: Value | ClientError) -> None:

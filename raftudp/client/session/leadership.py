@@ -1,8 +1,8 @@
-"""Finds the leader. The search runs while a request needs the leader, and follows the servers'
-hints about who leads.
+"""Finds the leader.
 
-A hint only says where to ask. A server counts as the leader if it says so itself, or if it is
-already known and the previous leader names it. Both can be wrong. The server then refuses the
+The search runs while a request needs the leader, and follows the servers' hints about who leads. A
+hint only says where to ask. A server counts as the leader if it says so itself, or if it is already
+known and the previous leader names it. If the server is not the leader after all, it refuses the
 request.
 """
 
@@ -28,9 +28,9 @@ election takes a few hundred milliseconds. Slow answers or a long search raise t
 """
 SLOWER_US_PER_ROUND: Final = 10_000
 SLOW_ROUND_US_MAXIMUM: Final = 500_000
-"""The limit of the time between rounds in a long leader search: `SLOWER_US_PER_ROUND` for each
-round so far, up to `SLOW_ROUND_US_MAXIMUM`. It applies once it exceeds `ROUND_US_MAXIMUM`, for
-example when slow disks make an election take seconds.
+"""The upper limit of the time between rounds in a long leader search, for example when slow disks
+make an election take seconds. The allowed time grows by `SLOWER_US_PER_ROUND` with each round, up
+to this value, and replaces `ROUND_US_MAXIMUM` once it is larger.
 """
 PAUSE_US_MINIMUM: Final = 10_000
 PAUSE_US_MAXIMUM: Final = 75_000
@@ -294,8 +294,9 @@ class LeaderSearch:
         return [n for n, asked in self._asked.items() if asked.server.address == server.address]
 
     def receive_refusal(self, request: int, reason: RefusalReason, now_us: int) -> None:
-        """Record a server's refusal of a Hello, which means that no leader is possible. Other
-        servers may know better, so the search continues until all have answered or had time to.
+        """Record that a server has refused a Hello, by which it reports that the cluster can't
+        elect a leader. Other servers may know better, so the search continues until all have
+        answered or had time to answer.
         """
         server = self._roster.server_at(self._asked.pop(request).server.address)
         self._roster.note_refusal(server, reason, LeaderHint("", ""))

@@ -1,11 +1,11 @@
-"""Continues the writes of a lock whose caller waits no longer, so that no lock stays taken.
+"""Continues lock writes after their caller has given up, so that no lock is left without an owner.
 
-A write that wants a lock may be under way when its caller gives up. It may still take the lock. So
-the session continues to ask for its outcome, and then deletes the key. The deletion is conditional
-on the revision of exactly this write, and is sent only in the recovery epoch of the write: in a
-later one, the revision can be that of another client's lock.
+A write that tries to take a lock may still succeed after its caller has given up. So the session
+continues to ask for its outcome, and deletes the lock's key if the write succeeded. The deletion is
+conditional on the revision of that write. It is sent only in the same recovery epoch, because after
+a recovery the revision may belong to another client's lock.
 
-A write that releases a lock also continues without its caller.
+A write that releases a lock also continues after its caller has given up.
 """
 
 from __future__ import annotations
@@ -38,8 +38,8 @@ class LockEndings:
         microseconds for which the release continues after its timeout; 0 if it ends at the timeout.
         """
         self._writes: dict[int, PutWithTtl | None] = {}
-        """The writes without a caller, by handle: the write that wants a lock, or None for a
-        release.
+        """The unfinished lock writes whose callers have given up, by handle. The value is the write
+        if it tries to take a lock, and None if it releases one.
         """
         self._next: list[Transaction] = []
         """The transactions, not yet submitted, that release locks which were acquired after their
@@ -56,16 +56,20 @@ class LockEndings:
         return handle in self._writes
 
     def add(self, handle: int, write: object) -> None:
-        """Add a write that goes on without a caller."""
+        """Track a lock write that continues after its caller has given up."""
         self._writes[handle] = write if wants_lock(write) else None
 
     def take_next(self) -> list[Transaction]:
-        """The releases to submit now."""
+        """Remove and return the queued transactions that release locks, for the session to
+        submit.
+        """
         transactions, self._next = self._next, []
         return transactions
 
     def take_answer(self, handle: int, value: Value | ClientError) -> None:
-        """Process the result of a write without a caller. If it took a lock, queue the release."""
+        """Process the result of a write whose caller has given up. If the write took a lock, queue
+        the release of that lock.
+        """
         write = self._writes.pop(handle)
         if write is not None and isinstance(value, Swapped) and value.swapped:
             self._next.append(Transaction(((write.key, value.revision),), (), (write.key,)))

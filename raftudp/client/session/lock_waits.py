@@ -1,8 +1,12 @@
-"""Waits at the leader until this client may try to take a lock. The leader is found as for a read.
+"""Waits at the leader until this client may try to take a lock.
 
-If clients of 0.3.0 use the lock too, the leader has no queue, and answers as to a watch of the
-lock's key. Followers up to 0.11.0 do that too, and their changes would cost the client its position
-in the queue. So such an answer counts only after its server has said that it leads.
+The leader is found as for a read, and usually keeps a queue of the waiting clients. If clients of
+version 0.3.0 use the lock too, there is no queue, and the leader answers with the changes of the
+lock's key, as for a watch.
+
+Followers up to version 0.11.0 also answer with changes. Acting on those would cost the client its
+position in the queue. So an answer with changes is used only after its sender has confirmed that it
+is the leader.
 """
 
 from __future__ import annotations
@@ -135,7 +139,9 @@ class PendingLockWait(PendingRequest):
             self.finish(ChangesLost("the place in the lock's queue is from before a recovery"))
 
     def give_up(self, why: NoAnswer | None = None) -> None:
-        """End with an error. A long wait is no sign of overload, so the window keeps its size."""
+        """End the wait with an error. A timeout does not shrink the send window, because a long
+        wait for a lock is no sign of overload.
+        """
         if why is None:
             self.finish(self.why_unanswered())
         else:

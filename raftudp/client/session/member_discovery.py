@@ -1,8 +1,8 @@
 """Asks a server for the names and addresses of all members.
 
-A client may have been given a single server. If that server leads and then fails, the client would
-not know any other one. So it asks the leader. If there is no leader, errors name the servers to
-start, so the client asks for the names of those that have never answered.
+A client that was given only one server would know no other if that server failed. So the client
+asks the leader for the member list. It also asks for the list while there is no leader, so that its
+error messages can name the servers that have never answered and need to be started.
 """
 
 from __future__ import annotations

@@ -87,7 +87,9 @@ class StaleRead:
         """
 
     def accepts(self, server: KnownServer | None, revision: int) -> bool:
-        """Whether the caller may get an answer of this revision."""
+        """Whether an answer from `server` at `revision` is recent enough for this read. If not, the
+        server is recorded in `behind`.
+        """
         is_recent = revision >= self._minimum or revision >= self._mark.minimum
         if server is None:
             return is_recent
@@ -104,8 +106,8 @@ class StaleRead:
         self._asked.clear()
 
     def next_server(self, roster: Roster) -> KnownServer | None:
-        """The server to ask next: the leader first, and silent servers last. None at the end of
-        each round.
+        """Return the next server to ask for a recent enough answer: the leader first, and silent
+        servers last. Returns None when all have been asked; the next call then starts over.
         """
         addresses = [one for one in (*roster.servers, *roster.members) if one not in self._asked]
         if not addresses:
@@ -122,7 +124,9 @@ class StaleRead:
         return server
 
     def error(self) -> NoAnswer:
-        """Why the read has failed, if some servers are `behind`."""
+        """Build the error for a stale read whose answers were all older than data that the client
+        has already seen.
+        """
         names = ", ".join(sorted({server.name or server.address for server in self.behind}))
         return NoAnswer(
             f"no answer: the replicas that answered ({names}) are behind what this client has"

@@ -108,7 +108,9 @@ class PendingRequests:
         return number
 
     def ask_version(self, server: KnownServer, now_us: int) -> None:
-        """Ask a server for its status, which alone has the version, unless it was just asked."""
+        """Request a server's status to learn its version, unless that was done recently. No other
+        answer contains the version.
+        """
         if now_us >= self._ask_version_us.get(server, 0):
             self._ask_version_us[server] = now_us + ASK_VERSION_AGAIN_US
             self.send_once(server.address, Status, now_us)
@@ -153,7 +155,9 @@ class PendingOperation(ABC):
 
     @property
     def waits_for_leader(self) -> bool:
-        """Whether the leader must be searched for this request."""
+        """Whether this operation needs the leader, so that the session must search for one if none
+        is known.
+        """
         return self.is_for_leader
 
     def extend_deadline(self, _now_us: int, /) -> bool:
@@ -281,7 +285,9 @@ class PendingRequest(PendingOperation):
             self.window.shrink()
 
     def renumber(self) -> None:
-        """Use a new number, so that late answers to the previous step are ignored."""
+        """Give the request a new request number, so that late answers to its earlier messages are
+        ignored.
+        """
         self.stop_waiting()
         self.requests.by_number.pop(self.number, None)
         self.number, self.tries = next(self.requests.numbers), 0

@@ -1,6 +1,7 @@
-"""Requests that change nothing. They are repeated until answered, which does no harm.
+"""Read-only requests, called questions. They are safe to repeat, and are repeated until answered.
 
-A repeated question keeps its number, also at another server. So the first answer completes it.
+A question keeps its request number when it is repeated, even to another server. So the first answer
+to any copy completes it.
 """
 
 from __future__ import annotations
@@ -102,8 +103,10 @@ class PendingQuestion(PendingRequest):
         return server
 
     def _rejects(self, server: KnownServer | None, revision: int) -> bool:
-        """Whether an answer is too old for a stale read. Then another server is asked. The read
-        keeps its number, so the late answer of an earlier server still counts.
+        """Whether an answer is too old for a stale read. If so, the read is sent to another server.
+
+        The read keeps its request number, so a late answer from an earlier server is still
+        accepted.
         """
         timer = self.response_timer
         server = server or (timer.server if timer else None)
@@ -204,7 +207,9 @@ class PendingQuestion(PendingRequest):
             self._pause(now_us)
 
     def _pause(self, now_us: int) -> None:
-        """Ask again after a pause, and not when the timer of the refused message ends."""
+        """Resend a refused request after a pause, instead of at the timeout of the refused
+        message.
+        """
         self.is_pausing = True
         self.repeat_later(now_us)
 

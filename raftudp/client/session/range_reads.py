@@ -39,7 +39,9 @@ VERY_LONG_READ_PAGES: Final = 8
 
 
 def too_many_changes() -> NoAnswer:
-    """The error of a read that has begun again too often."""
+    """Build the error for a range read that was restarted too often, because the history dropped
+    its revision each time.
+    """
     return NoAnswer(
         "no answer: the keys change faster than they can be read, so the history lost the revision"
         " of each attempt. Read a smaller range, or restart the replicas with a higher"

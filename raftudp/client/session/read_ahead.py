@@ -40,8 +40,9 @@ class _Paused:
         self.handle: int | None = None
         """The handle of the pending request that reads ahead for this watch, or None."""
         self.is_new = True
-        """Whether the watch has paused since the latest periodic check. Reading ahead starts only
-        at the second check, so that a prompt consumer causes none.
+        """Whether the watch became paused after the latest periodic check. Prefetching its changes
+        starts only at the second check, so nothing is prefetched for a consumer that asks again
+        promptly.
         """
         self.is_stopped = False
 
@@ -57,8 +58,8 @@ class ReadAhead:
         start: Callable[[ReadChanges, int, int], int],
         drop: Callable[[int], None],
     ) -> None:
-        """Begin without paused watches. `start` gets a request, the time and the deadline, and
-        returns a handle for `drop`.
+        """Store the session's callbacks. `start(request, now_us, deadline_us)` submits a request
+        and returns its handle. `drop(handle)` cancels that request.
         """
         self._timers = timers
         self._start = start

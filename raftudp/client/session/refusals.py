@@ -162,7 +162,9 @@ def refused_for_good(text: str, reason: RefusalReason) -> NotDone:
 
 
 def restore_in_progress() -> RestoreInProgress:
-    """The error of each call that a restore prevents. It names no server and no file."""
+    """Build the error for a call that is refused because a backup is being restored. The message
+    names no server and no file.
+    """
     return RestoreInProgress(f"not done: {TEXTS[RefusalReason.RESTORING]}")
 
 

@@ -71,8 +71,9 @@ class Delivery:
 
     @property
     def may_arrive_twice(self) -> bool:
-        """Whether a second complete copy can arrive: only if each part was sent twice, or all of it
-        was sent again in smaller parts. A receiver accepts each datagram only once.
+        """Whether the server can receive this request twice. Duplicated datagrams are discarded, so
+        that is possible only if each part was sent twice, or the whole request was resent in
+        smaller parts.
         """
         return False
 
@@ -184,7 +185,9 @@ class RequestTransport:
     # ---- requests
 
     def has_room(self, server: str) -> bool:
-        """Whether another large request to this server may be kept in memory."""
+        """Whether the large requests that are being sent to `server` leave enough buffer space for
+        another one.
+        """
         sender = self._senders.get(server)
         return sender is None or sender.size_bytes < TRANSFER_BYTES_PER_PEER_MAXIMUM // 2
 
@@ -216,8 +219,9 @@ class RequestTransport:
                 self._clusters[new] = self._clusters.pop(old)
 
     def receive_acknowledgement(self, answer: PartsArrived, now_us: int) -> None:
-        """Process an acknowledgement of parts. A server may be known at several addresses, but only
-        one sender has each transfer.
+        """Process a server's acknowledgement of parts of a request. It is offered to the senders of
+        all addresses, because a server may have several addresses. Only the sender that owns the
+        transfer uses it.
         """
         for sender in self._senders.values():
             if sender:
@@ -280,8 +284,9 @@ class RequestTransport:
         return latest is not None and latest[0] >= since_us
 
     def is_pacing(self, server: str, now_us: int) -> bool:
-        """Whether the server has just shown that it paces its parts. Then it answers a repeated
-        request only once, and keeps blocks of a backup for a client that asks ahead.
+        """Whether `server` has recently sent parts of an answer with congestion control, which
+        replicas up to version 0.4 lack. Such a server answers a repeated request only once, and
+        lets a client request several blocks of a backup at a time.
         """
         heard_us, is_paced = self._latest_parts.get(server, (0, False))
         return is_paced and now_us - heard_us < TRANSFER_SILENCE_US

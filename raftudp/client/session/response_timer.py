@@ -195,12 +195,14 @@ class ResponseTimers:
 
     @property
     def soonest_us(self) -> int:
-        """The shortest time after which the answer to a first request counts as late."""
+        """The shortest possible timeout for the first transmission of a request, allowing for
+        random variation.
+        """
         return self._round_trips.timeout_us * 3 // 4
 
     def answered(self, server: KnownServer, asked_us: int) -> None:
-        """Record the round-trip time of a write or a get, since the first request, which was sent
-        at `asked_us`. Call this only if no other server was asked.
+        """Record the round-trip time of a write or a get, measured from its first transmission at
+        `asked_us`. Call this only if no other server was asked.
         """
         if server.answered_us is not None:
             self._round_trips.note_unless_lost(server.answered_us - asked_us)

@@ -55,7 +55,9 @@ class KnownServer:
     def __init__(self, address: str, configured: bool) -> None:
         self.address = address
         self.member_address = address
-        """The form of the address that the replicas use, as far as is known."""
+        """The server's address as the other replicas name it, which may differ from the one that
+        the user gave. It equals `address` until a replica has named the server.
+        """
         self.configured = configured
         """Whether the server is one of those with which the client was created. Others are added
         later, for example from leader hints or the member list.
@@ -168,8 +170,8 @@ class Roster:
         """
 
     def server_of(self, source: AnswerSource) -> KnownServer | None:
-        """Return the server that answered. The process ID counts first, because addresses can be
-        translated.
+        """Return the server that sent an answer, or None if it is unknown. The lookup tries the
+        process ID before the address, because NAT can change addresses.
         """
         return self._by_process.get(source.process) or self.servers.get(source.server)
 
@@ -219,12 +221,12 @@ class Roster:
         return Condition.OLD_EPOCH if cluster.epoch <= ours.epoch else None
 
     def remember(self, cluster: Cluster | None, *, is_open: bool) -> bool:
-        """Record the cluster of an accepted answer. Returns True if its epoch replaces an earlier
-        one.
+        """Record the cluster of an accepted answer. Returns True if its recovery epoch replaces an
+        earlier one.
 
-        The first cluster is taken from a server that is open to clients, because a creation that
-        was given up leaves servers that never open. A newer epoch is used at once, because the
-        older one has ended.
+        The session adopts its first cluster only from a server that is open to clients, because an
+        abandoned `init` leaves servers whose cluster never opens. A newer epoch is adopted at once,
+        because the older one has ended.
         """
         if cluster is None or cluster == self.cluster or (self.cluster is None and not is_open):
             return False
@@ -237,8 +239,8 @@ class Roster:
         return is_new_epoch
 
     def cluster_at(self, address: str) -> Cluster | None:
-        """The cluster that a request to this server must name: the session's cluster, or the
-        server's own.
+        """The cluster that a request to this server must name: the session's cluster if it is
+        known, otherwise the cluster that the server last reported, or None.
         """
         server = self.servers.get(address)
         return self.cluster or (None if server is None else server.told_cluster)
@@ -290,11 +292,11 @@ class Roster:
             server.process = None
 
     def locate(self, hint: LeaderHint) -> KnownServer:
-        """Return the server that a hint names. It is added if it is unknown.
+        """Return the server that a leader hint names, adding it if it is unknown.
 
-        The name identifies the server if the user reaches servers at other addresses than they
-        reach each other. A server that is silent, empty or known only from hints may have a new
-        address.
+        If the hint's address is unknown, the server is matched by name, because the client may
+        reach the servers at other addresses than they use among themselves. Servers that are
+        silent, empty or known only from hints are not matched by name, because they may have moved.
         """
         known = self.servers.get(hint.address)
         if known is not None:
@@ -398,8 +400,8 @@ class Roster:
         return [s for s in servers if s.condition_us is not None and s.condition_us >= since_us]
 
     def needs_administrator(self, since_us: int) -> bool:
-        """Whether waiting does not help, according to the best condition that was reported since
-        `since_us`.
+        """Whether the cluster needs an administrator: even the healthiest condition that a server
+        has reported since `since_us` is in `PERMANENT_CONDITIONS`.
         """
         conditions = [server.condition for server in self.with_condition_since(since_us)]
         return (

@@ -69,7 +69,7 @@ class RoundTrips:
             self.note(round_trip_us)
 
     def note(self, round_trip_us: int) -> None:
-        """Record how long an answer took since its first request."""
+        """Record a round-trip time, measured from the first transmission of a request."""
         round_trip_us = min(round_trip_us, RETRY_US_MAXIMUM)  # so an overload is soon forgotten
         if self._smoothed_us is None:
             self._smoothed_us = round_trip_us
@@ -179,7 +179,9 @@ class Timers:
         return timer
 
     def wake_up_at(self, when_us: int) -> Timer:
-        """Let the session run at `when_us`. Its caller then takes the outgoing messages."""
+        """Schedule a timer without an action, so that the session's caller wakes up at `when_us`
+        and sends the outgoing messages.
+        """
         return self.schedule(when_us, lambda _: None)
 
     def next_us(self) -> int | None:

@@ -3,8 +3,8 @@
 A window limits three things:
 
 - How many requests are unanswered. An answer makes the window larger. A request that is refused as
-  overload, or whose caller gives up, makes it smaller. Late answers only take back what it has
-  grown: with a slow disk all are late, and a smaller window would not make them faster.
+  overload, or whose caller gives up, makes it smaller. Late answers shrink it only to its initial
+  size: with a slow disk all answers are late, and a smaller window would not make them faster.
 - How many requests are repeated. Each repetition takes a credit. Credits come with answers, and
   slowly with time. New requests wait while a repetition waits for a credit.
 - Which of the waiting requests is next. Normally it is the oldest one. See `_take_next`.
@@ -208,11 +208,11 @@ class RequestWindow(Generic[T]):
     def _take_next(self, now_us: int) -> T:
         """Remove and return the next request to send: the oldest, with two exceptions.
 
-        If callers give up while they wait, the oldest request is about to be given up too, and the
-        replica would work for nobody. So such requests are sent only if no other one waits.
+        During an overload, requests that have waited long are sent only if no other request waits.
+        Their callers would probably give up before the answer, which wastes the replica's work.
 
-        After an overload, new calls would wait until the whole backlog is done. So they take turns
-        with it. They do not get all turns, because then a request could wait for ever.
+        While there is a backlog, the newest and the oldest request alternate. Thus new calls need
+        not wait for the whole backlog, and old requests don't starve.
         """
         waiting, passed_over = self._waiting, self._passed_over
         is_overloaded = self._is_overloaded

@@ -1,11 +1,12 @@
-"""Writes in replicated sessions. They are repeated until they have one of three outcomes.
+"""Sends writes in replicated sessions, and repeats each until it is done, not done or unknown.
 
-*Done* needs a result. *Not done* needs certainty: nothing was sent, or every attempt that may have
-arrived was refused for good. Everything else is *unknown*.
+A write is *done* when its result arrives. It is *not done* only if that is certain: nothing was
+sent, or every attempt that may have arrived was definitely refused. Every other outcome is
+*unknown*.
 
-An attempt is one Write message, in a datagram or in parts. It has a number and names one process,
-which accepts it at most once. So a refusal by this process is final. A refusal by another process
-is not, because the named process may have accepted the original.
+An attempt is one numbered `Write` message, in one datagram or several. It is addressed to one
+server process, which accepts it at most once. So a refusal by that process is final. A refusal by
+another process is not, because the addressed process may have accepted the original.
 """
 
 from __future__ import annotations
@@ -137,9 +138,9 @@ _RETRY_LATER: Final = frozenset(
 _PERMANENT: Final = PERMANENT | {RefusalReason.STORE_FULL}
 
 _REASONS_WITH_LEADER: Final = frozenset({"slow", "closed"})
-"""The values of `NoAnswer.reason` with which the cluster may still serve reads. The error of a
-write with an unknown outcome then advises reading the key now, and otherwise when the cluster works
-again.
+"""The values of `NoAnswer.reason` with which the cluster may still serve reads. If a write's
+outcome is unknown for such a reason, its error advises reading the key now. For other reasons, it
+advises reading the key when the cluster works again.
 """
 
 
@@ -367,9 +368,9 @@ class Writes:
         self._attempts: dict[int, Attempt] = {}
         self._attempt_numbers: Iterator[int] = count(1)
         self._answered_up_to_us = 0
-        """When the most recently sent `Write` message that has a result was sent (its
-        `progress_us`). The leader answers in order, so an older message without a result is not
-        just waiting in its queue.
+        """The latest send time (`progress_us`) of any `Write` message that has got a result. The
+        leader answers in order, so an unanswered message that was sent before this time is no
+        longer in the leader's queue.
         """
         self._quiet_since_us = 0
         """When the latest write result arrived, or when a `Write` of several datagrams was last
@@ -558,13 +559,16 @@ class Writes:
 
     @staticmethod
     def _encode(write: PendingWrite) -> bytes:
-        """Encode a write.
+        """Encode a write as a command of its session.
 
-        `first_incomplete` is higher than the sequence numbers of writes that ended as unknown. That
-        is safe, because they are never sent again. Once the replicas apply a command with this
-        value, they reject late copies of them with SEQUENCE_FORGOTTEN. So such a write takes effect
-        before the later commands of its session, or never. There is one exception: while an older
-        write is still pending, a delayed datagram can still run it.
+        The command carries `first_incomplete`, the lowest sequence number that is still pending.
+        That number skips writes that ended with an unknown outcome, which is safe because they are
+        never sent again. Once the replicas apply the command, they reject late copies of such
+        writes with SEQUENCE_FORGOTTEN. So a write with an unknown outcome takes effect before the
+        later commands of its session, or never.
+
+        There is one exception. While an even older write is pending, `first_incomplete` can't
+        advance, and a delayed copy can still be executed.
         """
         session = write.session
         assert session is not None, "a write is queued after it got its session"
@@ -647,8 +651,8 @@ class Writes:
         self._queue_again(writes, is_late=is_late)
 
     def _queue_again(self, writes: list[PendingWrite], *, is_late: bool = False) -> None:
-        """Queue writes to be sent again. With `is_late` the leader may be busy, so the windows
-        decide when they are sent.
+        """Queue writes to be resent. `is_late` means that they timed out. The leader may then be
+        busy, so the send windows limit how fast they are resent.
         """
         for write in writes:
             if write.is_ended or write.session is None:
@@ -779,10 +783,11 @@ class Writes:
         self._forget_if_done(session)
 
     def _start_session(self) -> None:
-        """Start a new session with another client ID, because results name only the client ID.
+        """Start a new replicated session. It gets a new client ID, because results identify their
+        session only by that ID.
 
-        Writes that were never sent move to the new session. The others stay in the old one until
-        they are answered, and are never run in the new one.
+        Writes that were never sent move to the new session. All other writes stay in the old
+        session until they are answered, and are never executed in the new one.
         """
         old = self._current
         self._current = WriteSession(self._random.randbytes(len(old.client_id)))

@@ -97,7 +97,9 @@ def state_of(value: object, outer: tuple[int, ...] = ()) -> object:
 
 
 def is_empty(value: Any) -> bool:
-    """Whether the value has a length of 0. A record that is only false is not empty."""
+    """Whether the value has a length of 0. A falsy object that has no length does not count as
+    empty.
+    """
     if is_root_model(value):
         return is_empty(value.root)
     return isinstance(value, Sized) and len(value) == 0

@@ -70,7 +70,9 @@ def differences(value: Any, copy: Any, *, as_base_class: bool = False) -> list[V
 
 
 def has_complete_equality(described: inspect.Type, outer: tuple[type, ...] = ()) -> bool:
-    """Whether `==` looks at all parts of this type's values. It is faster than `differences`."""
+    """Whether `==` compares all fields and items of this type's values. If so, equal values need no
+    check by the slower `differences`.
+    """
     if isinstance(described, inspect.CustomType | inspect.NamedTupleType):
         return False
     if isinstance(described, inspect.DataclassType | inspect.StructType | inspect.TypedDictType):
@@ -177,7 +179,9 @@ def is_equal(value: Any, copy: Any) -> bool:
 
 
 def _is_alike(value: Any, copy: Any) -> bool:
-    """Whether two values have the same content, although `==` denies it."""
+    """Whether two values that compare unequal still have the same content, such as two NaNs or
+    instances of a class without `__eq__`.
+    """
     if isinstance(value, datetime) and isinstance(copy, datetime):
         # In the hour in which clocks change, a time equals no time of another zone.
         return value.isoformat() == copy.isoformat()

@@ -46,8 +46,8 @@ def places_read(kind: Any, path: tuple[PathStep, ...], items: Any, array: Any) -
 
 
 def places_written(kind: Any, path: tuple[PathStep, ...], items: Any, array: Any) -> dict[int, int]:
-    """Map the index of each item to the index in `array` to which it was written. Only a model's
-    serializer can move an item.
+    """Map the index of each item to the index at which it was written in the JSON `array`. The
+    indexes can differ only inside a pydantic model, whose serializer may reorder items.
     """
     if not any(is_model(type(step.owner)) for step in path):
         return {index: index for index in range(len(items))}

@@ -213,7 +213,9 @@ class UnknownFields:
 
 
 def _nested_parts(value: Any, parsed: Any) -> list[tuple[Any, Any]] | None:
-    """The parts that may have unknown fields. None if the value is no record or collection."""
+    """Return the fields or items of `value` that are not scalars, and so may contain unknown
+    fields. Returns None if `value` has neither fields nor items.
+    """
     if type(parsed) is dict and fields_of(value) and SCALARS.issuperset(map(type, parsed.values())):
         return []  # the usual item needs no list of its parts
     if not isinstance(parsed, _NESTED) or (parts := parts_of(value)) is None:
@@ -242,7 +244,9 @@ def _written(items: Any) -> object:
 
 
 def _is_collection(value: object) -> bool:
-    """Whether items can change their position. The fields of a NamedTuple can't."""
+    """Whether `value` is a sequence or set, whose items can change their position. A NamedTuple
+    does not count, because its fields have fixed positions.
+    """
     return isinstance(value, SEQUENCES + SETS) and not hasattr(value, "_fields")
 
 

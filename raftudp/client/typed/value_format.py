@@ -127,7 +127,9 @@ class ValueFormat:
         return shorter, remaining
 
     def changes(self, value: Any, data: bytes) -> list[ValueDifference]:
-        """The parts of `value` that a reader of `data` would not get."""
+        """Decode `data`, and return how the result differs from `value`, apart from allowed
+        conversions. Raises ValueError if `data` can't be decoded.
+        """
         try:
             copy = self.read(data)
         except msgspec.DecodeError as error:  # in msgspec 0.19, this is no ValueError
@@ -196,15 +198,18 @@ def _is_set_by_class(difference: ValueDifference) -> bool:
 
 
 def _may_have_moved(difference: ValueDifference) -> bool:
-    """Whether a difference is in an item of a collection inside a model. A model's serializer may
-    sort items. `_without_defaults` then omits another item's field.
+    """Whether a difference is in an item of a collection inside a pydantic model. The model's
+    serializer may reorder the items, so `_without_defaults` may have omitted a field of the wrong
+    item.
     """
     in_model = dropwhile(lambda step: not is_model(type(step.owner)), difference.path)
     return any(isinstance(step.name, int) for step in in_model)
 
 
 def _nones(value: Any, path: tuple[PathStep, ...]) -> Iterator[ValueDifference]:
-    """The stored fields and the items that are None, at each level."""
+    """Yield a `ValueDifference` for each stored field or item of `value` that is None, at any
+    depth.
+    """
     fields = fields_of(value) or {}
     for name, part in parts_of(value) or ():
         if name not in fields or fields[name].is_stored:
@@ -215,10 +220,12 @@ def _nones(value: Any, path: tuple[PathStep, ...]) -> Iterator[ValueDifference]:
 
 
 def _without_defaults(value: Any, data: bytes, changes: list[ValueDifference]) -> bytes | None:
-    """Omit the changed fields that hold their default, so that the reader gets that default.
+    """Return the JSON `data` without the fields in `changes` that hold their default value, so that
+    decoding restores that default.
 
-    Classes don't convert a default to the type of its field, as in `folder: Path = "/var/data"`.
-    The default of a factory may be different for the reader, so it is never omitted.
+    Such a field can change in a round trip because classes don't convert a default to the field's
+    type, as in `folder: Path = "/var/data"`. A default from a factory is never omitted, because the
+    reader's factory may return another value.
     """
     if not any(change.path for change in changes):
         return None
@@ -246,7 +253,9 @@ def _without_defaults(value: Any, data: bytes, changes: list[ValueDifference]) -
 
 
 def _is_plain_json_of(written: Any, read: Any, *, is_key: bool) -> bool:
-    """Whether `read` has all data of `written`, in the types of JSON."""
+    """Whether `read` holds the same data as `written`, converted to plain JSON types such as dict,
+    list and str.
+    """
     if is_key:
         return isinstance(read, str)
     try:
@@ -301,7 +310,9 @@ def _unwritable(value: Any) -> tuple[PathStep, ...]:
 
 
 def _is_text(described: inspect.Type) -> bool:
-    """Whether all values are strings. They are stored without quotes, as people type them."""
+    """Whether all values of the described type are strings. Such values are stored as plain text,
+    without JSON's quotes.
+    """
     match described:
         case inspect.Metadata():
             return _is_text(described.type)

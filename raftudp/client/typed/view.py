@@ -21,13 +21,15 @@ D = TypeVar("D")
 
 
 def _given(**options: object) -> dict[str, object]:
-    """The options that the user has given. See `Overridable`."""
+    """Return the options that are neither None nor False. Only these are passed to the client's
+    methods, because an override in a subclass may lack newer parameters (see `Overridable`).
+    """
     return {name: one for name, one in options.items() if one is not None and one is not False}
 
 
 class ViewCalls(Generic[T]):
-    """The logic of both kinds of views. It calls the client's public methods, because a subclass
-    may encrypt values there.
+    """The logic that `TypedView` and `AsyncTypedView` share. It calls the client's public methods,
+    because a subclass of the client may override them, for example to encrypt values.
     """
 
     def __init__(self, client: ClientBase, prefix: str | bytes, kind: object) -> None:

@@ -295,8 +295,8 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
             self._shown = watch._progress.position
 
     def _update(self, watch: WatchState) -> bool:
-        """Apply what the watch has read. A new watch replaces the contents, once it has them all.
-        Returns whether there was anything new.
+        """Apply the changes that `watch` has read to the mirror, and return whether anything was
+        new. A new watch replaces the mirror's contents, once it has read all the initial keys.
         """
         if watch.is_starting:
             return False
@@ -316,7 +316,9 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
 
 
 async def _current_position(probe: WatchState) -> Position:
-    """A position that follows all finished writes. Raises ClientError."""
+    """Ask the leader for the current revision, and return it as a watch position that includes all
+    finished writes. Raises ClientError.
+    """
     answer = await probe._ask(ListKeys(probe._progress.prefix, limit=1))
     if isinstance(answer, ClientError):
         raise answer
@@ -401,9 +403,10 @@ class ThreadMirror(MirrorState[Watch, K, V]):
         return threading.get_ident()
 
     def _start_with_worker(self) -> None:
-        """Start the thread when a uWSGI worker starts, if that can't wait for the first read. A
-        worker may never read a mirror that has `on_change`. And the first process of uWSGI can
-        become a worker itself.
+        """Start the mirror's thread when a uWSGI worker starts, instead of at the first read.
+
+        This is done in two cases: if the mirror has `on_change`, because the worker may never read
+        it; and if uWSGI's first process has itself become the worker, without a fork.
         """
         if self._on_change is not None or not self._is_forked:
             self._start_here()

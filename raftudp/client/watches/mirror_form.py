@@ -33,7 +33,9 @@ class MirrorForm(ABC, Generic[K, V]):
 
     @abstractmethod
     def likely_meant(self, key: K, prefix: bytes) -> K:
-        """The right key, if the reader was wrong about whether keys include the prefix."""
+        """Return the key that the caller probably meant, if it wrongly included or omitted the
+        mirror's prefix.
+        """
 
     @abstractmethod
     def convert(self, changes: list[Change], is_new: bool, /) -> list[tuple[K, V | NoValue]]:
@@ -43,7 +45,9 @@ class MirrorForm(ABC, Generic[K, V]):
 
 
 class PlainForm(MirrorForm[bytes, bytes]):
-    """Full keys and values as bytes."""
+    """The form of an untyped mirror's contents: keys include the prefix, and keys and values are
+    bytes.
+    """
 
     def key(self, given: str | bytes) -> bytes:
         return in_bytes(given)

@@ -71,7 +71,7 @@ class WatchState(NotCopied, ABC):
 
     @property
     def is_starting(self) -> bool:
-        """Whether the contents were not read completely yet."""
+        """Whether the watch is still reading the initial contents of its prefix."""
         return self._progress.is_starting
 
     @property

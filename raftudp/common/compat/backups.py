@@ -8,9 +8,9 @@ from typing import Final
 from raftudp.common.compat.levels import KEYSPACE, ONE_REVISION
 
 _FORMAT_LEVELS: Final = (0, KEYSPACE, ONE_REVISION)
-"""The feature levels from which backups have the formats 1, 2 and 3. An older version of raftudp
-can thus restore a backup if it supports the cluster's level, and otherwise says clearly why it
-can't.
+"""The lowest feature levels at which backups are written in the formats 1, 2 and 3. Because the
+format depends on the level, an older version of raftudp can restore a backup if it supports the
+cluster's level, and otherwise reports a clear error.
 """
 
 
@@ -20,7 +20,7 @@ def format_at(level: int) -> int:
 
 
 def revision_at(level: int, index: int, revision: int) -> int:
-    """Return the revision that a backup reports: `revision`, or the log index `index` for format 1.
-    That format has no revision, and its clients knew the log index.
+    """Return the revision that a backup reports: `revision`, or the log index `index` for backup
+    format 1. That format stores no revision, because clients then used log indexes as revisions.
     """
     return revision if level >= KEYSPACE else index

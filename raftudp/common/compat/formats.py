@@ -25,8 +25,8 @@ class StateFormat(NamedTuple):
     a version and a lease.
     """
     has_advances: bool = True
-    """Whether the `Revisions` record lists the jumps of the revision at recoveries and restores.
-    Without that list, the record has four numbers.
+    """Whether the `Revisions` record includes `advances`, the list of the revision's jumps at
+    recoveries and restores. If not, the record consists of only four integers.
     """
     has_restores: bool = True
     has_clock: bool = True

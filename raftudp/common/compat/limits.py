@@ -20,8 +20,8 @@ KEY_BYTES_OLD = 1 * KIB
 VALUE_BYTES_OLD = 1 * MIB
 COMMAND_BYTES_OLD = KEY_BYTES_OLD + 2 * VALUE_BYTES_OLD + 128
 MESSAGE_BYTES_OLD = COMMAND_BYTES_OLD + 4 * KIB
-"""The maximum size of a message for clients up to version 0.5.0. The limits of keys, values and
-commands above apply to those clients too, and to a log below feature level 6.
+"""The maximum size of a message for clients up to version 0.5.0. `KEY_BYTES_OLD`, `VALUE_BYTES_OLD`
+and `COMMAND_BYTES_OLD` apply to those clients too, and to a log below feature level 6.
 """
 ENTRY_DATA_BYTES_MAXIMUM = 768
 """The maximum size of an entry's data below feature level 6. There, a larger command is several

@@ -1,7 +1,8 @@
-"""Lets Python find exported classes and their results in the modules that had them up to 0.9.0.
+"""An import hook that keeps the module paths of version 0.9.0 working for exported classes and
+their result types.
 
-A pickle names the module of each class, and editors write such imports into programs. Python asks
-this finder last, so other imports don't get slower.
+Old paths remain in pickles, and in imports that editors have generated. Python tries this finder
+last, so other imports don't get slower.
 """
 
 import sys

@@ -1,7 +1,7 @@
-"""How much a long job, such as a backup or an import, asks for at a time.
+"""Limits the unanswered requests of a long job, such as a backup or an import.
 
-Too little leaves the link idle while an answer is on its way. Too much lets the last requests wait
-in a queue until their timeout. So a job asks for as much as it has finished in the last second,
+Too few requests leave the link idle while an answer is on its way. Too many wait in a queue until
+they time out. So a job may have about as much unanswered as it has finished in the last second,
 which is several round trips.
 """
 

@@ -232,6 +232,8 @@ class Flight:
         return place
 
     def _overdue_us(self, sent: Sent) -> int:
-        """When a datagram that was overtaken counts as lost. Until then it may only be late."""
+        """Return the time at which a datagram counts as lost if a later datagram has arrived. Until
+        then, it may only have been reordered.
+        """
         rtt_us = self.path.rtt_us
         return sent.sent_us + rtt_us + max(rtt_us // 8, TIMER_US)

@@ -55,8 +55,8 @@ delay is attributed to a competing stream. The window may then shrink below what
 delivered.
 """
 EXCUSED_CYCLES: Final = 8
-"""The number of lossy measurement cycles that are not attributed to a competing stream (see
-`CLEAN_CYCLES`), after a loss without queueing delay has shown that the path loses at random.
+"""After a sign of random loss (a loss without queueing delay), the number of lossy measurement
+cycles in which losses are not blamed on competing traffic. See `CLEAN_CYCLES`.
 """
 CEILING_FACTOR: Final = 0.7
 CEILING_DATAGRAMS_PER_CYCLE: Final = 0.3
@@ -80,8 +80,9 @@ FIRST_TIMEOUT_US: Final = 400_000
 TIMEOUT_US_MINIMUM: Final = 10_000
 BACKOFF_US_MAXIMUM: Final = 1_000_000
 RTT_US_MAXIMUM: Final = 3_000_000
-"""The upper limit of a measured round trip, and of a timeout. After lost acknowledgements a round
-trip seems as long as the timeouts were, and both would grow without end.
+"""The upper limit of a measured round-trip time, and of a timeout. When acknowledgements are lost,
+the measured round trip includes the timeouts, and so lengthens the next timeout. Without a limit,
+both would grow for ever.
 """
 
 
@@ -117,7 +118,8 @@ class Sent:
 
 
 class Path:
-    """What a sender knows about the way to one receiver. All transfers to it share one `Path`.
+    """The congestion control state of the network path to one receiver. All transfers to that
+    receiver share one `Path`.
 
     Senders ask `may_send` and `next_send_us`, and report their datagrams through a `Flight`.
     """
@@ -193,7 +195,9 @@ class Path:
         self._batch_us = self._batch_bytes = 0
         """The time of the latest acknowledgement, and the bytes acknowledged at that time."""
         self._is_starting = True
-        """Whether the window doubles in each round trip, as the path seems to have much room."""
+        """Whether the path is in slow start: the window doubles in each round trip, because the
+        path seems to have spare capacity.
+        """
         self._ceiling_bytes = self._ceiling_us = self._ceiling_cycles = 0
         """The upper limit for the window that the latest congestion has set (0 if there is none),
         the time of that congestion, and the number of cycles with a full window since then.
@@ -213,9 +217,9 @@ class Path:
         Reset to 0 when the measurement cycle ends.
         """
         self._regained_bytes = 0
-        """The limit up to which acknowledged retransmissions raise the estimated bandwidth-delay
-        product (`_pipe_bytes`) in the measurement cycle after persistent congestion. It is 0 in all
-        other cycles.
+        """The target for regrowing the estimated bandwidth-delay product (`_pipe_bytes`) after
+        persistent congestion has reset it. Acknowledged retransmissions raise the estimate until it
+        reaches this value. The target lasts one measurement cycle, and is 0 otherwise.
         """
         self._drain_us = NEVER
         self._is_draining = False
@@ -243,11 +247,12 @@ class Path:
         ) or self.may_probe
 
     def room_bytes(self, now_us: int) -> int:
-        """The bytes that may leave now as one run; 0 if `may_send` is false. The last datagram of
-        the run may go beyond it.
+        """Return how many bytes may be sent now in one burst; 0 if `may_send` is false. The last
+        datagram of the burst may exceed this amount.
 
-        The result is at least what the path delivers in a millisecond. Otherwise each small
-        acknowledgement would release a small run, which gets a small acknowledgement again.
+        A burst may usually be as large as what the path delivers in a millisecond, even if the
+        window has less room. Otherwise small bursts and small acknowledgements would keep causing
+        each other.
         """
         if not self.may_send(now_us):
             return 0
@@ -258,9 +263,11 @@ class Path:
         return 1 if self.may_probe else max(room_bytes, self._run_bytes)
 
     def _pace(self, now_us: int) -> tuple[float, float]:
-        """When the next datagram would leave at an even pace, and the microseconds for each byte.
+        """Return the time at which pacing allows the next datagram, and the pacing interval in
+        microseconds per byte.
 
-        A window leaves in 4/5 of a round trip, so that late timers don't leave it unused.
+        A full window is spread over only 4/5 of a round trip, so that it is used up even if timers
+        fire late.
         """
         us_per_byte = 0.8 * self._base_rtt_us / self.window_bytes
         datagrams = BURST_DATAGRAMS_CONGESTED if self._ceiling_bytes else BURST_DATAGRAMS
@@ -402,7 +409,7 @@ class Path:
             self._set_window()
 
     def _start_again(self) -> None:
-        """Reset the window."""
+        """Reset the window and return to slow start, after persistent congestion."""
         # After persistent congestion nothing is known about the rate.
         self._regained_bytes = max(self._unanswered_bytes // 2, 1)
         self._unanswered_bytes = self._ceiling_bytes = 0
@@ -427,9 +434,10 @@ class Path:
     def _queue_us(self) -> int:
         """Return the queueing delay that this sender aims for, in microseconds.
 
-        Within fixed limits, it is a third of the lowest round trip or a tenth of the current base
-        round trip, whichever is more. The base counts less because it may include the queues of
-        other senders with this rule, which would then raise each other's targets.
+        Within fixed limits, it is a third of the lowest round-trip time ever measured or a tenth of
+        `_base_rtt_us`, whichever is more. `_base_rtt_us` has less weight because it may include
+        queues that other senders cause. With more weight, senders would keep raising each other's
+        targets.
         """
         wanted_us = self._lowest_rtt_us // 3
         return min(max(wanted_us, self._base_rtt_us // 10, QUEUE_US_MINIMUM), QUEUE_US_MAXIMUM)

@@ -23,8 +23,9 @@ helped, because the answer came a round trip after it. With a higher refund, pau
 alone would earn more and more retransmissions.
 """
 CREDIT_US: Final = 15_000_000
-"""The time in which a sender earns one credit (the right to one retransmission before the timeout)
-without any answers. That rate is 3% of what an idle watch sends.
+"""The interval at which a sender earns one credit even without answers. A credit allows one
+retransmission before the timeout. These retransmissions add at most 3% to the requests of an idle
+watch.
 """
 FEW_CREDITS: Final = 5
 """The number of credits in a `RepetitionBudget` below which the wait before a retransmission grows.
@@ -58,18 +59,22 @@ class RepetitionBudget:
         self._answered_us = self._taken_us = 0
         self._first_us = FIRST_ROUND_TRIP_US
         self._usual_us: dict[object, int] = {}
-        """The smoothed round trip of each kind of message. Only some kinds wait for a disk."""
+        """The smoothed round-trip time, by kind of message. Kinds are measured separately, because
+        only some of their answers wait for a disk write.
+        """
         self._late_us: dict[object, int] = {}
         """The latest round-trip time, by kind of message, if that answer was late; otherwise 0."""
 
     def assume(self, round_trip_us: int) -> None:
-        """Set the round trip for kinds of messages that are not measured yet. A value below
-        `FIRST_ROUND_TRIP_US` is raised to it, so only a long link is affected.
+        """Set the round-trip time to assume for kinds of messages that are not measured yet. It is
+        at least `FIRST_ROUND_TRIP_US`, so this matters only on links with high latency.
         """
         self._first_us = max(round_trip_us, FIRST_ROUND_TRIP_US)
 
     def wait_us(self, kind: object, now_us: int) -> int:
-        """How long after a message of this kind its answer is late."""
+        """Return how long to wait for the answer to a message of this kind before it counts as
+        late.
+        """
         if now_us > self._answered_us + QUIET_US:
             self._usual_us.clear()
         wait_us = ROUND_TRIPS * self._usual_us.get(kind, self._first_us) + SLACK_US

@@ -19,7 +19,8 @@ AddressT = TypeVar("AddressT")
 
 
 class Run(NamedTuple):
-    """Two or more pieces that differ only in `number`, which rises by 1, and in `data`.
+    """Two or more consecutive pieces of a large entry, snapshot or message, held as one object.
+    Their messages differ only in `number`, which rises by 1, and in `data`.
 
     A single piece is never a run. `piece_of` and `run_of` let code treat both alike.
     """
@@ -31,8 +32,8 @@ class Run(NamedTuple):
 
 
 class Segments(NamedTuple):
-    """Datagrams of one size, one after the other, as the kernel takes and gives them with
-    segmentation offload. Only the native module makes them.
+    """Datagrams of equal size, concatenated in one buffer for the kernel's UDP segmentation
+    offload. Only the native module creates such buffers.
     """
 
     data: bytes
