@@ -71,7 +71,9 @@ def typed_key(key: bytes) -> str:
 
 
 def typed_keys(*keys: bytes) -> str:
-    """Format several keys as the arguments of one command. `--escapes` applies to all of them."""
+    """Format keys as the arguments of one command, quoted if necessary. If any key has unprintable
+    characters, all keys are escaped and `--escapes` is appended.
+    """
     texts = [*map(text_of, keys)]
     if all(visible(text) == text for text in texts):
         return " ".join(map(quoted, texts))

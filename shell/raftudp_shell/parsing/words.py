@@ -1,9 +1,9 @@
 """Splits a line into words, and remembers how each word was typed.
 
-Spaces separate words. Quotes count only if a word begins with one; then they count in all of this
-word, as in a POSIX shell. In all other words, quotes and backslashes are ordinary characters, so
-that JSON, regular expressions and Windows paths need no quotes. Only `\\ ` is a space that does not
-end the word, and a word that begins with `\\"` or `\\'` begins with this character.
+Spaces separate words. If a word begins with a quote, all quotes in that word work as in a POSIX
+shell. In all other words, quotes and backslashes are ordinary characters, so that JSON, regular
+expressions and Windows paths need no quotes. There are two exceptions: `\\ ` is a space that does
+not end the word, and `\\"` or `\\'` at the start of a word is a literal quote.
 """
 
 import re
@@ -52,7 +52,9 @@ class Words(NamedTuple):
 
 
 def words_of(texts: Iterable[str]) -> Words:
-    """The words of a line in which each text is one word, such as the arguments of a program."""
+    """Build `Words` from strings that are already split, such as the arguments of a program. Each
+    string becomes one word.
+    """
     return Words(tuple(Word(text, quoted(text), 0) for text in texts), None)
 
 
@@ -94,8 +96,8 @@ def open_quote(line: str, quote: str = "") -> str:
 
 
 def has_inner_quotes(word: Word) -> bool:
-    """Whether a word in quotes has more quotes of the same kind, which are removed. The usual ways
-    to write an apostrophe, such as that of `shlex.quote`, do not count.
+    """Whether a quoted word contains further quotes of the same kind, which parsing removes. The
+    usual ways to write an apostrophe, such as that of `shlex.quote`, do not count.
     """
     return word.raw[0] in QUOTES and re.fullmatch(_INNER_QUOTES, word.raw) is not None
 

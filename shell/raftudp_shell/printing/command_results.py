@@ -68,8 +68,8 @@ class TableLayout(NamedTuple):
     width: int
     """The width of the output, in columns."""
     is_terminal: bool = True
-    """Whether the output is a terminal. In a pipe there are no notes, and long cells are not
-    wrapped, so that `grep` finds them.
+    """Whether the output is a terminal. If not, explanatory notes are omitted, and long cells are
+    not wrapped, so that `grep` finds their whole text.
     """
     head: Callable[[str], str] = str
     """The function that returns a heading with its highlighting. The default adds none."""

@@ -23,8 +23,8 @@ NARROW_COLUMNS: Final = 72
 """Terminal width below which the table leaves out some columns."""
 SERVED: Final = frozenset({"reads_served", "writes_served"})
 SAME_TIME_S: Final = 2.0
-"""Difference in seconds below which two reports with the same text count as the same occurrence of
-an event. The time computed from each report varies a little.
+"""The tolerance, in seconds, within which two reported events with the same text count as one
+occurrence. It is needed because the event's time, as computed from each report, varies a little.
 """
 EVENTS_KEPT: Final = 100
 _EVENTS: Final[Mapping[str, str]] = {
@@ -75,9 +75,9 @@ class LiveView:
         self._events: dict[str, float] = {}
         """Maps the text of each event to the Unix time of its latest occurrence."""
         self._follows: dict[tuple[str, int], dict[str, float]] = {}
-        """Maps a leader's name and term to the "follows" events for that leader, each as text and
-        Unix time. The earliest is shown if the leader does not report its own election; a server
-        that restarts follows later.
+        """The events in which servers began to follow a leader, as {(leader, term): {text: Unix
+        time}}. If a leader does not report its own election, the earliest of these events is shown
+        instead. Later ones may only mean that a follower has restarted.
         """
         self._now_s = 0.0
 

@@ -171,7 +171,8 @@ class Output:
 
     def _print_json(self, fields: JsonObject) -> None:
         """Print `fields` as one line of JSON, in ASCII so that programs can read it in every
-        locale. If a long result was cut off, its line is closed with only `outcome` and `error`.
+        locale. If a long JSON result is only partly printed, that object is closed instead, with
+        only the fields `outcome` and `error`.
         """
         import json
 

@@ -16,7 +16,9 @@ def is_hidden(key: bytes, prefix: bytes) -> bool:
 
 
 def check_printable(prefix: bytes) -> None:
-    """Raise NotDone if this key or prefix belongs to the system. Those values are never printed."""
+    """Raise NotDone if a key or prefix begins with `SYSTEM_PREFIX`, because the values of raftudp's
+    internal keys are never printed.
+    """
     if prefix.startswith(SYSTEM_PREFIX):
         raise NotDone(
             f"values below {SYSTEM_PREFIX.decode()} are not shown. In a terminal,"

@@ -1,4 +1,4 @@
-"""The whole terminal, for a view that is redrawn in place."""
+"""Takes over the terminal for a full-screen view that is redrawn in place."""
 
 from __future__ import annotations
 

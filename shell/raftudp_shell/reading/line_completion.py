@@ -92,8 +92,8 @@ def next_words(
 
 
 def as_typed(text: str, raw: str) -> str:
-    """Quote the completion `text` in the style of the typed word `raw`. A space is appended, except
-    after a folder or an unfinished part of a transaction.
+    """Quote the completion `text` in the style of the typed word `raw`. A space is appended, unless
+    `text` ends with `/` or is an unfinished part of a transaction.
     """
     if isinstance(text, submit_transaction.Unfinished):
         return in_double_quotes(text)[:-1]

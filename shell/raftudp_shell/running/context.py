@@ -111,7 +111,10 @@ class CommandContext(NamedTuple):
     release_terminal: ReleaseTerminal = nullcontext
 
     def to_copy(self, line: str) -> str:
-        """Convert a shell line to the form that works where the user typed the running command."""
+        """Format the shell command `line` as a suggestion that the user can copy. If the user ran
+        `raftudp COMMAND`, the program name and connection options are put before it. Otherwise it
+        is unchanged.
+        """
         if not self.program:
             return line
         return shlex.join([*self.program, *(word.text for word in split(line).words)])

@@ -55,12 +55,13 @@ def stopped_servers(context: CommandContext) -> list[str]:
 def urgent_advice(
     context: CommandContext, emptied: Collection[str] = (), *, is_brief: bool = False
 ) -> str | None:
-    """Return the urgent advice that `status` would show, or None if there is none.
+    """Return the urgent advice that `status` would show, or None.
 
-    There is none if a majority answers with its data, unless `cut` has left the cluster without a
-    leader. `emptied` names servers that were just started empty; the replicas then get up to
-    `LOSS_TIMEOUT_S` to detect a lost quorum. `is_brief` omits the explanation that `recover` itself
-    prints, for use in error messages.
+    The result is None if a majority of the servers answer and have their data, unless the command
+    `cut` has left the cluster without a leader. `emptied` names servers that were just started
+    without data. If there are any, this waits up to `LOSS_TIMEOUT_S` for the replicas to detect a
+    lost quorum. `is_brief` shortens the advice for a lost quorum, for use in error messages, by
+    omitting the explanation that `recover` itself prints.
     """
     deadline = time.monotonic() + (LOSS_TIMEOUT_S if emptied else 0)
     while not Voters(evidence := evidence_of(context)).have_majority():

@@ -1,8 +1,8 @@
 """Compares the keys of an import with the cluster, and finds those that must be written.
 
 Imported keys never expire, so a key with a lease or a time to live is written even if its value is
-unchanged. Locks and sign-ins with unchanged values keep their time to live, because they must
-expire.
+unchanged. Locks and system keys, such as the records of sign-ins, are an exception. If their values
+are unchanged, they keep their time to live, because they must expire.
 """
 
 from __future__ import annotations
@@ -140,7 +140,9 @@ class ImportPlan:
         return changes
 
     def _is_held_claim(self, item: Item) -> bool:
-        """Whether this is the claim of a worker on a running job."""
+        """Whether `item` is the leased key with which a worker has claimed a running job of a
+        queue.
+        """
         queue, _, job_id = item.key.partition(b"/claims/")
         if not (item.lease and job_id) or len(item.key) == KEY_BYTES_MAXIMUM:
             return False

@@ -55,8 +55,8 @@ def expiry_text(context: CommandContext, item: Item, left_s: float) -> str:
 
 
 def _is_counter(client: object, key: bytes) -> bool:
-    """Whether `increment` has set the key's time to live. No public method reports that, so the
-    result is False for a stand-in of the client.
+    """Whether `increment` has set the key's time to live. Finding out takes an internal request, so
+    the result is False if `client` is not a real client, such as a mock.
     """
     if not isinstance(client, ClientBase):
         return False
@@ -65,7 +65,8 @@ def _is_counter(client: object, key: bytes) -> bool:
 
 def expiry_hint(context: CommandContext, *keys: bytes) -> str | None:
     """Return a note if a write will remove the lease or time to live of one of the keys. Call this
-    before an ordinary write, and show the note afterwards. Scripts skip the extra request.
+    before an ordinary write, and show the note afterwards. If the output is not a terminal, returns
+    None without asking the cluster.
     """
     if not context.is_terminal:
         return None
@@ -88,8 +89,8 @@ def typed_lease(text: str) -> int:
 
 @contextmanager
 def naming_lease(context: CommandContext, typed: str | None) -> Iterator[None]:
-    """In this block, `LeaseNotFound` names the typed lease, and the command that lists
-    all leases.
+    """Re-raise a `LeaseNotFound` from the `with` block with a message that gives the lease ID as
+    the user typed it, and suggests `lease list`.
     """
     try:
         yield

@@ -39,10 +39,11 @@ class Lookups:
         return self._in_time(self._servers.known)
 
     def keys(self, letters: str) -> list[str]:
-        """The keys that begin with `letters` and can be typed, each only up to its next `/`.
+        """Return the key completions for `letters`: the keys that begin with them and can be typed,
+        each cut after its next `/`.
 
-        If there are more, the list also has `letters` with an ellipsis. Otherwise the shell would
-        complete the part that only these few keys have in common.
+        If the list is incomplete, it also contains `letters` followed by an ellipsis. That entry
+        keeps the shell from inserting a common prefix that the unlisted keys may not share.
         """
         return self._in_time(lambda: self._segments(letters))
 

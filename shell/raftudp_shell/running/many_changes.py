@@ -28,7 +28,8 @@ def summary_of_counts(head: str, *kinds: ChangeCount) -> str:
 
 
 def make_changes(context: CommandContext, changes: Iterable[ConditionalChange], count: int) -> None:
-    """Change each of the `count` keys if it still has the value that was read.
+    """Apply the `count` changes. Each is made only if its key still has the value that was read
+    when the change was planned.
 
     Raises `OutcomeUnknown` unless all changes were made.
     """

@@ -44,9 +44,8 @@ def require_answers(reports: tuple[ServerReport, ...]) -> tuple[ServerReport, ..
 
 
 def named_error(report: ServerReport) -> str:
-    """The error in a report of `Servers.ask`, with the name of its server.
-
-    An error of the client has only the address.
+    """Return the error message of a server's report, with the server's name in front where that is
+    needed. The client library's messages name only the address.
     """
     is_named = report.name == report.server or report.cause in (_STOPPED, _OUTSIDE)
     return f"{report.error}" if is_named else f"{report.name}: {report.error}"

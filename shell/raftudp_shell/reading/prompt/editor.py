@@ -1,7 +1,8 @@
-"""Reads one command or answer. prompt_toolkit edits the line and searches the history.
+"""The line editor, which reads one command or one answer to a question. It uses prompt_toolkit to
+edit the line and search the history.
 
-The library gets one key at a time. So keys that were typed ahead see the completion and the history
-that they would see if they were typed slowly.
+Keystrokes are passed to prompt_toolkit one at a time, so that completion and history behave the
+same for input that was typed ahead as for input that is typed slowly.
 """
 
 from __future__ import annotations
@@ -160,7 +161,7 @@ class LineEditor:
         self._application.key_processor.process_keys()
 
     def _drop_mark(self) -> None:
-        """Remove the mark of a selection."""
+        """Cancel a text selection that was started with Ctrl-Space in Emacs mode."""
         # After Ctrl-Space, the library would ignore all typed text.
         if emacs_mode() and not shift_selection_mode():
             self._buffer.exit_selection()
@@ -268,7 +269,9 @@ class LineEditor:
         self._buffer.cursor_position = len(self._buffer.text)
 
     def _change_word(self, event: KeyPressEvent) -> None:
-        """Handle vi's `cw`. The version of prompt_toolkit also deletes the space after the word."""
+        """Handle vi's `cw` (change word). prompt_toolkit's own binding would also delete the space
+        after the word.
+        """
         word = r"\w+|[^\w\s]+" if event.data == "w" else r"\S+"
         pattern = rf"\s+|(?:\s*(?:{word})){{1,{max(1, event.arg)}}}"
         if match := re.match(pattern, self._buffer.document.text_after_cursor):
@@ -284,8 +287,8 @@ class LineEditor:
             signal.signal(number, handler)
 
     def _tab(self, _event: KeyPressEvent) -> None:
-        """Handle Tab by completing a word. Inside a quoted value, insert a tab character instead,
-        because not all terminals mark pastes.
+        """Handle Tab by completing a word. Inside a quoted value, insert a tab character instead:
+        it may be part of pasted text, which some terminals don't distinguish from typing.
         """
         buffer, suggestions = self._buffer, self._suggestions
         if suggestions is None:

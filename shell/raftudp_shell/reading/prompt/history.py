@@ -111,8 +111,8 @@ def _locked(path: Path) -> Iterator[BinaryIO]:
 
 
 def _lock(file: BinaryIO, kind: int) -> None:
-    """Lock the file. Raises OSError after a short time, because a suspended shell may have the
-    lock.
+    """Lock the history file, or raise OSError after `LOCK_WAIT_S`. The wait is limited because a
+    suspended shell may hold the lock.
     """
     for _ in range(round(LOCK_WAIT_S / _LOCK_POLL_S)):
         with suppress(BlockingIOError):

@@ -113,8 +113,9 @@ class Keyboard:
         return bool(select.select([self._descriptor], [], [], timeout_s)[0])
 
     def _read(self) -> str:
-        """Read what has arrived. For a short command, nothing is read beyond the line end: that may
-        be meant for a pager, or for the user's own shell after `exit`.
+        """Read the input that has arrived. For a short command, reading stops at the end of the
+        line, because later input may be meant for a pager, or for the user's own shell after
+        `exit`.
         """
         data = bytearray()
         while self.is_readable(_PASTE_PAUSE_S if len(data) >= _PASTE_LENGTH else 0):

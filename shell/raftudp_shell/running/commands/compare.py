@@ -52,7 +52,8 @@ def _text(comparison: Comparison, remedy: str | None) -> str:
 
 def _remedy(context: CommandContext, comparison: Comparison) -> str | None:
     """Return the advice for servers whose data differs, or None. If the user's state machine is not
-    deterministic, the advice is to repair it, because a resync would soon differ again.
+    deterministic, the advice is to repair the state machine, because the data would soon differ
+    again after a resync.
     """
     compared = [ServerReport(s.address, s.name, None, None) for s in comparison.servers if s.digest]
     diagnoses = context.client.ask_diagnosis([report.server for report in compared])

@@ -35,7 +35,7 @@ _FLAT_HINT: Final = (
 
 @dataclass(slots=True)
 class Usage:
-    """The number and size of some keys."""
+    """The number of keys in a group, and their total size."""
 
     keys: int = 0
     size_bytes: int = 0
@@ -119,7 +119,9 @@ def _paced_items(context: CommandContext, prefix: bytes) -> Iterator[Item]:
 def _groups(
     items: Iterable[Item], pattern: re.Pattern[bytes], total: Usage
 ) -> Iterator[tuple[bytes, Usage]]:
-    """Sum up sorted keys by prefix, and add them to `total`."""
+    """Group the sorted `items` by the key prefix that `pattern` matches, and yield each prefix with
+    its `Usage`. Each usage is also added to `total`.
+    """
     for name, group in groupby(items, lambda item: group_of(item.key, pattern)):
         usage = Usage()
         for item in group:

@@ -33,11 +33,11 @@ if TYPE_CHECKING:
     from raftudp.client.blocking_client import Client
 
 MARGIN_REVISIONS = 64
-"""The base of the margin, in revisions, by which `history` starts after the oldest change that
-replicas keep.
+"""The step by which `history` widens its safety margin, in revisions.
 
-The margin starts at 0. After each read that fails because the changes were dropped, it is doubled
-and this number is added, because a busy cluster drops more between two reads.
+A busy cluster keeps dropping its oldest changes, so a read that starts at the oldest one can fail.
+`history` then retries, and skips a margin of revisions. The margin is 0 for the first retry. For
+each further retry, it is doubled and this number is added.
 """
 
 

@@ -36,8 +36,8 @@ from raftudp_shell.running.lifetimes import naming_lease, time_left_text, typed_
 
 PARENT_CHECK_S: Final = 1.0
 LAST_ATTEMPT_S: Final = 1.0
-"""Timeout of the last attempt of `lease keep-alive` to renew a lease that was not renewed in time.
-The lease may still exist, because a change of leader extends it.
+"""Timeout of the one extra renewal that `lease keep-alive` tries after it has missed the lease's
+deadline. The lease may still exist then, because a change of leader extends it.
 """
 
 

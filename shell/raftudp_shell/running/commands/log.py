@@ -39,7 +39,9 @@ LOG_MARKS = {
 
 
 class _Row(NamedTuple):
-    """A row of the table: one log entry, or a run of consecutive tick entries."""
+    """A row of the table: one log entry, or consecutive ticks (entries that only record the passing
+    of time).
+    """
 
     first: int
     last: int
@@ -95,7 +97,9 @@ def _leader(context: CommandContext) -> str:
 def _filled(
     context: CommandContext, servers: Sequence[str], rows: list[_Row], wanted: int
 ) -> list[_Row]:
-    """Prepend earlier log entries, up to `wanted` rows, if merging tick entries has left fewer."""
+    """Extend the table to `wanted` rows with earlier log entries. This is done only if the table
+    became too short because consecutive clock-tick entries were merged into one row.
+    """
     if all(row.first == row.last for row in rows):
         return rows
     for _ in range(EARLIER_PAGES):

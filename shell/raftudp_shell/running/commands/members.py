@@ -97,8 +97,8 @@ def _of_member(member: Member, answer: StatusAnswer | None, *, runs_twice: bool)
 
 def _is_learner(answer: StatusAnswer, best: StatusAnswer) -> bool:
     """Whether the server that sent `answer` is a learner, according to the membership in `best`. A
-    learner is a member's new instance, a server that is not added yet, or a server beyond the limit
-    of voters.
+    learner is a member that has restarted with a new instance ID, a server that is not added yet,
+    or a server beyond the limit of voters.
     """
     member = best.membership.member(answer.name)
     return (
@@ -150,8 +150,9 @@ def remove(context: CommandContext, name: str, *, yes: str = "") -> CommandResul
 
 
 def _timeout(context: CommandContext) -> dict[str, float]:
-    """Return the shell's timeout as a keyword argument, if it exceeds `MEMBER_TIMEOUT_S`. A shorter
-    timeout would end before the leader refuses, and leave the outcome unknown.
+    """Return the `timeout` keyword argument for a membership change: the shell's timeout if it
+    exceeds `MEMBER_TIMEOUT_S`, and otherwise nothing. A shorter timeout could expire before the
+    leader refuses the change, and leave the outcome unknown.
     """
     return {"timeout": context.timeout_s} if context.timeout_s > MEMBER_TIMEOUT_S else {}
 
@@ -216,8 +217,8 @@ def _starting(context: CommandContext, best: StatusAnswer, name: str) -> Command
 
 
 def _text(members: Sequence[MemberEntry], width: int) -> Table:
-    """Return the table of members, with only the columns that fit: an address or an instance ID
-    that is folded can't be copied.
+    """Return the table of members. Columns that don't fit in `width` are omitted, because an
+    address or instance ID that is wrapped over several lines can't be copied.
     """
     rows: list[tuple[str, ...]] = [("NAME", "INSTANCE", "VOTER", "ADDRESS", "STATE")]
     rows += [

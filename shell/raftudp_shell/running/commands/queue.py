@@ -287,7 +287,9 @@ def _retry_fields(prefix: bytes | None, retried: int | None, outcome: str) -> Js
 
 
 def command_to_check(call: CommandCall) -> str | None:
-    """The command that shows which jobs an interrupted retry has left."""
+    """Return the command that shows which jobs are still failed after an interrupted `queue retry`.
+    Returns None if `call` is not a retry.
+    """
     request = _without_folder(request_in(call.values))
     return request.line() if request.retries else None
 

@@ -1,4 +1,6 @@
-"""`forget`, `recover` and `init`: the commands of `raftudp up` that lose data, or follow a loss."""
+"""The commands `forget`, `recover` and `init` of `raftudp up`. The first wipes servers, and the
+others bring a cluster back after a loss of data.
+"""
 
 from __future__ import annotations
 

@@ -64,8 +64,9 @@ def run(context: CommandContext, *letters: str) -> CommandResult:
 def _has_its_data(name: str, reports: Iterable[ServerReport], before: bytes | None) -> bool:
     """Whether a server that was just started has kept the data on its disk.
 
-    `before` is its previous instance ID, if known. A server that starts empty gets a new ID. The
-    IDs are compared because such a server may already have received all data from the others.
+    `before` is its previous instance ID, if known. A server that starts empty gets a new ID, so the
+    IDs are compared. Looking at its data would not be enough, because it may already have caught up
+    from the other servers.
     """
     answers = [report.answer for report in reports if report.answer and report.name == name]
     if not answers:

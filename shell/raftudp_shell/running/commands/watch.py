@@ -57,7 +57,9 @@ def run(
 
 @contextmanager
 def _advice_for_the_shell() -> Iterator[None]:
-    """In this block, `ChangesLost` gets advice for the shell."""
+    """Re-raise a `ChangesLost` from the `with` block with advice for the shell's `watch` command,
+    in place of the advice for the Python client.
+    """
     # The client's advice names the parameter `after`, which the shell does not have.
     try:
         yield
@@ -75,10 +77,10 @@ def watch_position(page: Listing, revision: int) -> str:
 
 
 def _without_hidden(changes: Iterable[Change], prefix: bytes) -> list[Change]:
-    """Return the changes without those of hidden system keys.
+    """Return the changes, except those to hidden system keys.
 
-    If a removed change ended its group (`more` is false), the previous visible change ends the
-    group instead.
+    The last change of a group, such as one revision, has `more` set to False. If that change is
+    removed, the previous visible change is marked as the last instead.
     """
     shown: list[Change] = []
     for change in changes:

@@ -1,4 +1,6 @@
-"""The command `why`, and the reason that a waiting command shows."""
+"""The command `why`, which diagnoses the cluster. The diagnosis also explains in a progress message
+why another command is still waiting.
+"""
 
 from __future__ import annotations
 
@@ -20,8 +22,8 @@ from raftudp_shell.running.context import CommandContext
 from raftudp_shell.running.findings import evidence_of, stopped_servers, urgent_advice
 
 WORKS: Final = {"none", "catching-up", "removed", "store-full", "file-refused"}
-"""The causes of a diagnosis that don't delay commands, and so are never shown as the reason for a
-wait.
+"""The diagnosed conditions of the cluster that don't delay commands. A progress message never gives
+them as the reason for a wait.
 """
 NOT_CHECKED: Final = (
     "The replicas themselves were not checked: the application key does not allow this. For that,"
@@ -34,8 +36,8 @@ the reason is known when the progress message appears after a second.
 
 
 def run(context: CommandContext, *, check: str = "") -> CommandResult:
-    """Run `why`, which diagnoses the cluster. A diagnosed problem fails the command only with
-    `--check`, because scripts read the answer.
+    """Run `why`, which diagnoses the cluster. A diagnosed problem gives a failing exit status only
+    with `--check`, so that scripts can read the diagnosis without handling a failure.
     """
     try:
         evidence, found = investigate(lambda: evidence_of(context, votes=True))
@@ -61,8 +63,9 @@ def run(context: CommandContext, *, check: str = "") -> CommandResult:
 
 
 def _for_application(context: CommandContext) -> CommandResult:
-    """Run `why` with the application key, and show what this client can see. The command fails, so
-    that no script takes it for a check of the cluster.
+    """Run `why` for a client that has only the application key, which does not permit a full
+    diagnosis. Shows what this client can see. The exit status is always a failure, so that no
+    script mistakes the result for a check of the cluster.
     """
     from raftudp.client.own_view import view_of
 

@@ -1,8 +1,8 @@
 """Reads `.env` files in the dialects of shells, systemd, Compose, python-dotenv and Node.
 
-Where these disagree and the file does not show which one is meant, there is a warning or an error.
-The usual libraries can't be used: they hold only text, and replace variables. Here `\\xHH` in
-double quotes is any byte, and `$NAME` stays as it is.
+If the dialects disagree and the file does not show which is meant, there is a warning or an error.
+The usual dotenv libraries can't be used, because they support no binary values and expand
+variables. This reader takes `\\xHH` in double quotes as a byte, and leaves `$NAME` unchanged.
 """
 
 from __future__ import annotations
@@ -44,7 +44,9 @@ _IN_SINGLE_QUOTES = _whole_value(_SINGLE)
 _IN_DOUBLE_QUOTES = _whole_value(_DOUBLE)
 _IN_BACKTICKS = _whole_value(r"`[^`]*`")
 _WITH_ESCAPED_QUOTE = _whole_value(r"'[^'\\]*(?:\\.[^'\\]*)*'")
-"""Matches `'it\\'s'`, as python-dotenv and Compose write it."""
+"""Matches a single-quoted value in which a backslash escapes an apostrophe, as in `'it\\'s'`.
+python-dotenv and Compose use this form.
+"""
 _WITH_JOINED_QUOTE = _whole_value(rf"""{_SINGLE}(?:(?:\\'|"'")+{_SINGLE})*(?:\\'|"'")*""")
 """Matches a single-quoted value that contains apostrophes in shell style: the quote is closed
 before the apostrophe and reopened after it, as in `'it'\\''s'` or `'it'"'"'s'`.

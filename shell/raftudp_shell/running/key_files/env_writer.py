@@ -17,8 +17,9 @@ _PLAIN = re.compile(r"[\w./:@%+,-]+", re.ASCII)
 _SPECIAL = re.compile(r'["\\$`]')
 """Matches a character that needs a backslash inside double quotes in a `.env` file."""
 _NOT_TEXT = re.compile("[\0\r\udc80-\udcff]")
-"""Matches characters that can only be written as escape sequences. No variable can hold NUL,
-readers change CR to LF, and the others are bytes that are not UTF-8.
+"""Matches the characters that a `.env` file can hold only as escape sequences: NUL, which no
+environment variable can contain; CR, which readers change to LF; and the surrogates that stand for
+bytes that are not valid UTF-8.
 """
 
 _NO_NAME: Final = (
@@ -37,8 +38,8 @@ _DOUBLE_BACKSLASH: Final = "python-dotenv reads \\\\ in the value as one backsla
 _VARIABLE: Final = "python-dotenv replaces ${...} in the value, unless you give interpolate=False."
 _AFTER_BACKSLASH: Final = '# The value above ends in "\\".\n'
 """The comment line that is written after a value that ends in a backslash. Node's dotenv takes the
-end of `"a\\\\"` for an escaped quote, and would read the next keys as a part of this value. A quote
-in the middle of a line stops that.
+end of `"a\\\\"` for an escaped quote, and would read the next keys as a part of this value. The
+quote in the middle of this comment prevents that.
 """
 
 

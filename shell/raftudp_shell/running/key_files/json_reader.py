@@ -121,10 +121,11 @@ def _first_document(text: str) -> tuple[object, bool]:
 
 
 def _is_long_list(window: TextWindow) -> bool:
-    """Read past the JSON list at the current position. Returns whether it is too long for a value.
+    """Read past the JSON list at the current position, and return whether it exceeds the size limit
+    for one imported entry.
 
-    A list that can't be parsed raises ValueError, unless the text from its start on exceeds the
-    limit.
+    If the list can't be parsed, the result is True if the buffered text from its start on exceeds
+    that limit. Otherwise ValueError is raised.
     """
     start = window.position
     try:

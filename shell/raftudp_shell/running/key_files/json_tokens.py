@@ -16,13 +16,13 @@ _SPACE = re.compile(r"[ \t\n]*")
 _BETWEEN_DOCUMENTS = re.compile(r"[\s\ufeff]*")  # joined files can each have a byte-order mark
 _COMMA = re.compile(r'[ \t\n]*,[ \t\n]*(?=["{])')
 _PLAIN_NAME = re.compile(r'"([^"\\\x00-\x1f]*)": ?(?=\S)')
-"""Matches a field name without escapes, and its colon. With `_COMMA`, it skips the usual text
-between two values quickly.
+"""Matches a JSON field name without escape sequences, and its colon. This is the fast path for
+reading the usual names.
 """
 _TOKEN_CHARACTERS: Final = len(r"\ud83d\ude00")
-"""The length of an escaped surrogate pair, the longest JSON token that the decoder rejects at its
-beginning if it is cut off. An error this close to the end of the buffered text may therefore only
-mean that the rest has not been read.
+"""The distance from the end of the buffered text within which a JSON error may only mean that the
+rest has not been read yet. It is the length of an escaped surrogate pair. That is the longest token
+for which the decoder, if the token is cut off, reports the error at the token's beginning.
 """
 
 

@@ -27,8 +27,9 @@ class TextWindow:
         memory. They count for the column in error messages.
         """
         self._filled_until = 0
-        """The index in `text` from which an entry of the maximum length may be cut off, so that
-        `fill` must read more. It lies beyond `text` at the end of the file.
+        """The `position` at which `fill` must read more, because the rest of `text` may be too
+        short for an entry of the maximum length. Once the whole file is read, it lies beyond the
+        end of `text`.
         """
         self.fill()
 
