@@ -52,15 +52,15 @@ FAULTS: Final = (
 - amnesia: a process crashes between any two lines of a step's outputs, and restarts empty. Every
   active membership keeps a running quorum.
 - bad-leader-disk: for 12 to 18 s, the leader's disk hangs, or each of its syncs takes 3 or 6 s.
-- bursts: datagrams that leave together often arrive together. So pieces are joined into runs,
-  which begin and end anywhere.
+- bursts: datagrams that leave together often arrive together. So a server receives consecutive
+  pieces of an entry or snapshot in batches of random length.
 - clocks: each clock has its own rate and jumps ahead.
 - clogs: a link delivers nothing for a while, then everything at once.
 - compaction: logs are so short that replicas that are behind need snapshots. The changes that are
   kept for watches are few as well.
 - crowds: several clients send many watches, reads, renewals and long commands at once. Processors
   are slow too.
-- datagram-sizes: each path carries another size, which changes at any time. Larger datagrams are
+- datagram-sizes: each path has its own size limit, which changes at any time. Larger datagrams are
   dropped, and their sender learns the size some seconds later.
 - delay: messages take long and are reordered.
 - disaster: so many members lose their data at once that no quorum is left. Administrators recover
@@ -72,14 +72,14 @@ FAULTS: Final = (
 - disk-rot: a bit changes, a sector has the data of another one, or a file loses its end.
 - distance: each host has an uplink with a rate, a queue and a round trip of up to 150 ms.
 - doubling: messages arrive twice.
-- full-stores: the data limit is so low that leaders refuse writes. Not all servers have the same.
+- full-stores: the data limit is so low that leaders refuse writes. The limit varies by server.
 - holding: messages are held back and delivered much later, even after their sender has ended.
 - interrupted-entries: while a follower has only some pieces of an entry, it or the leader crashes
   or is cut off, or their path changes. The other pieces arrive much later. Commands are large too.
 - jobs: a service uses a job queue and a counter. Its workers are killed, stopped and paused.
 - large-commands: many values need several datagrams. Most of them have the same size.
-- late-upgrade: the log begins below the floor, with the entries and snapshots of such a level. A
-  leader raises it while the other faults occur.
+- late-upgrade: the log begins below this release's minimum feature level, with the entries and
+  snapshots of that old level. A leader raises the level while the other faults occur.
 - long-round-trips: for some seconds, round trips to some servers or to all take up to 1 s.
 - loss: messages are lost.
 - partitions: links are cut in both directions or one. This isolates one server, or splits the
@@ -95,8 +95,8 @@ FAULTS: Final = (
 - stopping: a process is told to stop, stops gracefully, and restarts empty.
 - transfers: leadership is transferred.
 - twins: a second, empty pod answers under the name of a running one.
-- updates: some servers and clients run the previous release. Servers are updated and put back at
-  any time.
+- updates: some servers and clients run the previous release. Servers are upgraded and rolled back
+  at any time.
 """
 
 HARMLESS: Final = ("crowds", "long-round-trips", "slow-syncs")

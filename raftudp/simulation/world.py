@@ -1,9 +1,9 @@
-"""One run: a cluster, its clients and its faults, from one seed.
+"""One simulation run: a cluster, its clients and its faults, all determined by one seed.
 
-In the steady phase there are only crowds and slow disks and links, and the leader must stay. In the
-safety phase all faults occur, and nothing unsafe may happen. In the healed phase all faults have
-ended. Then there must be a leader, an outcome for every request, a successful last write of every
-client, and equal replicas.
+In the steady phase, the only faults are bursts of requests and slow disks and links, and the leader
+must not change. In the safety phase all faults occur, and no safety rule may be broken. In the
+healed phase all faults have ended. Then there must be a leader, every request must have an outcome,
+the last write of every client must succeed, and the replicas must be equal.
 """
 
 from __future__ import annotations
@@ -386,7 +386,7 @@ class World:
             user.end()
 
     def _run_safety_phase(self, random: Random) -> None:
-        """Cause all faults that the seed drew."""
+        """Run the cluster while injecting all the faults that were chosen for this run."""
         if "bad-leader-disk" in self.drawn_faults.faults:
             of_disk = Random(f"leader's disk {self.seed}")
             wait_us = slow_down_leader_disk(self.schedule, of_disk, self.pods, self.extra_sync_us)

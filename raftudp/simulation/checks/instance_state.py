@@ -1,4 +1,6 @@
-"""What the checks know about one instance: its state after its last step, and what is durable."""
+"""What the checks know about one instance of a replica: its state after its last Raft step, and the
+term, vote and log entries that it has made durable.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +33,9 @@ from raftudp.simulation.checks.violations import Violation
 
 
 class Moment(NamedTuple):
-    """A moment of the run: the newest open epoch and its committed length."""
+    """A point in a run, given by the newest recovery epoch that is open to clients and the number
+    of entries committed in that epoch.
+    """
 
     cluster: Cluster | None
     """The newest recovery epoch that was open to clients. None if no cluster had opened yet."""
@@ -41,7 +45,9 @@ class Moment(NamedTuple):
 
 @dataclass(slots=True)
 class InstanceState:
-    """One instance after its last step. It is kept after the instance has ended."""
+    """The checks' record of one instance of a replica after its last Raft step. The record is kept
+    after the instance has ended.
+    """
 
     state: State
     level: int = 0
@@ -58,7 +64,7 @@ class InstanceState:
     leader of `term`.
     """
     reads: dict[Hashable, Moment] = field(default_factory=dict)
-    """The newest epoch and its number of committed entries when each pending read was requested, by
+    """The `Moment` (recovery epoch and commit index) at which each pending read was requested, by
     `ReadRequested.token`.
     """
     hard_state: HardState | None = None
@@ -102,8 +108,8 @@ class InstanceState:
     def check_recovered(
         self, identity: ServerId, kept: RecoveredState, pending: Sequence[Outputs]
     ) -> None:
-        """Check the state that the restarted instance has read from its disk. A disk must return
-        everything that was durable, and of the `pending` writes only a first part.
+        """Check the state `kept`, which the restarted instance has read from its disk. It must
+        equal the durable state plus a prefix, possibly empty, of the `pending` writes.
         """
         if self._equals_durable_state(kept):
             return

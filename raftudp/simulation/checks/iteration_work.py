@@ -10,13 +10,13 @@ from raftudp.simulation.checks.violations import Violation
 
 SHARES: Final = 6
 """The work budget of one event-loop iteration, as a multiple of `WorkBudget.share`. Five kinds of
-work have one share each, and small requests have a second one.
+work get one share each, and the sixth share is for small requests.
 """
 COMMAND_STEP_WORK: Final = STEP_WORK // 2
 OTHER_STEP_WORK: Final = 2 * STEP_WORK
 """The units of work by which each kind of work other than commands may exceed its share of an
-iteration's budget. This allows for the last step, which is never larger in the small stores of a
-simulation.
+iteration's budget. The last step of the work may overrun the share, and in the small stores of a
+simulation no step costs more than this amount.
 """
 DATAGRAM_WORK: Final = 64
 """The units of work that each received datagram adds to the limit of an iteration. A replica

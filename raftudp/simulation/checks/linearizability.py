@@ -68,7 +68,9 @@ class SearchResult(StrEnum):
 
 
 class Verdict(NamedTuple):
-    """The result for a history: that of its worst key."""
+    """The result of the linearizability check for a whole history. Keys are checked separately, and
+    `answer` is the worst of their results.
+    """
 
     answer: SearchResult
     keys: int
@@ -270,7 +272,9 @@ class _Search:
             self._value = becomes
 
     def _take_back(self) -> None:
-        """Undo the last `_place`, except for the value."""
+        """Backtrack by removing the last operation from the order built so far. The caller must
+        restore the key's current value.
+        """
         problem = self._problem
         i = self._order.pop()
         if i < self._completed:
@@ -327,7 +331,11 @@ class _Search:
     # ---- possible next operations
 
     def _moves(self, candidates: list[int]) -> list[tuple[int, ...]]:
-        """The groups of operations to try next. Those with the earliest return come first."""
+        """Return the sequences of operations that the search can append to its order next.
+
+        Each sequence ends with one of `candidates`. Sequences that need no operation of unknown
+        outcome come first. Within both groups, the candidate that returned earliest comes first.
+        """
         problem, value = self._problem, self._value
         in_turn = sorted(candidates, key=problem.returned.__getitem__)
         deadline = problem.returned[in_turn[0]]

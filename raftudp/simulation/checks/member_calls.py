@@ -31,8 +31,8 @@ class MemberCall:
     removes: bool
     began: Moment
     ended: Moment | None = None
-    """The newest epoch and its number of committed entries when the call succeeded. None while the
-    call is running, and if it was refused or its outcome is unknown.
+    """The `Moment` (recovery epoch and commit index) at which the call succeeded. None if the call
+    is still running, was refused, or has an unknown outcome.
     """
     is_refused: bool = False
     """Whether the call ended with `NotDone`, which promises that it has no effect."""
@@ -58,8 +58,8 @@ class MemberCalls:
 
     @contextmanager
     def watching(self, name: str, *, removes: bool) -> Iterator[None]:
-        """Record how an administrator's change ends. After another error than NotDone, its outcome
-        is unknown: the change may still happen.
+        """Record the outcome of the `with` block, which removes or re-admits the member `name`. An
+        error other than NotDone leaves the outcome unknown: the change may still happen.
         """
         call = MemberCall(name, removes, self._checks.moment())
         self._calls.append(call)

@@ -130,7 +130,9 @@ class MembershipChecks:
     # ---- when a membership is committed
 
     def check_committed(self, epoch_record: EpochRecord, found: list[MemberChange]) -> None:
-        """Check a committed membership, with its changes from the one before."""
+        """Check a committed membership. `found` lists its differences from the previous
+        membership.
+        """
         if len(found) > 1 or any(change.kind == "SWAP" for change in found):
             raise Violation("memberships", f"one step changes {found}")
         for kind, name, instance_id in ((c.kind, c.name, c.after) for c in found):

@@ -1,4 +1,4 @@
-"""Checks that revisions never fall and never repeat, from the answers to all kinds of clients."""
+"""Checks the answers to all kinds of clients for revisions that decrease or are used twice."""
 
 from __future__ import annotations
 

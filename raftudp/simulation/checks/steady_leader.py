@@ -10,7 +10,9 @@ from raftudp.simulation.checks.violations import Violation
 
 
 class SteadyLeader:
-    """Checks that no server steps down or starts an election while the leader must stay."""
+    """Checks that no server steps down or starts an election during the periods in which a test
+    requires a stable leader.
+    """
 
     def __init__(self) -> None:
         self._is_required = False

@@ -83,7 +83,7 @@ LARGE_VALUE_BYTES: Final = 2_500
 of the right length.
 """
 LARGE_VALUE_BYTES_RANGE: Final = (700, 12_000)
-"""The lower and upper limit for the size of those large values that do not have
+"""The minimum and maximum size of a large value whose size is chosen at random instead of being
 `LARGE_VALUE_BYTES`. Small sizes are more frequent.
 """
 SMALL_BYTES: Final = 256
@@ -101,7 +101,9 @@ class Invocation(NamedTuple):
     operation: SimulatedOperation
     invoked_us: int
     moment: Moment
-    """The newest open epoch and its number of committed entries when the operation was invoked."""
+    """The newest recovery epoch that was open to clients when the operation was invoked, and its
+    commit index at that time.
+    """
 
 
 class Done(NamedTuple):

@@ -23,7 +23,7 @@ def suspend() -> Generator[None, Any, Any]:
 
 
 class CoroutineCaller(SimulatedCaller):
-    """A client process that runs `_run`."""
+    """The base class for simulated clients whose program is a coroutine, the method `_run`."""
 
     def __init__(self, name: str, environment: CallerEnvironment) -> None:
         super().__init__(name, environment)
@@ -42,7 +42,7 @@ class CoroutineCaller(SimulatedCaller):
 
     @property
     def cluster(self) -> Cluster | None:
-        """The cluster that answered last, as in a client."""
+        """The cluster and recovery epoch that last answered this client, or None."""
         return self._session.roster.cluster
 
     async def _result_of(

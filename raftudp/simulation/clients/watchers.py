@@ -36,7 +36,7 @@ class Watched:
     cluster: Cluster
     committed_before: int
     """The number of committed entries when the watch requested its initial contents. 0 if the
-    answer came from another epoch than the one that was newest then.
+    answer did not come from the recovery epoch that was newest at the time of the request.
     """
     begun_at: int
     """The revision of the contents with which the watch began."""
@@ -49,7 +49,7 @@ class Watched:
 
 
 class Watcher(SimulatedCaller):
-    """A client process that follows a prefix. It starts again when changes are lost."""
+    """A simulated client that watches a key prefix. It starts a new watch after `ChangesLost`."""
 
     def __init__(self, name: str, environment: CallerEnvironment, *, checks: Checks) -> None:
         super().__init__(name, environment)

@@ -1,4 +1,4 @@
-"""A simulated disk. Writes and names are durable only after a sync.
+"""A simulated disk, on which writes and directory changes are durable only after a sync.
 
 It simulates lost and torn writes, changed bits, misplaced data, and failing operations.
 """
@@ -71,7 +71,7 @@ class SimulatedFile:
         return True
 
     def is_linked(self) -> bool:
-        """Whether the file has a name."""
+        """Whether the file still has an entry in its directory."""
         return self._disk.has(self)
 
     def close(self) -> None:
@@ -111,10 +111,8 @@ class SimulatedFile:
 
 
 class SimulatedFiles:
-    """One directory.
-
-    Names become durable in the order of their changes. A crash loses only the last changes, as on a
-    file system with a journal.
+    """A simulated directory. Creations, renames and deletions of files become durable in order. A
+    crash loses only the latest of these changes, as on a file system with a journal.
     """
 
     def __init__(self) -> None:
@@ -156,7 +154,7 @@ class SimulatedFiles:
         del self.files[name]
 
     def sync_names(self) -> None:
-        """Make all changes of names durable."""
+        """Sync the directory, which makes all creations, renames and deletions of files durable."""
         self.operate()
         self._history.clear()
 

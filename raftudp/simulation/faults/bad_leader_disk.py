@@ -13,8 +13,8 @@ from raftudp.simulation.servers.pods import Pods
 
 PERIOD_US: Final = (12_000_000, 18_000_000)
 SLOW_SYNCS_US: Final = (3_000_000, 6_000_000)
-"""The possible additional durations of a slow sync. A disk is up to two syncs behind, so only the
-longer duration makes the leader transfer its leadership.
+"""The possible additional durations of a slow sync. A write waits for at most two syncs, so only
+the longer duration delays it enough to make the leader transfer its leadership.
 """
 HEAD_STARTS_US: Final = (2_000_000, 9_000_000, 10_000_000, 10_000_000)
 """The possible delays from the start of this fault to the start of the other faults. Few leaders

@@ -1,7 +1,7 @@
-"""The fault `late-upgrade`: a log that begins at an old level, and a rolling update.
+"""The fault `late-upgrade`: the cluster starts at an old feature level and gets a rolling upgrade.
 
-No replica serves clients at such a level. So the entries of that time are appended to the leader's
-log directly. They are replicated, stored, compacted and applied like all others.
+No replica serves clients at such a level, so the fault appends commands directly to the leader's
+log. These entries are replicated, stored, compacted and applied like all others.
 """
 
 from __future__ import annotations
@@ -47,8 +47,8 @@ class LateUpgrade:
     def __init__(
         self, schedule: EventQueue, random: Random, pods: Pods, *, may_advance: bool
     ) -> None:
-        """Prepare the fault. `may_advance`: whether revisions may get an offset from the log's
-        indexes.
+        """Prepare the fault. With `may_advance`, it also appends `AdvanceRevision` commands, after
+        which revisions are higher than log indexes.
         """
         self._schedule = schedule
         self._random = random

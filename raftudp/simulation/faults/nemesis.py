@@ -1,6 +1,7 @@
-"""Causes faults at random times.
+"""Injects faults at random times.
 
-It uses only the faults that the seed drew, and never breaks the fault model.
+It uses only the kinds of faults that were chosen from the run's seed, and stays within the fault
+model that the product is designed for.
 """
 
 from __future__ import annotations
@@ -196,7 +197,8 @@ class Nemesis:
     def _slow_down_links(self, processes: list[Process]) -> None:
         """Delay the messages of all servers, or of some followers, for a random period.
 
-        If only the leader's messages are suddenly late, the others can't tell that from its death.
+        The leader is never slowed down alone, because its followers could not distinguish that from
+        a crash of the leader.
         """
         followers = [p for p in processes if p.replica.latest_status.leader != p.identity]
         victims = processes

@@ -39,7 +39,9 @@ class LedTime(NamedTuple):
 
 
 class Forecast(NamedTuple):
-    """The earliest and the latest end of a timer, according to a leader's answer."""
+    """The earliest and latest expiry of a key or lease, computed from the remaining time to live
+    that a leader has reported.
+    """
 
     changes: int
     earliest_us: int
@@ -153,8 +155,9 @@ class ExpiryBounds:
                 raise Violation(EARLY, f"{timer} has ended {early_us} µs early")
 
     def note_answer(self, timer: LongTimer, left_us: int, sent_us: int, sent: LedTime) -> None:
-        """Check the remaining time that a leader has reported. It must be within the bounds, and
-        must come true if the leader stays.
+        """Check the remaining time to live, `left_us`, that a leader has reported for `timer`. It
+        must be within the allowed bounds, and must match the actual expiry unless the leader
+        changes.
         """
         if self._is_replacing or not timer.exists:
             return

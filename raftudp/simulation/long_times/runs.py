@@ -82,7 +82,9 @@ class LongWorld(ScriptedWorld):
         )
 
     def run_events(self, events: Sequence[str]) -> Counts:
-        """Run until all timers have ended, and finish with the checks of a random run."""
+        """Cause `events` at random times, run until all times to live have expired, and then make
+        the same final checks as an ordinary simulation run.
+        """
         self.pods.start_all()
         self.start_operator(creation(self.names))
         self._wait_for(self._is_healthy)

@@ -1,1 +1,3 @@
-"""A second implementation of the store, and the witness that compares each answer with it."""
+"""A second, independent implementation of the store, and the checks that compare each answer to a
+client with it.
+"""

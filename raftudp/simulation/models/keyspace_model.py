@@ -50,7 +50,9 @@ def select(keys: ModelKeys, key: bytes, end: bytes) -> ModelItems:
 
 
 class KeyspaceModel:
-    """Follows the changes of `witness.Model`, and executes the commands of etcd's API."""
+    """A model of the store as etcd's API shows it. It executes the commands of that API, and
+    records the changes of keys that `witness.Model` makes.
+    """
 
     def __init__(self, change: Callable[[bytes, int, bytes | None], None]) -> None:
         """Create an empty model. `change(key, index, value)` must change a key in `witness.Model`,
@@ -99,7 +101,9 @@ class KeyspaceModel:
         self._written_at: dict[bytes, int] = {}
 
     def enable(self, index: int) -> None:
-        """Start counting versions: the log has the feature level for them from this index on."""
+        """Start counting the versions of keys. `index` is the log index at which the feature level
+        begins to support them.
+        """
         if not self._is_enabled:
             self._is_enabled = True
             self.note_moment(index)
@@ -121,7 +125,9 @@ class KeyspaceModel:
         self.note_moment(index)
 
     def note_moment(self, index: int) -> None:
-        """Record the present keys at this log index, whose revision becomes the current one."""
+        """Save a copy of the current keys as the store's state at log index `index`. The revision
+        of that index becomes the store's current revision.
+        """
         if self.moments[-1].since == index:
             self.moments.pop()
         self.moments.append(KeysAt(index, index + self.offset, dict(self.keys)))
@@ -137,7 +143,9 @@ class KeyspaceModel:
         return self.moments[bisect_right(self.moments, revision, key=lambda one: one.revision) - 1]
 
     def execute(self, index: int, operation: commands.KeyspaceOperation) -> None:
-        """Execute a command that is not a repetition."""
+        """Apply the command at log index `index` to the model. The caller filters out duplicates of
+        earlier commands.
+        """
         match operation:
             case commands.Txn() | commands.RevokeLease() if not self._is_permitted(operation):
                 self.executions[index] = None
@@ -282,8 +290,8 @@ class KeyspaceModel:
             self._change(key, index, None)
 
     def transact(self, branches: commands.Txn, keys: ModelKeys, index: int) -> Execution | None:
-        """Execute a transaction on `keys`. They must be the present keys, unless the transaction
-        only reads.
+        """Execute a transaction on `keys`. A transaction that writes must be given the model's
+        current keys; a read-only transaction may be given an earlier state.
         """
         succeeded: list[bool] = []
         steps = list(_steps(branches, keys, succeeded))

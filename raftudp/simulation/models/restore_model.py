@@ -81,7 +81,7 @@ class Switched:
 
     @property
     def staying_leases(self) -> frozenset[int]:
-        """The leases that go on as if there was no restore."""
+        """The IDs of the existing leases that the restore leaves unchanged."""
         if self.rule is not LeaseRule.BACKUP:
             return self.living
         return self.living & {one.lease for one in self.earlier.values() if self.keeps(one.key)}
@@ -201,8 +201,8 @@ class RestoreModel:
                 return not getattr(operation, "key", b"").startswith(NO_DATA)
 
     def _only_releases(self, step: object, keeping: Keeping) -> bool:
-        """Whether a command or transaction step at most revokes leases and deletes single keys, and
-        only those that the pending restore would keep.
+        """Whether a command or transaction step only releases what the pending restore would keep.
+        It may revoke such leases and delete such keys one by one, but may change nothing else.
         """
         keeps_leases = keeping.leases is not LeaseRule.BACKUP
         match step:
@@ -234,7 +234,9 @@ class RestoreModel:
         return advance._replace(minimum=max(advance.minimum, stepped, by_clock))
 
     def execute(self, index: int, operation: RestoreOperation) -> None:
-        """Execute a command that is not a repetition."""
+        """Apply a restore command to the model, and record its outcome. The caller filters out
+        duplicates of earlier commands.
+        """
         self.outcomes.append((index, operation, self._run(index, operation)))
 
     def _run(self, index: int, operation: RestoreOperation) -> Outcome:

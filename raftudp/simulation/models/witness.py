@@ -336,7 +336,9 @@ class Model:
     def changes_between(
         self, prefix: bytes, after: int, up_to: int
     ) -> list[tuple[bytes, bytes | None, int]]:
-        """Key, value and index of the changes between two indexes, by index and key."""
+        """Return `(key, value, log index)` for each change under `prefix` with `after < index <=
+        up_to`, sorted by index and then by key.
+        """
         made = [
             (key, value, revision)
             for key, changes in self.changes.items()
@@ -359,11 +361,13 @@ class Model:
 
     @property
     def timed_keys(self) -> list[bytes]:
-        """The final keys with a time to live of their own, in order."""
+        """The sorted keys that, at the end of the log, have their own time to live instead of a
+        lease.
+        """
         return sorted(self._renewals)
 
     def contents(self) -> dict[bytes, tuple[int, bytes]]:
-        """The final keys, with revisions and values."""
+        """The `(revision, value)` of each key that exists at the end of the log."""
         return {
             key: (self.revision_of_key(key, index), value)
             for key, (index, value) in self._values.items()
@@ -533,8 +537,8 @@ def check_changes(
     changes: Sequence[Change | KeyChange],
     model: Model,
 ) -> None:
-    """Raise Violation unless `changes` are exactly the model's changes for `wanted`, which is a key
-    prefix, the revision after which they begin, and the revision at which they end.
+    """Raise Violation unless a watcher's `changes` equal the changes in the model. `wanted` is the
+    watched range: `(key prefix, exclusive start revision, inclusive end revision)`.
     """
     prefix, after, up_to = wanted
     first, last = model.index_at(after), model.index_at(up_to)

@@ -208,7 +208,9 @@ class Network:
         self._held_packets = kept
 
     def deliver_soon(self, packets: Sequence[HeldPacket]) -> None:
-        """Deliver packets that `intercept` took, also over links that are cut."""
+        """Deliver packets that the `intercept` hook took out of the network, even if their links
+        are cut.
+        """
         for source, destination, packet in packets:
             self._schedule_arrival(source, destination, packet, self._schedule.now_us, SPREAD_US)
 

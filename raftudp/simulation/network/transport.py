@@ -1,5 +1,5 @@
-"""How messages travel in a run: as objects, which is fast, or encoded and encrypted as in the
-product. A part of the seeds uses encryption.
+"""The simulated transports. Messages travel either as Python objects, which is fast, or encoded and
+encrypted as in the product. The run's seed decides which transport is used.
 """
 
 from __future__ import annotations

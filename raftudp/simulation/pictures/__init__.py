@@ -1,1 +1,3 @@
-"""Records scenes and runs for `raftudp.timeline`. Nothing here changes what happens in them."""
+"""Records scripted scenes and random runs for `raftudp.timeline`. Recording does not affect the
+simulation.
+"""

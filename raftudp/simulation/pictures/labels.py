@@ -45,7 +45,7 @@ _RELEASED_NAMES: Final = {
 
 
 def entry_text(entry: Entry) -> str:
-    """What an entry says, such as `x=1`."""
+    """A short description of a log entry's content, such as `x=1`."""
     if entry.kind is not EntryKind.COMMAND or not isinstance(entry.data, bytes):
         return _KINDS.get(entry.kind, entry.kind.name.lower())
     try:

@@ -53,7 +53,9 @@ class RunRecorder:
         self._faults: list[Event] = []
 
     def events(self) -> list[Event]:
-        """The recorded events. They come after the run's own events of the same time."""
+        """Return the recorded events. The timeline shows them after the run's trace events that
+        have the same time.
+        """
         return [*self._faults, *self._samples.events]
 
     def details(self) -> Details:

@@ -18,7 +18,9 @@ shows fewer.
 
 
 class _Timer(NamedTuple):
-    """An election timer when it was last seen. Its deadline is on the server's own clock."""
+    """The last observed state of a server's election timer. The deadline is a time on that server's
+    own clock.
+    """
 
     at_us: int
     percent: int

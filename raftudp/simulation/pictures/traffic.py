@@ -75,7 +75,9 @@ class Traffic:
         self._sent_before |= contents
 
     def sent_us(self, addressed: AddressedMessage) -> int | None:
-        """When a message was sent; None if a script made it up."""
+        """The time at which a message was sent. None if no server sent it, because a script
+        injected it.
+        """
         journey = self._journeys.get(id(addressed))
         return None if journey is None else journey.sent_us
 

@@ -53,7 +53,9 @@ _begin = SnapshotWork._begin
 @bug("reads-without-budget", ["budget"], settings=_CROWDS)
 @replaces(WorkQueues, "run")
 def _run_all(self: WorkQueues, allowance: int, now_us: int) -> int:
-    """A replica answers all reads and watches that wait in one iteration."""
+    """A replica answers all pending reads and watches in a single event-loop iteration, regardless
+    of its work budget.
+    """
     return _run(self, _UNLIMITED, now_us)
 
 
@@ -132,7 +134,9 @@ def _begin_at_once(self: SnapshotWork) -> None:
 
 
 def _free_all(self: OrderedRecords) -> int:
-    """Leave an empty map, so that a late read gives a wrong answer and does not crash."""
+    """Free all records at once, and leave a valid empty map. A read that still uses the replaced
+    store then returns a wrong answer instead of crashing.
+    """
     count = len(self)
     OrderedRecords.__init__(self)
     return count

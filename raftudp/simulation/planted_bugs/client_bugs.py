@@ -79,7 +79,9 @@ def _advance_alone(self: ReplicatedState, index: int, term: int) -> None:
 @also(Patch(ReplicatedState, "apply_other", _advance_alone))
 @replaces(old_entries.CommandParts, "add")
 def _add_any_part(self: old_entries.CommandParts, term: int, data: bytes, level: int) -> None:
-    """After a change of leader, the parts of an incomplete command are joined to the next one."""
+    """After a change of leader, the parts of an incomplete command are joined with the parts of the
+    next command.
+    """
     self.term = term
     self._size_bytes += len(data)
     self._parts.append(data)
@@ -119,7 +121,9 @@ def _failed_for_sure(write: PendingWrite, what: str, why: str) -> ClientError:
 )
 @replaces(Server, "_refuse_pending_requests")
 def _refuse_everything(self: Server) -> None:
-    """A leader without a majority reports a membership change as refused that may still commit."""
+    """A leader that has lost its majority reports a pending membership change as refused, although
+    the change may still be committed.
+    """
     if (leadership := self._state.leadership) is not None:
         for token in leadership.membership_tokens:
             self._answer(token, Refusal.NOT_LEADER)

@@ -113,14 +113,16 @@ def _never(*_: object, **__: bool) -> bool:
 @bug("queue-place-comes-back", WRONG_DATA, script=EACH_KIND)
 @replaces(kept_keys, "_is_queue_place")
 def _like_data(*_: object) -> bool:
-    """A place in a lock's queue is restored, so an earlier holder overtakes the present one."""
+    """A restore brings back the backup's entries in a lock's wait queue, so a former holder of the
+    lock gets ahead of the current holder.
+    """
     return False
 
 
 @bug("leases-none-brings-leases-back", WRONG_DATA, script=schedules.no_lease_returns)
 @replaces(Switch, "__init__")
 def _always_live(self: Switch, *arguments: Any) -> None:
-    """`--leases none` is taken as `live`."""
+    """`restore --leases none` behaves like `--leases live`."""
     _new_switch(self, *arguments)
     self._keeping = self._keeping._replace(leases=LeaseRule.LIVE)
 
@@ -170,7 +172,9 @@ def _without_leases(self: Switch, prefix: bytes) -> Stepwise[None]:
 @bug("switch-loses-fencing-counter", ["token"], script=EACH_KIND)
 @replaces(Switch, "__init__")
 def _without_counter(self: Switch, *arguments: Any) -> None:
-    """A restore resets the counter of fencing tokens. Only the time of day keeps tokens rising."""
+    """A restore resets the counter of fencing tokens, so new tokens depend on the wall clock alone
+    to be higher than earlier tokens.
+    """
     _new_switch(self, *arguments)
     self._new.ttls.latest_token = 0
 

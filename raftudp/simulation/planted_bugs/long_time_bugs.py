@@ -29,14 +29,16 @@ def _run(*events: str, under: Sequence[str] = ()) -> Callable[[int], object]:
 @bug("long-time-restarts-at-takeover", [LATE], script=_run("crash"))
 @replaces(LogClock, "passed_us")
 def _nothing_passed(*_: object) -> int:
-    """Each new leader gives a long time to live its whole time again."""
+    """Each new leader restarts a long time to live from its full duration."""
     return 0
 
 
 @bug("long-renewal-not-logged", [EARLY], script=_run("crash"))
 @replaces(LeaseExpiry, "_is_logged")
 def _as_if_logged(*_: object) -> bool:
-    """The renewal of a long lease stays in memory, so the next leader counts from the grant."""
+    """The renewal of a long lease is not written to the log, so the next leader measures the
+    lease's time to live from its grant.
+    """
     return True
 
 
@@ -122,5 +124,7 @@ def _at_any_level(self: Ticks) -> bool:
 @bug("time-from-old-level-restarts", [LATE], script=_run("upgrade", "crash", under=["updates"]))
 @replaces(LogClock, "passed_us")
 def _only_with_start(self: LogClock, began_us: int) -> int:
-    """A time to live from before the upgrade begins again with each leader, for ever."""
+    """A time to live that began before the upgrade restarts with every new leader, even after the
+    upgrade has finished.
+    """
     return _passed_us(self, began_us) if began_us else 0

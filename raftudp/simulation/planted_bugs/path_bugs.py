@@ -1,4 +1,4 @@
-"""Planted bugs in what a leader sends again, and in its count of what is in flight."""
+"""Planted bugs in a leader's retransmissions, and in its accounting of the data in flight."""
 
 from __future__ import annotations
 
@@ -39,14 +39,18 @@ def _acknowledge_buffered(state: State, message: AppendEntries) -> AppendEntries
 @bug("lost-entries-not-sent-again", [STUCK], settings=_LOSSY)
 @replaces(EntryTransfer, "find_losses")
 def _find_no_lost_entries(transfer: EntryTransfer, now_us: int) -> None:
-    """A leader sends only new entries, because it takes a lost message for a late one."""
+    """A leader never retransmits entries, because it assumes that lost messages are only
+    delayed.
+    """
     transfer.flight._arrived_serial = 0
 
 
 @bug("dropped-buffer-not-noticed", [STUCK], script="dropped_buffer")
 @replaces(EntryTransfer, "will_continue_after")
 def _trust_the_buffer(transfer: EntryTransfer, index: Index) -> bool:
-    """A leader never sends again what a follower had buffered before its restart."""
+    """A leader never resends entries that a follower has buffered, even if the follower has lost
+    them in a restart.
+    """
     return bool(transfer.unacknowledged_bytes)
 
 

@@ -99,7 +99,9 @@ def _skip_the_term_of_pieces(
 @bug("pieces-skip-the-consistency-check", ["log matching"], script="large_entry_over_a_conflict")
 @replaces(replication, "join_pieces")
 def _join_behind_anything(state: State, piece: EntryPiece, numbers: range) -> Message:
-    """A follower appends a joined entry, whatever entry its log has before it."""
+    """A follower appends an entry that it has reassembled from pieces without checking the term of
+    the preceding log entry.
+    """
     if state.log.holds(piece.previous_log_index):
         piece = piece._replace(previous_log_term=state.log.term_at(piece.previous_log_index))
     return _join_pieces(state, piece, numbers)

@@ -91,8 +91,8 @@ def _grant_at_once(state: State, leadership: Leadership) -> list[ReadGrant]:
 @bug("lease-on-any-clock", ["read index", "stale read"], script="read_from_a_deposed_leader")
 @replaces(reading, "confirmed")
 def _grant_under_lease(state: State, leadership: Leadership) -> list[ReadGrant]:
-    """A leader with recent answers reads at once, although clocks differ and leadership may be
-    transferred.
+    """A leader that has recently heard from a quorum serves reads without confirming its
+    leadership. This is unsafe, because clocks drift and leadership can be transferred.
     """
     if leadership.waiting_reads:
         heard = {
@@ -130,5 +130,7 @@ def _receive_as_stale(
 @bug("stale-read-goes-back", ["monotonic reads"], settings=LEADERSHIP)
 @replaces(StaleRead, "accepts")
 def _accept_all(_self: StaleRead, _server: KnownServer | None, _revision: int) -> bool:
-    """A client takes the answer of a replica that is behind what it has already seen."""
+    """A client accepts a stale read's answer although its revision is lower than a revision that
+    the client has already seen.
+    """
     return True

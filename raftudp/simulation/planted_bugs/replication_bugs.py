@@ -47,7 +47,9 @@ def _advance_by_count(state: State, leadership: Leadership) -> bool:
 @bug("match-index-from-whole-log", ["commitment"], script="unverified_log_end")
 @replaces(replication, "append_from_leader")
 def _follow_with_whole_log(state: State, message: AppendEntries) -> AppendEntriesResponse:
-    """A follower acknowledges its whole log, not only what the message verified."""
+    """A follower acknowledges its whole log, including entries beyond those that the
+    `AppendEntries` has shown to match the leader's log.
+    """
     answer = _follow(state, message)
     return answer._replace(match_index=state.log.last_index) if answer.success else answer
 
@@ -91,7 +93,9 @@ def _follow_and_commit_less(state: State, message: AppendEntries) -> AppendEntri
 @bug("commit-beyond-verified", ["state machine safety", "commitment"], script="unverified_log_end")
 @replaces(replication, "append_from_leader")
 def _follow_and_commit_all(state: State, message: AppendEntries) -> AppendEntriesResponse:
-    """A follower commits entries that the leader has not verified."""
+    """A follower advances its commit index over entries that are not known to match the leader's
+    log.
+    """
     answer = _follow(state, message)
     if answer.success:
         committed = min(message.leader_commit, state.log.last_index)
@@ -107,7 +111,9 @@ def _follow_and_commit_all(state: State, message: AppendEntries) -> AppendEntrie
 @also(*UNGUARDED)
 @replaces(replication, "append_from_leader")
 def _cut_and_follow(state: State, message: AppendEntries) -> AppendEntriesResponse:
-    """A follower truncates its log before a message's entries, even if it has the same ones."""
+    """A follower always truncates its log before it appends received entries, even if they do not
+    conflict with its own.
+    """
     previous, log = message.previous_log_index, state.log
     if log.matches(previous, message.previous_log_term) and previous < log.last_index:
         if message.entries:

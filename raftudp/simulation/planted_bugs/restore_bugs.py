@@ -109,8 +109,9 @@ def _without_revoked(self: ReplicatedState) -> Sequence[object]:
 @bug("recovery-ignores-lost-switch", ["revision"], script=schedules.lost_switch)
 @replaces(state_machine, "beyond_lost_switch")
 def _only_by_clock(advance: object, *_: object) -> object:
-    """A recovery that has lost the end of a restore ignores the revisions of that restore.
-    Revisions fall if the restore had moved them ahead of the time of day.
+    """A recovery that has lost the last log entry of a restore chooses its next revision without
+    regard to that restore. Clients see revisions fall if the restore had raised them above the
+    minimum that the recovery derives from the wall clock.
     """
     return advance
 
@@ -237,7 +238,7 @@ user data, so that the access is valid again.
 @bug("restore-drops-saved-sign-outs", WRONG_DATA, script=EACH_KIND)
 @replaces(switch, "merged_access")
 def _only_present(key: bytes, present: bytes, saved: bytes) -> bytes:
-    """Logins that had ended in the backup's cluster are valid again."""
+    """A restore ignores the backup's record of ended logins, so those logins become valid again."""
     return present
 
 

@@ -59,7 +59,9 @@ def _set(key: bytes, expected: calls.Expected, value: bytes, ttl: float | None =
 @bug("increment-takes-any-answer", ["counter"], script=disturbed_answers)
 @replaces(fast_path, "_executed")
 def _with_any_sequence(answer: Answer, writes: WriteSession, sequence: int) -> Executed | None:
-    """The fast path takes a late answer to an earlier command for that of its increment."""
+    """The client's fast path mistakes a late answer to an earlier command for the answer to the
+    current `increment`.
+    """
     first = answer.answers[0] if isinstance(answer, CalledBatch) else answer
     return _executed(answer, writes, first.sequence if isinstance(first, Called) else sequence)
 

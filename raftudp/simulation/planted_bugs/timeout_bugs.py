@@ -32,7 +32,7 @@ _recognise_leader = transitions.recognise_leader
 @bug("no-sign-of-life", _STEADY, script=slow_schedules.syncs_become_slow)
 @replaces(WriteBarrier, "_give_sign_of_life")
 def _stay_silent(*_: object) -> None:
-    """A follower says nothing while its answers wait for its disk."""
+    """A follower sends nothing to its leader while its responses wait for a disk sync."""
 
 
 @bug("sign-of-life-acknowledges", ["durability"], settings=_SLOW_SYNCS)
@@ -77,7 +77,9 @@ def _never_late(state: State, voter: ServerId, message: RequestVoteResponse) -> 
 @also(Patch(timeouts, "draw_extra_wait_us", lambda _: 0))
 @replaces(election, "count_pre_vote")
 def _count_only_the_latest(state: State, voter: ServerId, message: RequestPreVoteResponse) -> bool:
-    """Each pre-vote must be answered within the election timeout of the settings."""
+    """A server counts only the responses to its latest pre-vote round, so responses that take
+    longer than the election timeout never count.
+    """
     return message.ballot == state.election.ballot and _count_pre_vote(state, voter, message)
 
 
@@ -93,7 +95,9 @@ def _keep_the_long_timeout(state: State, leader: ServerId, now_us: int) -> None:
 @bug("delay-not-allowed-for", [STUCK], script=slow_schedules.round_trips_become_long)
 @replaces(Progress, "answered_after")
 def _expect_quick_answers(*_: object) -> None:
-    """A leader counts only on followers that answer within an election timeout."""
+    """A leader does not measure its followers' response times, so it treats a follower that needs
+    more than an election timeout to answer as unavailable.
+    """
 
 
 @bug("challenge-replaced-too-soon", [STUCK], script=slow_schedules.round_trips_become_long)

@@ -43,7 +43,9 @@ def _keep_sending(self: Writes, write: PendingWrite) -> None:
 )
 @replaces(OutgoingParts, "begin_again")
 def _forget_earlier_copy(self: OutgoingParts, transfer: int, part_bytes: int) -> None:
-    """A client assumes that parts which are too large for the path now have never arrived."""
+    """A client that splits a message again into smaller parts forgets that the larger parts, which
+    it has already sent, may still arrive.
+    """
     self._cut(transfer, part_bytes)
 
 
@@ -77,7 +79,9 @@ def _keep_the_transfer(
 @bug("pages-in-order-of-arrival", ["list"], script=transfer_schedules.pages_of_two_series)
 @replaces(PendingRange, "receive")
 def _append_each_page(self: PendingRange, _: AnswerSource, page: RangePage, now_us: int) -> None:
-    """A client adds each page to its list, wherever the page begins."""
+    """A client appends each page of a key listing to its result, without checking that the page
+    begins where the previous page ended.
+    """
     self._add(page, now_us)
 
 

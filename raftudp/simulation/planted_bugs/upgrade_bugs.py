@@ -92,8 +92,8 @@ def restore_with_an_unheard_member(seed: int) -> None:
 @bug("restore-waits-for-all-members", [STUCK], script=restore_with_an_unheard_member)
 @replaces(levels, "obstacle_for_quorum")
 def _as_for_all(state: State, level: int, now_us: int) -> object:
-    """A restore waits until all members support its level, so a cluster with only a quorum can't be
-    restored.
+    """A restore waits until all members are known to support the feature level that it needs, so it
+    cannot finish while only a quorum is running.
     """
     return levels.obstacle(state, level, now_us)
 

@@ -25,7 +25,9 @@ _receive = WatchProgress.receive
 )
 @replaces(KeyValueStore, "finish_loading")
 def _keep_history(*_: object) -> None:
-    """A replica that installed a snapshot does not tell that it lacks the changes before it."""
+    """A replica that has installed a snapshot does not tell watchers that it lacks the changes from
+    before the snapshot.
+    """
 
 
 @bug(
@@ -35,8 +37,8 @@ def _keep_history(*_: object) -> None:
 )
 @replaces(PendingRequest, "finish")
 def _finish_without_progress(self: PendingRequest, value: Changes | ClientError) -> None:
-    """A watch that turned to another replica, for example after a change of leader, reads on from
-    its earlier position.
+    """A watch that has switched to another replica, for example after a change of leader, does not
+    advance its position past the changes that it receives.
     """
     if isinstance(value, Changes) and isinstance(self, PendingChanges) and self.avoided:
         value = value._replace(revision=self.wanted.after)
@@ -52,7 +54,7 @@ def _finish_without_progress(self: PendingRequest, value: Changes | ClientError)
 @also(Patch(replication, "_is_notice_due", do_nothing))  # so followers are behind for longer
 @replaces(WatchProgress, "next_request")
 def _read_contents_anywhere(self: WatchProgress, timeout_s: float) -> WatchStep:
-    """A watch begins with what any replica holds, without the latest writes."""
+    """A watch gets its initial contents from a stale read, so they may lack the latest writes."""
     request = _next_request(self, timeout_s)
     return request._replace(stale=True) if isinstance(request, ListKeys) else request
 
@@ -64,8 +66,8 @@ def _read_contents_anywhere(self: WatchProgress, timeout_s: float) -> WatchStep:
 )
 @replaces(WatchProgress, "receive")
 def _report_position_early(self: WatchProgress, answer: Value) -> None:
-    """A watch has a position before it has yielded its contents, so that another process continues
-    without them.
+    """A watch reports a position before it has yielded its initial contents, so a process that
+    resumes at this position misses those contents.
     """
     _receive(self, answer)
     self.revision = self._read

@@ -21,7 +21,9 @@ from raftudp.simulation.restores.files import ETCD_NAME, SimulatedBackup
 
 
 def check_commands(commands: Sequence[SimulatedCommand], models: Mapping[Cluster, Model]) -> None:
-    """Raise Violation unless the logs explain all that the commands have recorded."""
+    """Raise Violation unless the results recorded by the backup and restore commands agree with the
+    committed logs.
+    """
     for command in commands:
         for sent in command.sent:
             if sent.outcome is not None and sent.cluster is not None:

@@ -72,9 +72,11 @@ class SimulatedCommand(CoroutineCaller):
         super().__init__(name, environment)
         self._checks = checks
         self.steps = 0
-        """The number of steps that the process has passed. A step is a point at which it can be
-        killed or paused. Each backup, group of restore commands and release of the lock has two:
-        one before the request is sent, and one shortly afterwards.
+        """The number of steps that the process has passed. A step is a point at which the process
+        can be killed or paused.
+
+        There is one step before and one shortly after each of these requests is sent: a backup, a
+        group of restore commands, and the release of the lock.
         """
         self.at_step: dict[int, Callable[[], None]] = {}
         """The planned interruptions of the command: maps a step number (see `steps`) to the
@@ -180,7 +182,9 @@ class CancelCommand(SimulatedCommand):
 
 
 class CommandOptions(NamedTuple):
-    """How a restore is run."""
+    """The options of a simulated restore command. Most are passed to `RestorePlanner` or
+    `RestoreSteps`.
+    """
 
     is_new: bool = False
     is_pending: bool = False
@@ -188,9 +192,7 @@ class CommandOptions(NamedTuple):
     leases: LeaseRule | None = None
     kept_prefixes: tuple[bytes, ...] = ()
     age_ms: int = 0
-    """The age of the backup that is reported to `RestorePlanner`. The fields above are options of
-    that planner and of `RestoreSteps`.
-    """
+    """The age of the backup in milliseconds, as it is reported to `RestorePlanner`."""
     window: int = 1
     """The largest number of `RestoreBlock` commands, each with a part of the backup, that are sent
     before the command waits for their answers.
@@ -221,9 +223,9 @@ class RestoreCommand(SimulatedCommand):
         None if it has made none.
         """
         self.before_expiry: Moment | None = None
-        """The newest epoch and its number of committed entries just under a second after the
-        command sent `SwitchRestore`. No restored key or lease may have expired by then. It is None
-        until it is recorded, and stays None if a server's clock has jumped meanwhile.
+        """The recovery epoch and commit index just under a second after the command sent
+        `SwitchRestore`. No restored key or lease may have expired by then. The value is None until
+        that time, and stays None if a server's clock has jumped meanwhile.
         """
         self._restore: restore_steps.RestoreSteps | None = None
         self._lock = self._new_lock()

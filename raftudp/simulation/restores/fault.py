@@ -1,4 +1,6 @@
-"""Decides when backups are made and restored, and what happens to the commands."""
+"""Decides when backups are made and restored, and when restore commands are killed, paused or
+cancelled.
+"""
 
 from __future__ import annotations
 
@@ -104,7 +106,9 @@ class Restores:
         return command
 
     def restore(self, file: files.SimulatedBackup, **options: Any) -> RestoreCommand:
-        """Start a restore, with these fields of `CommandOptions`."""
+        """Start a command that restores `file`. The keyword arguments are fields of
+        `CommandOptions`.
+        """
         chosen = CommandOptions(is_pending=self.is_pending, **options)
         self._latest = self.run(partial(RestoreCommand, file=file, options=chosen))
         return self._latest
@@ -222,7 +226,9 @@ class Restores:
         return "replaced data was not freed" if any(one.dropped.parts for one in stores) else ""
 
     def end_all(self) -> None:
-        """End all programs, because the run is over."""
+        """End all clients and commands that this object has started. Called at the end of
+        the run.
+        """
         for caller in (*self._users, *self.commands):
             caller.end()
 

@@ -1,4 +1,6 @@
-"""The files that are restored: backups from the run itself, and invented ones."""
+"""The files that simulated restores read: backups made during the run, and randomly generated
+backups.
+"""
 
 from __future__ import annotations
 

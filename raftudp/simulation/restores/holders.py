@@ -1,5 +1,5 @@
-"""Clients that keep renewing a lock. While the leader is switching to a restored store, it answers
-their renewals before it has applied them.
+"""Simulated clients that keep renewing a lock. They test the renewals that a leader answers early,
+before applying them, while it is switching to a restored store.
 """
 
 from __future__ import annotations
@@ -61,7 +61,9 @@ class RenewingUser(KeyspaceUser):
 
 
 class EtcdHolder(RenewingUser):
-    """Uses one of etcd's locks: each caller writes NAME/LEASE-ID, and the oldest key wins."""
+    """A client that holds an etcd-style lock: each contender writes the key NAME/LEASE-ID, and the
+    owner of the oldest key has the lock.
+    """
 
     queue = b"q"
 
@@ -169,7 +171,9 @@ class LockHolder(RenewingUser):
 
 
 class GatewayHolder(LockHolder):
-    """Renews as the gateway does: it reads the lock and its lifetime, and writes it again."""
+    """A client that renews its lock as the HTTP gateway does: it reads the lock's key and remaining
+    time to live, and then writes the key again.
+    """
 
     async def _renew_lock(self, value: bytes) -> bool:
         found = await self._call(Get(self.key))

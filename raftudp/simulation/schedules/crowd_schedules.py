@@ -26,11 +26,11 @@ def crowds_read_from_the_leader(seed: int) -> None:
 
 
 def watches_resume_late(seed: int) -> None:
-    """Check watches that resume at revisions older than the retained history. One watched key
-    exists only for a moment.
+    """Check watches that resume at revisions older than the retained history. One watched key is
+    created and at once deleted again.
 
-    The clients resume several times, because only some watches begin before a deletion that the
-    history has dropped.
+    The test is repeated several times, because only some watches happen to resume from before a
+    deletion that is no longer in the history.
     """
     with CrowdedWorld(3, seed) as world:
         world.create_cluster()
@@ -45,8 +45,8 @@ def watches_resume_late(seed: int) -> None:
 
 
 def snapshots_under_crowds(seed: int) -> None:
-    """A follower needs a snapshot while the leader applies long commands, and installs it while it
-    reads for a crowd.
+    """Test snapshots under load. A follower needs a snapshot while the leader applies long
+    commands, and installs it while it is serving a long read for a `Crowd` client.
     """
     with CrowdedWorld(3, seed) as world:
         world.create_cluster()

@@ -85,7 +85,9 @@ class HolderWorld(RestoreWorld):
             process.state_machine.switch_work = 0
 
     def require_holding(self, seconds: int) -> None:
-        """Let time pass. No holder may lose its lock, or have to give it up by its own clock."""
+        """Run the simulation for `seconds`. Raises Violation if a lock holder loses its lock, or
+        goes a whole time to live without a confirmed renewal.
+        """
         for _ in range(20 * seconds):
             self.schedule.run_until(self.schedule.now_us + MILLION // 20)
             for one in self.holders:
@@ -196,8 +198,8 @@ def new_leader_behind_the_old_one(seed: int) -> None:
 
 
 def expiry_in_switch(seed: int) -> None:
-    """The lock holders pause until their locks expire during a restore's switch, so the expiries
-    follow the switch in the log. Then the holders try to renew.
+    """Test locks that expire while the replicas are switching to restored data. The holders pause
+    until the expiries are in the log, after the switch command, and then try to renew their locks.
     """
     with HolderWorld(seed) as world:
         world.begin_switch(pause_us=(TTL_S + 1) * MILLION)

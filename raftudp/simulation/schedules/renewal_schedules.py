@@ -24,8 +24,11 @@ LONG_COMMAND = Txn((), (DeleteRange(b"c", b"d"),) * 32)
 
 
 def renewals_behind_a_long_command(seed: int) -> None:
-    """A revocation, a grant and the removal of a token are committed behind a long command. No
-    later answer may contradict them, and another lease is renewed at once.
+    """Check the leader's answers while a long command keeps it from applying later committed
+    commands.
+
+    Those commands revoke a lease, grant a lease and delete an access token. No answer may
+    contradict them, and the renewal of an unrelated lease must succeed at once.
     """
     with CrowdedWorld(3, seed) as world:
         world.create_cluster()
@@ -49,7 +52,9 @@ def renewals_behind_a_long_command(seed: int) -> None:
 
 
 class ScriptedCaller(SimulatedCaller):
-    """Sends what a schedule tells it to, and keeps the results."""
+    """A simulated client that sends the operations that a test schedule gives it, and keeps their
+    results.
+    """
 
     def __init__(self, environment: CallerEnvironment) -> None:
         super().__init__("renewer", environment)

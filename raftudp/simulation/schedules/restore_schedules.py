@@ -1,4 +1,6 @@
-"""Schedules of restores. They end with all checks of a random run."""
+"""Scripted scenarios that test restores. Each ends with the same checks as a random
+simulation run.
+"""
 
 from __future__ import annotations
 
@@ -70,7 +72,9 @@ class RestoreWorld(ScriptedWorld):
             raise Stuck(f"the restore of {file} has ended as {command.stage.name}")
 
     def begin(self, source: Source) -> RestoreCommand:
-        """Run a restore until its first block is executed."""
+        """Start a restore, and run the simulation until the first block of its file has been
+        uploaded.
+        """
         command = self.restores.restore(self.restores.file_from(source))
         self.run_until(lambda: len(command.sent) > 2)
         return command

@@ -125,7 +125,9 @@ def selection(*words: str) -> tuple[str, str, MessageType]:
 
 
 class Script:
-    """Runs commands on a scripted cluster. `settings` are those of its servers."""
+    """Runs the commands of a script on a `ScriptedCluster`. `settings` configure the cluster's
+    servers.
+    """
 
     def __init__(self, seed: int = 1, **settings: int) -> None:
         self.cluster = self.new_cluster((), seed)

@@ -219,10 +219,10 @@ class ScriptedCluster:
     # ---- servers
 
     def start(self, name: str, beside: bool = False) -> Machine:
-        """Start a new, empty instance. The name may be a new one.
+        """Start a new, empty instance of the server `name`, which need not have existed before.
 
-        With `beside`, another instance with this name keeps running. The new machine then has a
-        number.
+        With `beside`, an existing instance of that name keeps running, and the new machine gets a
+        numbered name such as `c'2`.
         """
         life = self._instance_ids[name] = self._instance_ids.get(name, 0) + 1
         key = f"{name}'{life}" if beside else name
@@ -504,8 +504,8 @@ class ScriptedCluster:
     # ---- elections and requests
 
     def win(self, name: str) -> None:
-        """The server starts elections until it wins one in a new term. Only messages of elections
-        are delivered.
+        """Make the server `name` start elections until it becomes the leader of a new term. Only
+        election messages are delivered.
         """
         term = self.status(name).term
         for _ in range(100):
@@ -518,7 +518,9 @@ class ScriptedCluster:
         raise AssertionError(f"{name} never wins")
 
     def ask(self, name: str) -> None:
-        """Move the server's clock until it starts a pre-vote. What it sent before is lost."""
+        """Advance the clock of the server `name` until it starts a pre-vote. Messages that it sends
+        at earlier timeouts are dropped.
+        """
         for _ in range(100):
             outputs = self.time_out(name)
             if any(event.action is Action.PRE_CAMPAIGN for event in outputs.trace):
@@ -527,8 +529,8 @@ class ScriptedCluster:
         raise AssertionError(f"{name} never starts a pre-vote")
 
     def campaign(self, name: str, *voters: str) -> None:
-        """The server runs one pre-vote with these voters. If it wins, its requests for votes are in
-        flight.
+        """Make the server `name` run one pre-vote round with `voters`. If it wins the round, its
+        vote requests are left in flight.
         """
         self.approach_timeout(*voters)
         machine = self.machines[name]
@@ -542,7 +544,9 @@ class ScriptedCluster:
         self._poll(name, voters, PreVotes)
 
     def election(self, name: str, *voters: str) -> None:
-        """The server runs one whole election with these voters, which it may lose."""
+        """Make the server `name` run one whole election with the given voters. It may lose the
+        election.
+        """
         self.campaign(name, *voters)
         self._poll(name, voters, Election)
 
@@ -564,7 +568,7 @@ class ScriptedCluster:
         self.beat()
 
     def beat(self) -> None:
-        """Run the leader's next heartbeat, with the answers."""
+        """Make the leader send its next heartbeat, and deliver all resulting messages."""
         self.time_out(self.leader())
         self.settle()
 

@@ -93,7 +93,9 @@ class ServiceWorld(RestoreWorld):
 
 
 def failing_workers(seed: int) -> RunResult:
-    """During their jobs, workers are ended, and paused for longer than their `ttl`."""
+    """Test the job queue with workers that, in the middle of a job, are terminated or are paused
+    for longer than their lease's time to live.
+    """
     with ServiceWorld(seed, ttl_s=1) as world:
         service = world.service
         for ending in Ending:
@@ -118,8 +120,8 @@ def disturbed_answers(seed: int) -> RunResult:
 
 
 def late_removal(seed: int) -> RunResult:
-    """A worker removes its job and claims the next one. That request arrives when the worker's
-    lease has expired, and others have taken both jobs.
+    """Delay the request with which a worker removes its finished job and claims the next job. The
+    request arrives after the worker's lease has expired and other workers have taken both jobs.
     """
     with ServiceWorld(seed, ttl_s=1) as world:
         service = world.service
@@ -179,5 +181,7 @@ def restore_in_place(seed: int, leases: LeaseRule | None, *, is_idle: bool) -> R
 
 
 def restore_of_claims(seed: int) -> RunResult:
-    """A restore brings back claims, with the leases of workers that are idle by then."""
+    """Test a restore that brings back claims on jobs, attached to the leases of workers that have
+    since become idle.
+    """
     return restore_in_place(seed, LeaseRule.BACKUP, is_idle=True)

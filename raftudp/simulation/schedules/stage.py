@@ -1,6 +1,7 @@
-"""Runs a script, and records it for a page that shows one step at a time.
+"""Runs a script, and records it for a timeline page that shows one step at a time.
 
-A scene has no common clock. Its time only puts the events in order, and gives each arrow room.
+The servers in a script share no clock. The times on the timeline are artificial: they only order
+the events, and leave room to draw an arrow for each message.
 """
 
 from __future__ import annotations

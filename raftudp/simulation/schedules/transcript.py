@@ -86,7 +86,9 @@ def render_message(message: Message) -> str:
 
 
 def render_other(message: Message) -> str:
-    """One line about a message on pieces, membership or snapshots."""
+    """Describe in one line a message that concerns entry pieces, membership or snapshots. For any
+    other message, return its class name.
+    """
     match message:
         case EntryPiece() | EntryPiecesReceived():
             return f"{piece_text(message)} (term {message.term})"

@@ -40,7 +40,9 @@ def _session(seed: int, body_bytes: Callable[[str], int] = lambda _: BODY_BYTES)
 
 
 def _open(session: Session) -> None:
-    """Let a session with waiting writes find the leader, and open it there."""
+    """Open a client session that has pending writes, by passing it the answers that a leader would
+    send.
+    """
     (hello,) = (one.request for one in session.take_outgoing(0))
     assert isinstance(hello, wire.Hello)
     hint = wire.LeaderHint("a", _LEADER.server)

@@ -1,6 +1,7 @@
-"""The size of datagrams that each path carries, and what its sender knows about that.
+"""Simulates the maximum datagram size of each network path, and the size that the sender believes
+the path to have.
 
-The probes that find a size are not simulated. A sender is told the size some time after a change.
+Path MTU discovery is not simulated. A sender is simply told the new size some time after a change.
 """
 
 from __future__ import annotations
@@ -20,8 +21,8 @@ NOTICE_US_MAXIMUM: Final = 4_000_000
 
 
 class PathSizes:
-    """The datagram size of each path. Each direction between two names is a path. It gets a size
-    with its first packet.
+    """The maximum datagram size of each network path. A path is one direction between two hosts.
+    Its size is chosen when it carries its first packet.
     """
 
     def __init__(

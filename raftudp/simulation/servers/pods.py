@@ -115,8 +115,8 @@ class Pods:
             self.start(name)
 
     def heal(self) -> None:
-        """End all faults: each wanted name runs exactly once, no process is paused, and no disk
-        fails.
+        """End all faults: each server in `wanted` gets exactly one running process, no process
+        stays paused, and no disk fails.
         """
         for process in self.all_running():
             process.crash_after, process.must_lose_data = None, False
@@ -143,10 +143,10 @@ class Pods:
         self.start(name)
 
     def scale_away(self, name: str) -> None:
-        """Remove a name from those that should run, and tell its process to leave the cluster.
+        """Remove the server `name` from `wanted`, and tell its process to leave the cluster.
 
-        A process that is down now cannot be told. If the data on its disk is needed, it must
-        restart first.
+        Does nothing if the process is down and a quorum still needs the data on its disk, because
+        the process must restart before it can be told to leave.
         """
         process = self.latest.get(name)
         if process is not None and not process.is_alive and not self.may_lose(process):
@@ -164,7 +164,9 @@ class Pods:
     # ---- data that may be lost
 
     def may_lose(self, process: Process) -> bool:
-        """Whether every active membership keeps a running quorum with data without this process."""
+        """Whether the cluster can afford to lose this process's data: every active membership must
+        still have a quorum of instances with data.
+        """
         cluster, lost = process.state.cluster, process.identity
         if cluster is None:
             return True
@@ -186,8 +188,8 @@ class Pods:
         """The instances whose data counts for a quorum: those that are running or will restart from
         a disk, unless they are ending or a leader has permitted them to stop.
 
-        An instance that was heard again after its permission has restarted with its disk, or did
-        not stop.
+        A leader's record of a permission is disregarded if the instance still answers long
+        afterwards, because it has then restarted with its disk or has not stopped.
         """
         alive = self.stopped_with_data()
         released = set()

@@ -1,7 +1,8 @@
-"""The previous release, as far as other replicas and clients can observe it.
+"""Simulates the previous release, as far as other replicas and clients can observe it.
 
-Its replicas and clients run the present code, with its feature levels. What that release can't
-decode never reaches them. The rest of the simulator knows it only through this module.
+Replicas and clients of that release run the current code, limited to the old feature levels. They
+never receive messages or fields that the old release cannot decode. The rest of the simulator knows
+the previous release only through this module.
 """
 
 from __future__ import annotations

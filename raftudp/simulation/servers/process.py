@@ -1,7 +1,8 @@
-"""A simulated replica process.
+"""A simulated replica process. It runs the real `Replica`, and can be paused, or crash between any
+two lines.
 
-It runs the real `Replica`, and can be paused, or crash between any two lines. An iteration runs at
-one moment. Then the process is busy for as long as its work would have taken.
+Each event-loop iteration runs at a single instant of simulated time. The process then counts as
+busy for as long as that work would have taken.
 """
 
 from __future__ import annotations
@@ -201,9 +202,10 @@ class WatchedStateMachine(LongSwitchState):
 
 
 class Process:
-    """One process, from its start to its end. A restart creates a new object.
+    """One simulated replica process, from its start to its end. A restart creates a new object.
 
-    It may run several instances, one after the other, if the core says that one has ended.
+    A process may run several instances of the replica in turn: it starts a new instance when the
+    Raft core reports that the current instance has ended.
     """
 
     def __init__(self, name: str, clock: SimulatedClock, environment: Environment) -> None:
@@ -412,7 +414,9 @@ class Process:
         self._wake_up()
 
     def act(self, action: Callable[[int], None]) -> None:
-        """Run `action` with the process's own time. The process may crash during it."""
+        """Call `action` with the current time of the process's clock, unless the process is paused
+        or has ended. The process may crash during the call.
+        """
         if not self.is_alive or self.is_paused:
             return
         self.replica.budget.begin_iteration()  # the action may do no work at all
@@ -446,7 +450,9 @@ class Process:
             self.disk.empty()
 
     def stop(self, *, leaves: bool) -> None:
-        """Handle SIGTERM as the event loop does, until the process may end."""
+        """Begin a graceful shutdown, as the real event loop does on SIGTERM. With `leaves`, the
+        server also leaves the cluster.
+        """
         if not self.is_alive or (self.shutdown is not None and self.shutdown.leaves >= leaves):
             return
         is_first = self.shutdown is None
@@ -584,7 +590,9 @@ class Process:
         return {"pause_us": 0} | level_figure(self.state.log.level) | supported
 
     def _spend_time(self, datagrams: int) -> None:
-        """Check the iteration that has run, and be busy for its duration."""
+        """Check the event-loop iteration that has just run, and mark the process as busy for the
+        simulated time that its work takes.
+        """
         check_announced(self.name, self.replica, self.state_machine, self.now_us())
         work = self.replica.budget.work
         if work > iteration_work.COMMAND_STEP_WORK:
@@ -595,10 +603,10 @@ class Process:
             self._late_us += takes_us - USUAL_DELAY_US
 
     def _set_timer(self) -> None:
-        """Set the timer for the next deadline.
+        """Set the timer for the replica's next deadline.
 
-        Most deadlines only move to later times. So an early timer stays set, and is set again when
-        it fires.
+        Deadlines mostly move to later times, so a timer that is set too early is not replaced. It
+        is set again when it fires.
         """
         due_us = self.replica.next_deadline()
         if due_us >= self._timer_due_us:

@@ -227,7 +227,9 @@ class SimulatedWriter:
             disk.files.lose_power(random)
 
     def _begin_next(self) -> None:
-        """Start the current job. It stops where the disk fails."""
+        """Run the first queued disk job, without reporting its result. A planned disk failure may
+        interrupt the job.
+        """
         first = self._jobs[0]
         if isinstance(first, tuple):
             self._log.write([first[0]])
@@ -276,7 +278,9 @@ class SimulatedDiskStorage(DiskStorage):
         self.writer = writer
 
     def write(self, outputs: Outputs) -> bool:
-        """Tell the writer which instance writes, then write."""
+        """Write `outputs` like the real storage. The simulated writer is first told which instance
+        and outputs the write belongs to.
+        """
         self._process.pass_crash_point()
         self.writer.announced = (self._process.identity, outputs)
         is_durable = super().write(outputs)

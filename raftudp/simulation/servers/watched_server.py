@@ -1,4 +1,4 @@
-"""The real server. The checks see each of its steps."""
+"""Wraps the real Raft `Server`, so that the simulator's checks see each of its steps."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ class WatchedServer(Server):
         now_us: int,
         kept: RecoveredState | None = None,
     ) -> None:
-        """Register the instance with the checks. `kept`: what a disk has, if the instance continues
-        in a new process.
+        """Create the server, and register it with the checks. `kept` is the state read from disk if
+        an existing instance restarts.
         """
         super().__init__(configuration, random, now_us, kept)
         self.checks = checks

@@ -43,7 +43,9 @@ class MachineReplay:
         return b"".join(self._runner.save())
 
     def check(self, calls: Mapping[int, bytes | Switched | None], done: Sequence[Done]) -> None:
-        """Raise Violation unless the commands, by log index, explain all answers."""
+        """Replay `calls`, the committed commands by log index. Raises Violation unless the results
+        match the answers in `done`.
+        """
         asked = sorted(_asked(done), key=lambda one: one[0])
         for index, command in sorted(calls.items()):
             while asked and asked[0][0] < index:

@@ -1,7 +1,7 @@
-"""Tests a user's own state machine alone, before the simulated clusters.
+"""Tests a user's own state machine in isolation, before any cluster is simulated.
 
-This finds most mistakes in a moment. It also tells which method is wrong: in a cluster, replicas
-that loaded a snapshot and replicas that depend on the time differ in the same way.
+This finds most mistakes quickly, and shows which method is wrong. A cluster cannot show that:
+faulty loading of snapshots and a dependence on the clock both appear only as replicas that differ.
 """
 
 from __future__ import annotations

@@ -146,10 +146,12 @@ class Administrators:
             self.start_operator(work, is_bad=is_bad)
 
     def is_superseded(self, identity: ServerId, cluster: Cluster) -> bool:
-        """Whether the data on a disk belongs to an earlier epoch, according to the marker file.
+        """Whether the data on a disk belongs to an earlier recovery epoch, according to the marker
+        file.
 
-        A process can read the marker file in only half of the calls. Data of another cluster always
-        counts as superseded, because an administrator would move it away.
+        Half of the calls simulate a process that cannot read the marker file, and return False.
+        Data of another cluster always counts as superseded, because an administrator would move it
+        away.
         """
         try:
             over = is_superseded(self.marker.content, identity, cluster)
@@ -202,8 +204,9 @@ class Administrators:
         return init_after_total_loss(tuple(self._pods.wanted), content.cluster.cluster_id)
 
     def _is_of_abandoned_creation(self, process: Process, content: MarkerContent) -> bool:
-        """Whether the replica was initialised late, by a command whose marker another command had
-        replaced.
+        """Whether the replica belongs to a cluster that was never opened and is not the cluster in
+        the marker file. This happens if an `init` initialises the replica after another command has
+        replaced the marker file.
         """
         epoch_record = self._checks.epoch_record(process.state.cluster)
         return (

@@ -122,8 +122,10 @@ class Crowd(SimulatedCaller):
 
     def rush(self, kind: Rush, server: str | None = None) -> None:
         """Send a few commands and many requests of one kind, unless earlier requests are still
-        pending. With `server`, reads are stale reads at that server. Without it, half of the calls
-        choose a random server for this.
+        pending.
+
+        With `server`, the reads are stale reads at that server. Otherwise they are, with equal
+        probability, linearizable reads or stale reads at a random server.
         """
         cluster, committed = self._checks.moment()
         if cluster is None or self._open:
@@ -242,8 +244,8 @@ def _check_long_read(answer: Executed, model: Model) -> None:
 
 
 def _check_list(wanted: ListKeys, listing: Listing, model: Model) -> None:
-    """Check that a list has the keys of the revision that it names, also if it had several
-    pages.
+    """Check that a key listing matches the model at the listing's revision, even if it was read in
+    several pages.
     """
     assert wanted.after is not None
     index = model.index_at(listing.revision)
@@ -256,8 +258,9 @@ def _check_list(wanted: ListKeys, listing: Listing, model: Model) -> None:
 
 
 def _check_loss(after: int, model: Model) -> None:
-    """Check that a watch of `QUIET_KEY` was not lost without a reason. A watch of one key that
-    exists and has not changed needs no history. A restore ends it.
+    """Check that a watch of `QUIET_KEY` was right to report lost changes. If the key exists and has
+    not changed since the revision `after`, the watch needs no history, so only a restore may end
+    it.
     """
     changes, since = model.changes.get(QUIET_KEY), model.keyspace.at_revision(after).since
     if any(switched.index > since for switched in model.restores.switches):

@@ -71,8 +71,8 @@ class Observations:
     the other clients.
     """
     stale_renewals: list[Violation] = field(default_factory=list)
-    """The violations for answers about leases that had an outdated revision. They are raised last,
-    so that a run also shows whether a lease has ended early.
+    """The violations for lease answers whose revision was outdated. They are raised after the other
+    checks, so that they do not hide a lease that expired too early.
     """
     reads: list[tuple[Cluster, int, int, object]] = field(default_factory=list)
     """The results that contain data, as tuples of the answering epoch, its commit index before the

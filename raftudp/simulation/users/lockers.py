@@ -1,11 +1,11 @@
-"""Simulated clients that take turns in holding a lock, and what the lock protects.
+"""Simulated clients that compete for a lock, and the resource that the lock protects.
 
-They run the real `LockProgress`, with clocks of their own, and stand still at random moments. So
-some of them use the protected resource after they have lost the lock. The resource refuses them by
-their fencing tokens.
+The clients run the real `LockProgress` with their own clocks, and are paused at random moments. So
+some of them use the resource after they have lost the lock. The resource rejects their outdated
+fencing tokens.
 
-After the faults, all take the lock without a rest until each has had it. So a run with a starved
-waiter does not finish.
+After the faults have ended, all clients compete continuously until each has held the lock once. A
+run in which a waiter starves therefore does not finish.
 """
 
 from __future__ import annotations
@@ -313,7 +313,7 @@ class Locker(SimulatedCaller):
             self._ask()
 
     def receive(self, packets: Sequence[object]) -> None:
-        """Handle answers that arrived, unless the client stands still."""
+        """Handle answers that arrived, unless the client is paused."""
         if self._is_still:
             self._inbox += packets
         else:

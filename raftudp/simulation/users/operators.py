@@ -244,7 +244,9 @@ class Operator(SimulatedCaller):
         return {server: self._answers.pop(each) for server, each in asked.items()}
 
     def raise_to_floor(self, *, timeout: float) -> Administered:
-        """Raise the feature level only so far that the previous release still supports it."""
+        """Raise the log's feature level to this release's minimum, which the previous release also
+        supports.
+        """
         return self._administer(admin_calls.RAISE_TO_FLOOR, timeout)
 
     def create_cluster(

@@ -38,11 +38,12 @@ def take_lock(descriptor: int, user: str) -> None:
 
 
 def prevent_cleaning(directory: Path) -> int:
-    """Lock a directory itself, until the returned descriptor is closed. May raise OSError.
+    """Protect a directory from systemd-tmpfiles by locking it until the returned descriptor is
+    closed. May raise OSError.
 
-    systemd-tmpfiles deletes files below /tmp that were not used for ten days, such as a key. It
-    skips a directory that is locked (`man tmpfiles.d`). Not every file system has such locks, and
-    the user may have locked the directory already.
+    systemd-tmpfiles deletes files below /tmp that were not used for ten days, such as a key file,
+    but skips a locked directory (`man tmpfiles.d`). A failure to lock is ignored, because not every
+    file system has such locks, and the user may have locked the directory already.
     """
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     with suppress(OSError):

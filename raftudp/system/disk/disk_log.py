@@ -196,7 +196,9 @@ class DiskLog:
     def _roll(
         self, tail: list[Record], *, has_first_batch: bool, covered: Index, room_for_bytes: int = 0
     ) -> None:
-        """Start a new segment. The manifest names it before more records are added."""
+        """Start a new log segment that begins with the records `tail`. The segment is recorded in
+        the manifest before further records are appended.
+        """
         assert self._identity is not None
         log_state = self._log_state
         number = max(self._last_index_before, default=0) + 1
@@ -256,7 +258,10 @@ class DiskLog:
 
 
 def first_segment_for(index: Index, covered: dict[int, Index]) -> int | None:
-    """The first segment that is needed after a snapshot up to `index`; None if it is missing."""
+    """Return the number of the oldest log segment that is needed in addition to a snapshot up to
+    `index`, or None if that segment is missing. `covered` maps segment numbers to their
+    `Header.covered`.
+    """
     return max((number for number, before in covered.items() if before <= index), default=None)
 
 

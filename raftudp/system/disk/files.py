@@ -42,7 +42,7 @@ class File(Protocol):
         """The size in bytes."""
 
     def is_linked(self) -> bool:
-        """Whether the file still has a name. What is written to a deleted file is lost."""
+        """Whether the file still has a directory entry. Data written to a deleted file is lost."""
 
     def close(self) -> None:
         """Close the file."""
