@@ -25,8 +25,8 @@ class ListCursor:
     def __init__(
         self, after: bytes | None = None, revision: int | None = None, *, is_one_moment: bool = True
     ) -> None:
-        """Start a list after the key `after`. Without `is_one_moment`, each page has the present
-        keys, so the list needs no history.
+        """Start a list after the key `after`. With `is_one_moment`, all pages are read at one
+        revision. Otherwise each page is read at the current revision, which needs no history.
         """
         self.after = self._start = after
         self.revision = revision
@@ -53,8 +53,8 @@ class ListCursor:
 
 
 async def read_with_restarts(read: Callable[[], Awaitable[T]]) -> T:
-    """Run `read` again if the history loses its revision, as often as `list` would begin again.
-    Then raise NoAnswer.
+    """Return the result of `read()`, starting again if its revision is compacted meanwhile. Raises
+    NoAnswer after `STARTS_MAXIMUM` attempts, as `Client.list` does.
     """
     for _ in range(STARTS_MAXIMUM):
         with suppress(Compacted):

@@ -70,8 +70,11 @@ class LowLevelMethods(BlockingBase):
     def ask_for_block(
         self, token: bytes, number: int, server: str, *, timeout: float
     ) -> Callable[[], Fetched] | None:
-        """Like `fetch_backup`, but returns at once, with the function that waits for the block.
-        Returns None, and sends nothing, unless the server is known to keep the earlier blocks.
+        """Request a block of a backup as `fetch_backup` does, and return a function that waits for
+        it.
+
+        Returns None, and sends nothing, unless the server is known to support reading ahead, by
+        keeping earlier blocks when a later one is requested.
         """
         return _steps(self).ask_for_block(token, number, server, timeout=timeout)
 
@@ -147,8 +150,8 @@ class LowLevelMethods(BlockingBase):
     def create_all(
         self, items: Iterable[Item], *, timeout: float
     ) -> Iterator[tuple[Item, Item | None]]:
-        """Create many keys. Yields each with None, or with the value that it already had, in any
-        order. Otherwise like `change_all`.
+        """Create many keys. Yields a pair for each item, in any order: the item, and None if it was
+        created or else the existing item. Otherwise like `change_all`.
         """
         changes = (ConditionalChange(item.key, None, item.value) for item in items)
         for change, instead in self.change_all(changes, timeout=timeout):
@@ -163,7 +166,9 @@ def _steps(client: BlockingBase) -> AdminSteps:
 def _try_all(
     client: BlockingBase, commands: Sequence[GrantLease | KeepLease], timeout_s: float
 ) -> list[GrantLease | KeepLease]:
-    """Execute commands at the same time. Returns those that have changed nothing."""
+    """Execute lease commands concurrently, and return those for which the store reports a
+    failure.
+    """
     begun, failed = [(one, timeout_s, client._begin(one, timeout_s)) for one in commands], []
     for each in begun:
         if isinstance(value := client._thread.wait(*each), ClientError):

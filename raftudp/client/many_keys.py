@@ -24,8 +24,8 @@ from raftudp.formats.wire.client_messages import LifetimeAnswer
 from raftudp.limits import KIB, MIB, SESSION_OUTSTANDING_MAXIMUM
 
 TRANSACTIONS_TIMEOUT_S: Final = 3.0
-"""The longest wait for the check whether all members support transactions, which is delayed by
-members of unknown version.
+"""The timeout, in seconds, of the check whether all members support transactions. The check is
+delayed while a member's version is unknown.
 """
 CHANGES_AT_A_TIME: Final = SESSION_OUTSTANDING_MAXIMUM
 CHANGES_BYTES_AT_A_TIME: Final = (128 * KIB, 16 * MIB)

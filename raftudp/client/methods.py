@@ -71,8 +71,8 @@ from raftudp.limits import INTEGER_MAXIMUM
 T = TypeVar("T")
 LIFETIMES_AT_A_TIME: Final = 64
 ATTEMPT_S_MAXIMUM: Final = 4.0
-"""Longest timeout of one `status` call in `wait_for_answer`, in seconds. Longer attempts reach a
-slow server, but each also waits for those that are down.
+"""Longest timeout of one `status` call in `wait_for_answer`, in seconds. A longer timeout helps to
+reach a slow server, but also makes each call wait longer for servers that are down.
 """
 
 
@@ -485,7 +485,7 @@ def _has_answer(reports: Sequence[ServerReport], server: str | None) -> bool:
 
 
 async def explain(client: ClientBase, *, timeout: float | None) -> Explanation:
-    """Ask all servers, and judge their answers."""
+    """Diagnose whether the cluster works, and if not, why, from the answers of all servers."""
     # The import is deferred because it loads `ssl`, which gevent must patch first.
     from raftudp.client.inspection import explanation
 
@@ -518,7 +518,7 @@ async def explain(client: ClientBase, *, timeout: float | None) -> Explanation:
 
 
 async def feature_level(client: ClientBase, *, timeout: float | None) -> FeatureLevel:
-    """Ask all servers for their levels."""
+    """Determine the cluster's feature level by asking all servers."""
     return await _levels(client, await _reports(client, timeout))
 
 
@@ -555,7 +555,7 @@ async def ask_history(
     with_summaries: bool = False,
     timeout: float = DIAGNOSIS_TIMEOUT_S,
 ) -> Mapping[str, HistoryAnswer]:
-    """Ask these servers for their events and entries."""
+    """Ask `servers` for their latest events and Raft log entries."""
     request = HistoryRequest(0, last_index, entries_maximum, bool(with_summaries))
     questions = _to_each(servers, request, timeout)
     return calls.answers(await client._ask_servers(questions), HistoryAnswer)

@@ -39,8 +39,8 @@ async def call_override(
     *arguments: object,
     **options: object,
 ) -> T:
-    """Call the client's method with the name of `default`. If that does not take these arguments,
-    or its result does not fit, call `default` instead.
+    """Call the client's method that has the same name as the function `default`. Fall back to
+    `default` if the method does not accept the arguments, or `fits(result)` is false.
     """
     name, running = default.__name__, _RUNNING.get()
     if (id(client), name) not in running:

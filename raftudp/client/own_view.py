@@ -1,4 +1,6 @@
-"""Collects what a client can see with the application key."""
+"""Collects the facts about a cluster that a client can see even if it has only an application key,
+which allows no administration.
+"""
 
 from __future__ import annotations
 

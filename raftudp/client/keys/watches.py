@@ -40,10 +40,10 @@ changes for long.
 
 _POSITION: Final = re.compile(r"([0-9a-f]{32})-([0-9]{1,19})-([0-9a-f]{32})-([0-9]{1,19})")
 NO_HISTORY: Final = GetRange(RESERVED_PREFIX, b"", 0, False)
-"""The range that a watch reads to convert a revision into a `Position`.
+"""The dummy range that a watch reads to convert its start revision into a `Position`.
 
-The range can be read at any revision, without the history. The answer identifies the cluster, and a
-revision from before a recovery or restore is refused.
+This range can be read at any revision, even one that the history no longer has. The answer
+identifies the cluster, and a revision from before a recovery or restore is refused.
 """
 
 WatchStep: TypeAlias = ListKeys | ReadChanges | ReadRange
@@ -84,8 +84,8 @@ class WatchProgress:
         *,
         is_one_key: bool = False,
     ) -> None:
-        """Start a watch. `watched` is a prefix or a range. Without `after`, a prefix begins with
-        its contents. For a range, the caller sets `cluster`.
+        """Start a watch of `watched`, a prefix or a range. If `after` is None, a watch of a prefix
+        first delivers the existing keys. For a range, the caller must set `cluster`.
         """
         self._watched = watched
         self._is_one_key = is_one_key
@@ -132,7 +132,9 @@ class WatchProgress:
 
     @property
     def position(self) -> Position | None:
-        """Where another watch can continue. None until the contents were taken."""
+        """The position from which a new watch can resume this one. None until the consumer has
+        taken the keys that existed when the watch began.
+        """
         if self._start or self.cluster is None or self.revision is None:
             return None
         return Position(self.cluster, self.revision)
@@ -164,8 +166,8 @@ class WatchProgress:
             self.revision = self._read
 
     def advance(self, answer: Changes) -> None:
-        """Move past an answer. A caller that delivers the changes itself uses this in place of
-        `receive`.
+        """Advance the watch's read position past `answer`, without queuing its changes. A caller
+        that delivers the changes itself uses this in place of `receive`.
         """
         self._read, self.is_current = max(self._read, answer.revision), not answer.more
         self._wait_ms = BUSY_WAIT_MS if answer.changes else min(2 * self._wait_ms, WAIT_MS)

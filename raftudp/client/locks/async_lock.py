@@ -38,7 +38,7 @@ class _HandoverJob(LockJob[TaskKeeper, AsyncHeld]):
 
 
 class _Optional(Coroutine[Any, Any, None]):
-    """A coroutine that need not be awaited. Python would warn of an ordinary one."""
+    """A coroutine that the caller may drop without Python's warning that it was never awaited."""
 
     def __init__(self, start: Callable[[], Coroutine[Any, Any, None]]) -> None:
         self._start = start

@@ -1,7 +1,8 @@
-"""What `present`, `lease` and `keep_lease_alive` return: context managers that are decorators too.
+"""The context managers that `present`, `lease` and `keep_lease_alive` return. They also work as
+decorators.
 
-They are not made with `contextlib`. Its managers end their block when they are dropped, and before
-Python 3.15 its decorators end the block before a generator or coroutine runs.
+They don't use `contextlib`, whose context managers exit when they are garbage-collected. Also,
+before Python 3.15 its decorators exit before a decorated generator or coroutine runs.
 """
 
 from __future__ import annotations
@@ -138,7 +139,9 @@ class AsyncKeptBlock(_OneUse["TaskKeeper", T]):
 
 
 def _runs_later(result: object) -> bool:
-    """Whether a call has only prepared the body of a function, and not run it."""
+    """Whether a decorated function's `result`, such as a generator or coroutine, shows that the
+    function's body has yet to run.
+    """
     kinds = (Generator, Coroutine, AsyncGenerator, ContextDecorator, AsyncContextDecorator)
     return isinstance(result, kinds)
 

@@ -72,9 +72,10 @@ LockUser: TypeAlias = tuple[int, object]
 thread or task of a `with` block or a call of `acquire`.
 """
 _OWN_CALLS: Final[ContextVar[tuple[AcquireCall, ...]]] = ContextVar("acquire", default=())
-"""The caller's latest `acquire` of each lock object. A call that has succeeded may be missing.
+"""The records of the current context's latest `acquire` call on each lock object. Records of
+successful calls may be dropped.
 
-They are not kept by thread, because a thread of a pool has many callers.
+This is a context variable and not a thread-local, because a pool's thread serves many callers.
 """
 _ORDER: Final = count()
 _POOL: Final = "concurrent.futures.thread"
@@ -87,8 +88,8 @@ class NothingToRelease(ClientError, RuntimeError):
 
 
 class NotHeld(ClientError, AttributeError):
-    """`held` was read without the lock. `hasattr`, `inspect.getmembers` and mocks expect an
-    AttributeError from a property.
+    """Raised when a lock object's `held` property is read while the lock is not held. It is an
+    AttributeError, because `hasattr`, `inspect.getmembers` and mocks expect that from a property.
     """
 
 
@@ -159,7 +160,9 @@ class _Validity(NotCopied):
         self.check_time()
 
     def check_time(self) -> None:
-        """Raise `LockLost` if another client can have the lock."""
+        """Raise `LockLost` if the lock was released or has no time left, so that another client may
+        hold it.
+        """
         if self.is_released:
             raise LockLost(f"the lock {self.name!r} was released: its block has ended")
         if not self.left_s:
@@ -316,12 +319,13 @@ class AcquireCall:
         """
         self.pool_job = _pool_job()
         self.is_poll = False
-        """Whether `acquire` has returned instead of raising an error. Reset to False when a
-        `release` by the same caller is refused.
+        """Whether this `acquire` has returned True or False instead of raising an error. In a
+        thread pool, a False blocks `release` only within the same pool job. The flag is reset when
+        a `release` by the same caller is refused.
         """
         self.holder = ref(holder) if holder else None
-        """A weak reference to the `LockJob` that held the lock through the same lock object when
-        this call ended (until then, when it began). None if there was none.
+        """A weak reference to the `LockJob` that held this lock object when this `acquire` ended,
+        or None. While the call still runs, it refers to the holder at the start of the call.
         """
         self.has_ended: Callable[[], bool] = lambda: True
         self.order = next(_ORDER)
@@ -491,7 +495,8 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         """Whether the caller may release the lock. Returns False or raises an error if this call of
         `release` belongs to an `acquire` that has failed.
 
-        `is_whole_job`: whether a pool itself made the call, as after `pool.submit(lock.release)`.
+        `is_whole_job` is true if a thread pool calls `release` directly, as after
+        `pool.submit(lock.release)`.
         """
         call, error = self._failed_call(), sys.exception()
         if call and call.is_poll and call.was_in_another_job():

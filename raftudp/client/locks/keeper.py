@@ -89,7 +89,7 @@ class Keeper(ABC):
 
     @abstractmethod
     def _wake(self) -> None:
-        """Call `_turn` soon."""
+        """Schedule the next iteration of the keeper's loop (`_turn`)."""
 
     def _post(self, function: Callable[..., None], *arguments: object) -> None:
         """Have the keeper call a function in its next loop iteration."""
@@ -171,7 +171,9 @@ class Keeper(ABC):
         job.on_end()
 
     def _interrupt(self, job: KeeperJob) -> None:
-        """Let a job see that its caller has left, or that the client was closed."""
+        """Interrupt a job's current step if possible, because its caller has left the `with` block
+        or the client was closed.
+        """
         step = self._current.get(job)
         if isinstance(step, AskCluster):
             # The job still gets the outcome: a write may have taken a lock at this moment.

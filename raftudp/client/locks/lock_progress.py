@@ -1,22 +1,22 @@
-"""What a client must do to get a lock and to keep it. It has no I/O and no clock of its own.
+"""The client's state machine for acquiring and keeping a lock. It has no I/O and no clock.
 
 A lock is a key with a time to live, which a client writes if it is absent. If another client has
-the lock, this client asks the leader for its turn. A leader without a queue tells all clients of
-the deletion of the key, from the revision at which it was there. So no release is missed, and a
-client that waits has nothing in the store.
+the lock, this client waits in the leader's queue. A leader that has no such queue reports the key's
+deletion to all waiting clients, starting from a revision at which the key existed. So no release is
+missed, and a waiting client writes nothing to the store.
 
-The client counts the time to live from *before* it sent the request that began it. The leader
-counts from when it executed the request, and waits a little longer. So the client knows that its
-lock has ended before any other client can get it.
+The client counts the time to live from *before* it sent the write or renewal. The leader counts
+from when it executed that request, and waits a little longer. So the client knows that its lock has
+ended before any other client can get it.
 
-A lock can have a minimum time for which it stays taken (`hold`). It is part of the time to live
-that the client asks for, so it needs no client that is still running. It begins with a renewal just
-before the client uses the lock. The write can't begin it: if its answer is lost, nobody uses the
-lock, and it would stay taken all the same.
+A lock can have a minimum time for which it stays taken (`hold`). That time is part of the requested
+time to live, so it applies even if the client dies. It is set by a renewal just before the client
+uses the lock, and not by the initial write: if the write's answer were lost, the lock would stay
+taken although nobody uses it.
 
-A renewal and a release name the value, which has the token. After a recovery that lost data, the
-revision can be that of another client's lock. So until the token is known, a revision is used only
-in the recovery epoch in which it was given.
+A renewal and a release identify the lock by the key's value, which contains the fencing token. A
+revision is not enough, because after a recovery that lost data it can belong to another client's
+lock. Until the token is known, the revision is used, but only within its own recovery epoch.
 """
 
 from __future__ import annotations
@@ -46,13 +46,13 @@ SPREAD_US_MINIMUM: Final = 20_000
 that has waited long thus tends to try before those that have just arrived.
 """
 SPREAD_SHARE: Final = 10
-"""The divisor of the time that a client has waited for a lock. The quotient is subtracted from
-`SPREAD_US_MAXIMUM`, the limit of its random delay after a release.
+"""Controls how fast a waiting client's random delay before it tries a released lock shrinks. The
+delay's limit is `SPREAD_US_MAXIMUM` minus the time waited so far divided by this number.
 """
 KNOWS_QUEUES: Final = 1
-"""The minimum fencing token that this client asks for, which also tells the leader that the client
-supports its queue of lock waiters. Version 0.3.0 does not, and asks for 0. Leaders raise the token
-to their time of day.
+"""The value that tells the leader that this client supports the queue of lock waiters. It is sent
+as the minimum fencing token of the write that takes a lock; version 0.3.0 lacks that support, and
+sends 0. In either case, the leader raises the token to its time of day.
 """
 
 LockRequest: TypeAlias = PutWithTtl | Get | ReadChanges | RenewTtl
@@ -87,7 +87,7 @@ def holder_of(item: Item | None) -> Holder | None:
 
 
 class _Phase(Enum):
-    """What the client is doing."""
+    """The client's current step in acquiring and holding a lock."""
 
     TRYING = auto()
     """The client tries to take the lock, by writing the lock's key if it is absent."""
@@ -139,8 +139,8 @@ class LockProgress:
         they are not known.
         """
         self._is_read_stale = False
-        """Whether any replica may answer the read of the token. A replica has the token if it has
-        this client's write. Otherwise the leader is asked.
+        """Whether any replica may answer the read that fetches the lock's fencing token. It becomes
+        False if the answer lacks this client's write of the lock, so that the leader is asked next.
         """
         self._read_up_to = 0
         """The revision up to which a waiting client knows all changes of the lock. The leader's
@@ -155,8 +155,9 @@ class LockProgress:
         get it. It is used only if the leader does not queue the waiters.
         """
         self._first_wait_us = 0
-        """How long the leader may delay its answer to the first wait request of a client that wants
-        back a lock it has just released. 0 if the caller's timeout is too short for that.
+        """How long the leader may hold this client's first wait request, when the client queues
+        again for a lock that it has just released. 0 if the caller's timeout is too short for such
+        a wait.
         """
         self._is_unwanted = False
         """Whether the leader reported, when this client released the lock, that no other client was
@@ -165,7 +166,7 @@ class LockProgress:
         self._waiting_since_us: int | None = None
         """When this client first learned that another client held the lock. None until then."""
         self.releases_missed = 0
-        """How often the lock was released while this client waited, and another one got it."""
+        """How often the lock was released and taken by another client while this client waited."""
         self.revision = 0
         """The revision of the write with which this client took the lock. 0 until then."""
         self.value = b""
@@ -201,15 +202,16 @@ class LockProgress:
 
     @property
     def has_missed_renewal(self) -> bool:
-        """Whether the client did not even try to renew a lock that has now expired, although a
-        third of the time was left for that.
+        """For an expired lock: whether the client never sent the renewal that was due, although
+        more than a third of the time to live was left when it became due.
         """
         in_time_us = self.until_us - self._ttl_ms * 1_000 // RENEWALS_PER_TTL
         return self.is_held and self._sent_us < self.due_us < in_time_us
 
     def wait_behind(self, earlier: LockProgress, pause_us: int, timeout_us: int) -> None:
-        """Let waiting clients go first, because this client had the lock until now. If the leader
-        has no queue, this client pauses for `pause_us` so that they can get the lock.
+        """Let waiting clients go first, because this client has just released the lock; `earlier`
+        is that acquisition. If the leader does not queue the waiters, this client pauses for
+        `pause_us` so that they can get the lock.
         """
         if earlier._is_unwanted:
             return

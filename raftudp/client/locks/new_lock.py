@@ -1,4 +1,6 @@
-"""Checks the arguments of `lock`, and gives the lock its owner and its random numbers."""
+"""Validates the arguments of `Client.lock`, and builds the lock's initial state, with its owner
+name and random number generator.
+"""
 
 from __future__ import annotations
 

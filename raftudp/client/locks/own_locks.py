@@ -1,9 +1,9 @@
-"""Which locks a client uses and holds, and when it must let others go first.
+"""Tracks the locks that a client uses, and decides when it must let other clients go first.
 
-A client that releases a lock could take it again before those who wait hear of the release. So it
-asks the leader for its turn first, unless the leader has said that nobody waits. If the leader has
-no queue, a client that has held or retaken the lock for `TURN_US` pauses once, for longer than the
-delay of a watch.
+A client that releases a lock could retake it before the waiting clients hear of the release. So it
+first joins the leader's queue of waiters, unless the leader has said that nobody waits. If the
+leader has no such queue, a client that has held or retaken the lock for `TURN_US` pauses once, for
+longer than a watch needs to report the release.
 """
 
 import threading
@@ -36,7 +36,7 @@ class _Turn(NamedTuple):
 
 
 class _Held(NamedTuple):
-    """A lock that the client holds, until it ends."""
+    """A lock that the client holds, with the time since which it has held or kept retaking it."""
 
     turn_began_us: int
     progress: "LockProgress"
@@ -68,7 +68,9 @@ class OwnLocks:
         self.on_end()
 
     def close(self) -> None:
-        """Tell all blocks that the client was closed. Their locks are not renewed any more."""
+        """Tell all running `with` blocks that the client was closed. Their locks are no longer
+        renewed.
+        """
         self.is_closed = True
         for on_close in self._jobs.copy().values():
             on_close()
@@ -82,12 +84,14 @@ class OwnLocks:
 
     @property
     def are_held(self) -> bool:
-        """Whether any block has a lock."""
+        """Whether any running `with` block of this client holds a lock."""
         return any(job.is_held for job in self._jobs.copy())
 
     @property
     def are_ending(self) -> bool:
-        """Whether any job is about to end. See `KeeperJob.is_ending`."""
+        """Whether closing the client must wait for the job of any lock, lease or key to end. See
+        `KeeperJob.is_ending`.
+        """
         return any(job.is_ending for job in self._jobs.copy())
 
     @property

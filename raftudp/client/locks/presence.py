@@ -1,10 +1,10 @@
-"""`present`: a key with a time to live that is renewed during a `with` block.
+"""`Client.present`: a key with a time to live that is renewed during a `with` block.
 
 Renewals are conditional on the key's value, not on its revision. So they need no knowledge of
 earlier answers, and they are also right after an unknown outcome or a recovery.
 
-The deletion checks the revision too. A process that restarts with overlap writes the same key and
-value as its predecessor, which must not delete them when it ends.
+The final deletion checks the revision too. During a restart, the new process may write the same key
+and value before the old process ends, and the old process must not delete that key.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ class Presence:
         return Transaction(((key, value), *revision), (), (key,))
 
     def begin(self, answer: Value | ClientError) -> None:
-        """Handle the answer to `first`. Raises it if it is an error."""
+        """Handle the answer to the initial write of the key (`first`). An error is raised."""
         self._revision = calls.value_or_raise(answer, Written).revision
 
     def note_revision(self, answer: Value | ClientError) -> None:
@@ -106,7 +106,9 @@ class Presence:
 
 
 class PresenceJob(KeeperJob):
-    """Writes, renews and deletes the key of one block. If the client is closed, the key expires."""
+    """Writes, renews and deletes the key of one `with client.present(...)` block. If the client is
+    closed, the key is left to expire.
+    """
 
     def __init__(
         self, key: str | bytes, value: str | bytes, ttl: float | timedelta, timeout_s: float

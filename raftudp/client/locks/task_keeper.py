@@ -1,6 +1,7 @@
-"""Drives the keeper of an `AsyncClient`, with callbacks of the event loop.
+"""Runs the keep-alive loop (the keeper) of an `AsyncClient` in callbacks of the event loop.
 
-A task would not do: `asyncio.run` cancels all tasks when it ends, and blocks may run after that.
+A task would not do: `asyncio.run` cancels all tasks when it ends, and `async with` blocks may still
+need the keeper after that.
 """
 
 from __future__ import annotations
@@ -16,8 +17,8 @@ from raftudp.client.locks.own_locks import OwnLocks
 
 
 class TaskKeeper(Keeper):
-    """The keeper for asyncio. A cancelled caller waits a moment for its release, because the event
-    loop may end next.
+    """The keep-alive loop for the locks, leases and keys of an `AsyncClient`. A cancelled caller
+    waits briefly until its lock, lease or key is released, because the event loop may end next.
     """
 
     def __init__(
@@ -39,7 +40,7 @@ class TaskKeeper(Keeper):
         self._timer: asyncio.TimerHandle | None = None
 
     async def enter(self, job: KeeperJob) -> None:
-        """Start a job, and wait until its block can begin."""
+        """Start `job`, and wait until it has the lock, lease or key for its `async with` block."""
         self._require_open()
         self._loop = asyncio.get_running_loop()
         begun = asyncio.Event()

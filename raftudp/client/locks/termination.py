@@ -67,8 +67,8 @@ class SigtermHandler(ABC):
             signal.signal(signal.SIGTERM, earlier)
 
     def _while_exiting(self, number: int, _frame: FrameType | None) -> None:
-        """Handle SIGTERM while the program exits. A copy of the signal must not cut off the
-        program's `finally` blocks.
+        """Handle SIGTERM while the program exits. A duplicate that closely follows the first
+        SIGTERM is ignored, so that `finally` blocks can finish. A later SIGTERM kills the process.
         """
         if not self._signals.is_recent or self._fork_count != fork_count():
             signal.signal(number, signal.SIG_DFL)

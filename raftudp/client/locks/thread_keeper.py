@@ -1,4 +1,6 @@
-"""Drives the keeper of a `Client`, with a thread that runs while there are jobs."""
+"""Runs the keep-alive loop (the keeper) of a `Client`, in a thread that exists while there are
+locks, leases or keys to keep.
+"""
 
 from __future__ import annotations
 
@@ -42,8 +44,8 @@ class _SessionThread(Protocol):
 
 
 class ThreadKeeper(Keeper):
-    """The keeper of the blocking client. Callers take no lock and wait only in queues, so Ctrl-C
-    can interrupt them anywhere.
+    """The keep-alive loop for the locks, leases and keys of a `Client`. Callers take no mutex and
+    wait only on queues, so Ctrl-C can safely interrupt them anywhere.
     """
 
     def __init__(self, thread: _SessionThread, own_locks: OwnLocks) -> None:
@@ -56,7 +58,9 @@ class ThreadKeeper(Keeper):
         self._thread_id: int | None = None
 
     def enter(self, job: KeeperJob) -> None:
-        """Start a job, and wait until its block can begin. Call `leave` also after an error."""
+        """Start `job`, and wait until it has the lock, lease or key for its `with` block. Call
+        `leave` even if this raises an error.
+        """
         self._thread.require_thread()
         begun: SimpleQueue[None] = self._thread.new_queue()
         job.on_begin = partial(begun.put, None)

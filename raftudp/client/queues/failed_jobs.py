@@ -63,8 +63,8 @@ def failure_of(job_id: bytes, data: bytes, record: bytes | None) -> JobFailure:
 
 
 class FailedViewCalls(ViewCalls[T]):
-    """The view of failed jobs. A job often fails because it does not fit the type, and that must
-    not hide the others.
+    """The calls of a queue's `failed` view. Listing skips jobs that can't be decoded as the queue's
+    type. Such jobs are common here, and an error for them would hide all other failed jobs.
     """
 
     async def _items(self, timeout: float | None) -> list[tuple[str, T]]:
