@@ -64,12 +64,13 @@ class WriteBarrier:
         self._votes_awaiting_sync = 0
 
     def write_and_send(self, outputs: Outputs, now_us: int) -> EntriesPersisted | None:
-        """Write first, then send messages. Returns an `EntriesPersisted` if there are new entries
-        and they are durable already.
+        """Write the outputs of a Raft step to the storage, and send its messages once the write is
+        durable. Returns an `EntriesPersisted` if there are new entries and they are durable
+        already.
 
-        One exception: messages that promise nothing about the log, such as a leader's
-        AppendEntries, leave while entries are written. This is safe only if the term is already
-        durable. Otherwise another server could lead in the same term with a different log.
+        Messages that promise nothing about the log, such as a leader's AppendEntries, are sent
+        without waiting for the write. This is safe only if the term is already durable. Otherwise
+        another server could lead in the same term with a different log.
         """
         persisted = None
         if outputs.entries:

@@ -101,8 +101,8 @@ class Configuration:
     others.
     """
     servers_shared: tuple[tuple[str, str], ...]
-    """The servers in the list that all replicas share. It lacks this replica if only `--address`
-    names it.
+    """The name and address of each server in `--servers`, the list that all replicas share. Unlike
+    `servers`, it omits this replica if the replica was added only with `--address`.
     """
     http: HostPort | None
     """Where /livez, /readyz and /metrics are served; none by default.
@@ -141,11 +141,11 @@ class Configuration:
     If this is longer than the grace period of the system (Kubernetes: 30 s), the replica is killed.
     """
     last_copy_timeout_s: float
-    """How long a stop waits while this replica's memory may have the only copy of the data, in
-    seconds. 0 means no longer than other stops.
+    """How long a shutdown is delayed while this replica's memory may have the only copy of the
+    data, in seconds. With 0, only `stop_timeout_s` applies.
 
-    An administrator must notice this and start other replicas. It must also be shorter than the
-    grace period.
+    During the delay, an administrator must start other replicas. The timeout must be shorter than
+    the grace period after which the system kills the process.
     """
     on_stop: str
     """What a stop means. `return`: the replica comes back. `leave`: it leaves the cluster for good.
@@ -159,7 +159,9 @@ class Configuration:
     Without it, an empty replica can't tell a cluster that lost all data from a new one.
     """
     own_marker: bool
-    """Whether no other machine has this marker file, so that this replica keeps it current."""
+    """Whether the marker file is local to this machine. If so, this replica updates the file
+    itself.
+    """
     data_directory: Path | None
     """The directory for data that must survive a restart; none by default, and then the data is
     only in memory.
@@ -459,8 +461,10 @@ class _Checker:
         return True
 
     def _has_data(self) -> bool:
-        """Whether the configured data directory exists. If so, a wrong path of the marker file
-        must not prevent the start, because earlier versions ignored it."""
+        """Whether the configured data directory exists. If so, an invalid path for the marker file
+        must not prevent the start, because the replica may have been set up by an earlier version
+        that ignored such a path.
+        """
         directory = self._text("data_directory")
         return directory is not None and Path(directory).exists()
 

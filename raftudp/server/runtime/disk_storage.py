@@ -94,8 +94,8 @@ class DiskStorage:
     # ---- SnapshotFiles
 
     def note_work(self, work: int) -> None:
-        """Count units of work towards the next snapshot. This is for work that a restart would
-        repeat, and that the size of the log does not show.
+        """Count the work of applying a command, so that the next snapshot is due sooner. A restart
+        would have to repeat this work, and the size of the log alone does not reflect it.
         """
         self._due_cost_bytes -= work * self._bytes_per_work
         self.is_due = self._log_cost_bytes >= self._due_cost_bytes
@@ -121,8 +121,8 @@ class DiskStorage:
         return self._own
 
     def finish_own(self, index: Index) -> None:
-        """Finish the file of the snapshot from `begin_own`. The snapshot replaces the log once the
-        log is durable up to the end of the snapshot, and so at least up to `index`.
+        """Finish the file of the snapshot from `begin_own`, which covers the log up to `index`. The
+        snapshot replaces that part of the log only after all log writes queued so far are durable.
         """
         stream, self._own = self._own, None
         assert stream is not None
@@ -158,7 +158,9 @@ class DiskStorage:
 
     @property
     def slowest_write_us(self) -> int:
-        """The duration of the slowest recent write. 0 if slow writes caused little delay."""
+        """The duration of the slowest recent write. 0 if all recent slow writes together took less
+        than `SLOW_WRITES_US_MINIMUM`.
+        """
         return self._writer.slowest_write_us
 
     def measure_wait_us(self, now_us: int) -> int:

@@ -14,8 +14,8 @@ WAIT_S: Final = 0.02
 
 
 class FileWorker:
-    """Runs jobs in order, in a thread. The caller waits for its job, but only briefly, and not at
-    all behind a job that is blocked.
+    """Runs jobs in order in a background thread. The caller waits briefly for its job to finish,
+    and does not wait at all if an earlier job is still unfinished.
     """
 
     def __init__(self, name: str, jobs_maximum: int) -> None:

@@ -30,8 +30,9 @@ from raftudp.system.network.udp import UdpSocket, count_datagrams
 SLEEP_US_MAXIMUM: Final = 100_000
 """The longest time that the event loop sleeps, so that a pause of the process is noticed."""
 USUAL_DELAY_US: Final = 50_000
-"""The delay of an iteration that counts as normal. Only the time beyond it counts as a pause of the
-process. So timeouts still end if every iteration is late.
+"""The lateness of an event-loop iteration that counts as normal. Only the excess is reported to the
+Raft core as a pause of the process. Pauses extend timeouts, which might otherwise never expire if
+every iteration is slightly late.
 """
 SHUTDOWN_CHECK_US: Final = 20_000
 """How often a replica that is stopping checks whether it may end."""

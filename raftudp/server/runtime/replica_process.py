@@ -409,8 +409,8 @@ class _ReplicaData:
         self.disk.set_aside()
 
     def warn_if_new(self, content: MarkerContent | None) -> None:
-        """Warn if the data directory is empty although this server is a member already, by the
-        marker file: its data may be in another directory. Call this once, at the start.
+        """Warn if the data directory is empty although the marker file lists this server as a
+        member. The server's data may be in another directory. Call this once, at the start.
         """
         name, path = self._configuration.name, self._configuration.data_directory
         if not self._is_new or content is None or content.state is MarkerState.CREATING:

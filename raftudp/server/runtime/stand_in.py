@@ -1,8 +1,9 @@
 """Keeps the event loop running while its thread waits for a disk that has suddenly become slow.
 
-The loop syncs a fast disk itself, because passing each write to a thread costs more than the sync.
-But no sync can be interrupted, and one of two seconds would stop the heartbeats. So a second thread
-runs the iterations until that sync returns. The two never run one at the same time.
+The loop's thread syncs a fast disk itself, because passing each write to another thread costs more
+than the sync. But a sync can't be interrupted, and one that takes seconds would stop the
+heartbeats. So a second thread runs the loop until that sync returns. Only one of the threads runs
+an iteration at any time.
 """
 
 from __future__ import annotations
@@ -23,7 +24,9 @@ class StandIn:
     """
 
     def __init__(self, iterate: Callable[[], None], wake: Callable[[], None]) -> None:
-        """`iterate` runs one iteration. `wake` makes an iteration that waits return soon."""
+        """`iterate` runs one iteration of the event loop. `wake` interrupts an iteration that is
+        waiting for input.
+        """
         self._iterate = iterate
         self._wake = wake
         self._turn = threading.Lock()

@@ -2,8 +2,8 @@
 
 The client asks for a log index that the replicas have just applied, or will reach soon. At that
 index, each replica freezes its store and reads it in small steps, as for a snapshot, while it
-continues to apply commands. Snapshots and backups have priority: if they need to freeze the store,
-the digest is dropped, and the client asks for another index.
+continues to apply commands. The digest is dropped if the store is already frozen, or is needed to
+send or install a snapshot. The client then asks for another index.
 """
 
 from __future__ import annotations

@@ -150,10 +150,11 @@ class SnapshotWork:
         return self._outgoing.work
 
     def _encode(self, produce: Callable[[], int], now_us: int) -> int:
-        """Call `produce` for the next part of a snapshot or backup, which is dropped if it can't be
-        encoded. Returns the units of work used.
+        """Call `produce` to encode the next part of a snapshot or backup. Returns the units of work
+        used.
 
-        All replicas have the same state. So an exception would end them all, after each restart.
+        On an EncodeError, the error is reported and the snapshot or backup is dropped. All replicas
+        have the same state, so an uncaught error would crash all of them, again after each restart.
         """
         try:
             return produce()
@@ -201,7 +202,9 @@ class SnapshotWork:
     def fill(
         self, pieces: Sequence[PieceToSend], identity: ServerId, cluster: Cluster | None
     ) -> list[AddressedMessage]:
-        """The messages for these pieces, with their data."""
+        """Build the messages for the snapshot pieces that the Raft core wants to send, with the
+        snapshot's bytes filled in.
+        """
         filled = [(piece.receiver, self._outgoing.fill(piece)) for piece in pieces]
         return [
             AddressedMessage(identity, receiver, cluster, message)
@@ -210,8 +213,10 @@ class SnapshotWork:
         ]
 
     def note_work(self, work: int) -> None:
-        """Count the work of a command that runs in Python towards the next snapshot on disk,
-        because a restart would repeat that work. Nothing is counted during a restore."""
+        """Count the work of a command that was applied in Python, not by the native module, so that
+        the next snapshot on disk is due sooner. A restart would have to repeat that work. Nothing
+        is counted during a restore.
+        """
         # The blocks of a restore count by their size. More snapshots would only slow it down.
         if self._files is not None and self._state_machine.restore is None:
             self._files.note_work(work)
@@ -319,7 +324,9 @@ class SnapshotWork:
 
     @property
     def awaits_pause(self) -> bool:
-        """Whether the store must be frozen before the next command begins."""
+        """Whether a snapshot or backup is waiting to freeze the store, so that applying must pause
+        before the next command.
+        """
         is_due = self.backups.is_wanted or (self._files is not None and self._files.is_due)
         return self._is_wanted or (is_due and not self._is_frozen)
 

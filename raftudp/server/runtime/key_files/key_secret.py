@@ -1,7 +1,7 @@
 """Creates the shared key of a cluster on Kubernetes, once, in a Secret.
 
-The Secret is not in the manifests: applying them again would remove a key that was set by
-`kubectl apply`, and deleting them would delete it.
+The Kubernetes manifests deliberately omit the Secret. Otherwise, applying the manifests again would
+remove a key that was set by `kubectl apply`, and deleting them would delete the key.
 """
 
 from __future__ import annotations
@@ -47,8 +47,8 @@ def fill_secret(place: str, api: KubernetesApi | None = None, replicas: Iterable
 
 
 def _was_deleted(place: str, namespace: str, name: str, running: list[str]) -> str:
-    """The error text for a key that was deleted while replicas still have it in the file that was
-    mounted at their start.
+    """Build the error message for a key that was deleted from its Secret, while running replicas
+    still have it in their mounted key file.
     """
     read = kubectl_command(namespace, "exec", running[0], "--", "cat", "/etc/raftudp/key/key")
     create = kubectl_command(

@@ -1,4 +1,4 @@
-"""Follows how full the store is, so that the log tells each change once."""
+"""Tracks how close the store is to its data limit, so that each change of state is logged once."""
 
 from __future__ import annotations
 

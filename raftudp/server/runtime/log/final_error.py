@@ -52,7 +52,9 @@ def _log(telemetry: Telemetry, error: RaftudpError, lines: Sequence[str]) -> Non
 
 
 def _as_written(error: RaftudpError, from_environment: Collection[str]) -> str:
-    """The text of an error, which names its setting as the user wrote it."""
+    """Return the text of an error. If the faulty setting came from an environment variable, the
+    text names that variable.
+    """
     match error.setting:
         case name, problem if name in from_environment:
             return f"{variable(name)}: {problem}"

@@ -1,4 +1,4 @@
-"""Finds out when lasting loss between the leader and a follower begins and ends."""
+"""Detects when persistent message loss between the leader and a follower begins and ends."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ averaged, once that loss has been reported.
 """
 LOSSY_PERIODS: Final = 3
 """The number of consecutive sampling periods (`PERIOD_US`) in which messages to a follower must be
-lost before a warning is logged. A restart or one outage has all its losses at once.
+lost before a warning is logged. Requiring several periods excludes the single burst of losses from
+a restart or a short outage.
 """
 LOST_MINIMUM: Final = 10
 BEGINS_PERCENT: Final = 5

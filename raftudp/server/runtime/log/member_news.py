@@ -17,8 +17,8 @@ usually replaces a pod in less time.
 """
 WHOLE_UPDATES: Final = 2
 """The number of calls of `MemberNews.update` in which all members must answer and have the data
-before `cluster_whole` is logged. A leader that has handed over still answers for a moment before it
-announces its stop.
+before `cluster_whole` is logged. One call is not enough: a leader that is shutting down still looks
+healthy for a moment between its handover and the announcement of its stop.
 """
 
 
@@ -117,8 +117,9 @@ class MemberNews:
         return [NewsLine(logging.WARNING, "member_silent", message, name)]
 
     def _is_whole(self, status: ServerStatus, followers: Collection[FollowerStatus]) -> bool:
-        """Whether the cluster is open, its membership is committed, and all members answer and have
-        the data. Resets `_whole_updates` if a member is missing, silent, stopping or left behind.
+        """Whether the cluster is open for clients, its membership is committed, and all members
+        answer and have the data. Resets `_whole_updates` if a member is missing, silent, stopping
+        or too old for the cluster's feature level.
         """
         if len(followers) + 1 < len(status.membership.members) or any(
             one.last_heard_us is None

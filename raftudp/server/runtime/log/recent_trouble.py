@@ -45,8 +45,9 @@ class RecentTrouble:
             self._led_term = event.term
 
     def figures(self, now_us: int) -> dict[str, int]:
-        """Returns the counts and times of recent pauses and elections, for a diagnosis. Elections
-        come last: if they do not fit into the answer, other replicas tell them.
+        """Return the counts and times of recent pauses and elections, for a diagnosis. The figures
+        for elections come last, so they are dropped first if the answer is too large; other
+        replicas report the same elections.
         """
         figures: dict[str, int] = {}
         since_us = now_us - RECENT_US

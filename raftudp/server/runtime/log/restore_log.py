@@ -13,9 +13,11 @@ from raftudp.diagnosis.restore_report import RestoreReport
 from raftudp.server.runtime.log.telemetry import Telemetry
 
 PLACEHOLDER_UPDATES: Final = 25
-"""The number of calls of `RestoreLog.update` (about 5 s) during which nothing is logged about the
-placeholder restore of a cluster that was created for a restore. The `restore` command can take its
-lock only after it has created the cluster; until then the restore looks interrupted.
+"""The grace period before the pending restore of a newly created cluster is logged, in calls of
+`RestoreLog.update` (about 5 s).
+
+The `restore` command first creates the cluster with a placeholder restore, and only then takes the
+restore lock. In between, the restore would be logged as interrupted.
 """
 
 

@@ -125,9 +125,8 @@ the cluster.
 
 
 class LogOutput:
-    """A file that structlog can write to. It does not buffer, and never raises an error.
-
-    The process that reads the log may end. The replica must continue then.
+    """An unbuffered file object for structlog. It ignores write errors, because the replica must
+    keep running even if the process that reads its log ends.
     """
 
     def __init__(self, descriptor: int, worker: FileWorker | None = None) -> None:
@@ -265,7 +264,9 @@ class RateLimit:
         return False
 
     def take_suppressed(self, event: str) -> dict[str, int]:
-        """The field that says how many lines were left out since the last one of this event."""
+        """Return the log field `suppressed_before`, which counts the lines of this event that the
+        rate limit has dropped, and reset that count. The result is empty if no line was dropped.
+        """
         suppressed = self._suppressed.pop(event, 0)
         return {"suppressed_before": suppressed} if suppressed else {}
 
@@ -404,10 +405,10 @@ class Telemetry:
         )
 
     def handle_state(self, state: str, what_to_do: str, *, is_removed: bool) -> None:
-        """Log the replica's state and what to do about it, if one of them has changed.
+        """Log the replica's state and the advice `what_to_do`, if either has changed.
 
-        Without a leader the advice changes when an election should have ended. That change is
-        logged as a warning.
+        In the state `no-quorum`, the advice changes once the replica has had no leader for longer
+        than an election should take. That change is logged as a warning.
         """
         if (state, what_to_do, is_removed) == self._logged_state:
             return
@@ -431,8 +432,8 @@ class Telemetry:
     def handle_membership(self, status: ServerStatus, now_us: int) -> None:
         """Log the current membership if it has changed.
 
-        While the replica catches up, it reads all memberships of the past. They are only for the
-        level `debug`.
+        A replica that is catching up replays past memberships. Those are logged only at the level
+        `debug`.
         """
         membership = status.membership
         if status.is_caught_up and membership is not self._logged_membership:
@@ -466,7 +467,9 @@ class Telemetry:
     def handle_followers(
         self, status: ServerStatus, now_us: int, restarted: Collection[ServerId] = ()
     ) -> None:
-        """Log which members this leader misses, which are back, and which paths are lossy."""
+        """Log which members have stopped answering this leader, which answer again, and which have
+        persistent message loss.
+        """
         self.silent_members.update(status, now_us)
         contact_us = self.silent_members.last_contact_us
         lines = self._member_news.update(status, contact_us, restarted)

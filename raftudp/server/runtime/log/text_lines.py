@@ -9,7 +9,9 @@ from typing import Any, Final
 from raftudp.formats.wire import replica_states
 
 GATEWAY: Final = "gateway"
-"""The name that is shown in place of a server for the lines of gateways, which have none."""
+"""The text that a gateway's log lines show in place of a server name, because a gateway has no such
+name.
+"""
 WARNINGS: Final = ("warning", "error", "critical")
 TEXT_LINE: Final = re.compile(r"(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3})  (\S+)  (.*)")
 """The pattern of a log line from `text_line`. Its groups are the time, the server and the message.

@@ -1,8 +1,9 @@
-"""Keeps the marker file current, so that no member is forgotten after a total loss.
+"""Keeps the list of members in the marker file current, so that it is still known after all
+replicas have lost their data.
 
-Replicas that share a marker leave this to the leader, which changes only the list of members. A
-replica with a marker of its own (`--own-marker`) also writes there which cluster it belongs to,
-because `init` and `recover` change the file of only one machine.
+If the replicas share a marker file, only the leader updates it, and changes only the list of
+members. A replica with its own file (`--own-marker`) also records which cluster it belongs to,
+because `init` and `recover` update the file on only one machine.
 """
 
 from __future__ import annotations
@@ -120,9 +121,11 @@ def _wanted(
 
 
 def _is_obsolete(content: MarkerContent | None, status: ServerStatus) -> bool:
-    """Whether the cluster was created or recovered on another machine after this file was written.
+    """Whether this machine's marker file is missing or outdated, because the cluster was created or
+    recovered from another machine.
 
-    A later epoch in the file is a recovery that has begun on this machine.
+    A file with a later recovery epoch than the replica's is not outdated: it records a recovery
+    that has begun on this machine.
     """
     assert status.cluster is not None
     return (

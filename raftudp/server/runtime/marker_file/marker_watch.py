@@ -40,7 +40,9 @@ class MarkerWatch:
         start: Starter = start_thread,
         read_file: Starter = lambda read: read(),
     ) -> None:
-        """`read_file` runs each read of a file after the first one."""
+        """`read_file` is given a function that reads a local marker file, and runs it, possibly in
+        another thread. The first read is made directly.
+        """
         self._read_file = read_file
         self._marker = marker
         self._clock = clock
@@ -65,8 +67,8 @@ class MarkerWatch:
 
     @property
     def tells_of_cluster(self) -> bool:
-        """Whether the marker says that a cluster was created. If its creation was begun and not
-        finished, it can still be started again.
+        """Whether the marker file says that a cluster was created. An unfinished creation does not
+        count, because it may be started again.
         """
         content = self.content
         return content is not None and content.state is not MarkerState.CREATING

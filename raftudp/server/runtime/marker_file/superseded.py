@@ -12,11 +12,13 @@ from raftudp.system.marker.content import MarkerContent, MarkerState
 
 
 def is_superseded(content: MarkerContent | None, identity: ServerId, cluster: Cluster) -> bool:
-    """Whether a recovery from another replica has replaced this instance.
+    """Whether this instance's data is obsolete, because the cluster was recovered from another
+    replica.
 
-    While the marker says *recovering*, this instance may have the last copy of the data, so it
-    continues. The surviving replica continues too: it may have reported the new epoch before that
-    was on its disk. Raises ConfigurationError if the marker is for another cluster.
+    The result is False while the marker file says *recovering*, because this instance may still
+    have the last copy of the data. It is also False for the replica from which the cluster was
+    recovered, which may have reported the new epoch before saving it to disk. Raises
+    ConfigurationError if the marker file is for another cluster.
     """
     if content is None:
         return False

@@ -1,4 +1,4 @@
-"""Notices when the CPU limit of a control group, of version 1 or 2, holds this process back."""
+"""Detects when this process is throttled by the CPU limit of a control group (cgroup v1 or v2)."""
 
 from __future__ import annotations
 

@@ -8,8 +8,9 @@ from collections import deque
 from typing import Final
 
 SAMPLES: Final = 100
-"""The resolution of the history's estimated age. The applied index is sampled whenever 1/`SAMPLES`
-of the oldest sample's age has passed, so that few samples are kept.
+"""The resolution with which the age of the history of changes is estimated. The time between two
+samples of the applied index is the age of the oldest sample divided by this number, so that few
+samples are kept.
 """
 
 
