@@ -184,8 +184,8 @@ class PageSink(Protocol):
         """Drop all keys. The read begins again, at another revision."""
 
     def add(self, page: Page) -> bool:
-        """Take the next keys. `total` counts from the first of them to the end of the range.
-        Returns whether the read is to go on.
+        """Receive the next page of keys, and return whether the read should continue. `page.total`
+        is the number of keys from the start of this page to the end of the range.
         """
 
 
@@ -200,9 +200,11 @@ class ReadRange(NamedTuple):
     revision: int = 0
     """The revision at which the keys are read. 0 means the current one."""
     entries: int | None = None
-    """How many changes of the revision after `revision` the read also sees, as a read in the middle
-    of a transaction must. A number marks a continued read, which a compaction does not stop; None
-    marks a new read. See `RangePages`.
+    """The number of changes of the next revision that the read sees in addition to `revision`. A
+    read in the middle of a transaction needs this to see the transaction's earlier steps.
+
+    None marks a new read. Any number, even 0, marks a continued read, which a compaction does not
+    stop. See `RangePages`.
     """
     stale: bool = False
     server: str | None = None
@@ -235,8 +237,10 @@ class WatchedRange(NamedTuple):
 
 
 class ReadChanges(NamedTuple):
-    """Read the next changes of keys that begin with `prefix`, from any replica. The result has
-    whole revisions, however many answers that takes. Each answer has the whole timeout.
+    """Read the next changes of keys that begin with `prefix`, from any replica.
+
+    The result contains only complete revisions, even if that takes several answers. The timeout
+    applies to each answer separately.
     """
 
     prefix: bytes
@@ -282,7 +286,7 @@ TimedQuestions: TypeAlias = list[tuple[Question, float]]
 
 
 class Administer(NamedTuple):
-    """An administrative request to one server, or to the leader (None)."""
+    """An administrative request to the given `server`, or to the leader if `server` is None."""
 
     server: str | None
     action: "AdminAction"

@@ -39,7 +39,9 @@ class RestoreRequests:
         self._client = client
 
     def open_cluster(self, cluster: Cluster, *, timeout: float) -> Administered:
-        """Open a new cluster so that it refuses reads and writes until a restore has ended."""
+        """Open a new cluster for a restore only. It refuses reads and writes until the restore
+        ends.
+        """
         return run_blocking(
             run, self._client, Administer(None, OpenForRestore(cluster)), Administered, timeout
         )

@@ -74,7 +74,7 @@ class Presence:
         return Transaction(((key, value), *revision), (), (key,))
 
     def begin(self, answer: Value | ClientError) -> None:
-        """Handle the answer to the initial write of the key (`first`). An error is raised."""
+        """Handle the answer to the initial write of the key. If `answer` is an error, raise it."""
         self._revision = calls.value_or_raise(answer, Written).revision
 
     def note_revision(self, answer: Value | ClientError) -> None:

@@ -22,8 +22,9 @@ from raftudp.errors import ChangesLost, JobLost
 SURVEY_INTERVAL_S: Final = 1.0
 SURVEY_S_PER_CLAIM: Final = 0.1
 SURVEY_S_MAXIMUM: Final = 10.0
-"""The longest time between two checks of a busy worker for jobs whose claim has ended. The interval
-grows with the number of claims, because the workers share that task.
+"""The longest interval, in seconds, at which a busy worker checks for unfinished jobs that no
+worker claims any more. The interval grows with the number of claimed jobs, because all workers
+share this check.
 """
 PAGE_KEYS: Final = 1_000
 """Maximum number of keys of waiting jobs that a worker reads at a time when it scans the queue for
@@ -33,14 +34,15 @@ WINDOW_MAXIMUM: Final = 512
 """Maximum number of the oldest jobs among which a worker chooses."""
 BATCH_MAXIMUM: Final = 32
 BATCH_BYTES: Final = 64 * 1_024
-"""Limits for the number and the total size of the jobs that a worker reads with one request. A
-batch grows only if its jobs are small and quickly done.
+"""The approximate limit on the total size of the jobs that a worker reads with one request.
+`BATCH_MAXIMUM` limits their number. A batch grows only if its jobs are small and quickly done.
 """
 PAUSE_S_PER_WORKER: Final = 0.01
 PAUSE_S_MAXIMUM: Final = 2.0
-"""The delay per preceding idle worker, and the longest total delay, in seconds, before an idle
-worker checks a queue that has changed. The first worker then has the job before the others look,
-and the rate of their reads does not grow with their number.
+"""The longest delay, in seconds, before an idle worker checks a queue that has changed.
+
+A worker waits `PAUSE_S_PER_WORKER` for each idle worker ahead of it. So the first worker claims a
+new job before the others look, and the rate of reads does not grow with the number of workers.
 """
 
 
@@ -78,8 +80,8 @@ class JobSearch:
         """Whether this worker's latest attempt to claim a job has failed."""
         self._missed: set[bytes] = set()
         """The keys of waiting jobs that this worker has failed to claim since it last counted the
-        queue's keys. It skips them, because such a job may stay for long if a running job has the
-        same ID.
+        queue's keys. The worker skips them, because a waiting job can stay unclaimable for long if
+        a running job has the same ID.
         """
 
     @property
@@ -100,7 +102,9 @@ class JobSearch:
     # ---- for a worker that wants a job
 
     def take_offer(self) -> JobOffer | None:
-        """The next job, if it is known without a request."""
+        """Remove and return the next prefetched job. Returns None if there is none, or if the queue
+        is due to be checked again.
+        """
         if self._offers and self._now_s() < self._survey_due_s:
             return self._offers.popleft()
         return None
@@ -165,10 +169,11 @@ class JobSearch:
         return survey
 
     async def _check_lease(self) -> None:
-        """Raise JobLost if the lease has a claim, although its worker has no job.
+        """Raise JobLost if a job is claimed under this worker's lease, although the worker runs no
+        job.
 
         A restore or a recovery can bring back the claim of a finished job, and a delayed request
-        can make one. Only this worker knows that it does not run that job.
+        can create a claim. Only this worker can detect such a stale claim.
         """
         if self._now_s() < self._lease_check_s:
             return

@@ -1,4 +1,6 @@
-"""The job that the function of `work` gets: the logic of both clients."""
+"""The state of the job object that a queue's `work` passes to the user's function, for both
+`Client` and `AsyncClient`.
+"""
 
 from __future__ import annotations
 

@@ -17,10 +17,11 @@ _ID_OF_PUT: Final = re.compile(rb"\d{19}-[0-9a-f]{12}")
 
 
 class OldestJobs:
-    """The waiting jobs that one worker has seen, by the revisions that created them.
+    """The waiting jobs that one worker has seen, ordered by their create revisions.
 
-    The IDs of `put` grow with time, so the first page by name mostly has the oldest jobs. Other
-    producers may choose any names. So the worker also reads the later pages, one after the other.
+    The job IDs that `put` generates grow with time, so the first page of keys usually has the
+    oldest jobs. Other producers may choose any IDs, so the worker also scans the later pages in
+    turn.
     """
 
     def __init__(self) -> None:
@@ -50,7 +51,9 @@ class OldestJobs:
         self._created.pop(key, None)
 
     def in_order(self) -> list[bytes]:
-        """The keys, oldest first. Those of one transaction are in the order of their names."""
+        """Return the keys of the known jobs, oldest first. Jobs of the same revision are sorted by
+        key.
+        """
         keys, ages, least = sorted(self._created), self._created.copy(), INTEGER_MAXIMUM
         # A job of `put` that was given back has a new revision, but its ID still tells its place.
         for key in reversed(keys):

@@ -1,6 +1,6 @@
 """The keys of a queue, and the transactions that move a job between them.
 
-Programs of several versions share a queue, so these keys are a format:
+Programs of several versions share a queue, so the layout of the keys must stay compatible. See
 raftudp/docs/reference/queues.md#keys.
 """
 
@@ -172,7 +172,9 @@ class QueueKeys(Generic[T]):
         return await self._succeeds(move, timeout)
 
     async def drop_old_records(self) -> None:
-        """Delete the records of failed jobs that somebody has deleted, or moved by other means."""
+        """Delete the failure records whose jobs are no longer in `failed`, because somebody has
+        deleted or moved those jobs directly.
+        """
         recorded, failed = await self._ids(self._records), {*await self._ids(self.failed)}
         steps = [
             Txn((matches(self.failed + job_id, 0),), self._record_removal(job_id))
@@ -240,7 +242,7 @@ class QueueKeys(Generic[T]):
         return found.revision
 
     def fits(self, key: bytes, data: bytes) -> bool:
-        """Whether a job has the type of this queue object."""
+        """Whether a job's stored bytes can be decoded as this queue object's job type."""
         try:
             self.values.decode(key, data)
         except InvalidValue:
@@ -308,8 +310,9 @@ class QueueKeys(Generic[T]):
     async def remove(
         self, claim: JobClaim, offer: JobOffer | None, idle_lease: int | None
     ) -> tuple[bool, JobClaim | None]:
-        """Remove a job. If possible, claim the next one, or announce an idle worker. Returns
-        whether the job was removed, and the new claim.
+        """Remove a claimed job. If possible, the same transaction claims the job of `offer`, or
+        else registers the worker as idle under `idle_lease`. Returns whether the job was removed,
+        and the new claim or None.
         """
         is_valid, deletions = self._is_valid(claim), self._deletions(claim)
         with suppress(StoreFull, LeaseNotFound):  # the removal alone needs no room and no lease
@@ -384,7 +387,9 @@ class QueueKeys(Generic[T]):
     async def _count(
         self, prefixes: tuple[bytes, ...], more: tuple[GetRange, ...], timeout: float | None
     ) -> tuple[int, list[int]]:
-        """The revision, and the number of keys with each prefix and in each further range."""
+        """Count the keys with each of `prefixes` and in each range of `more`, in one transaction.
+        Returns the revision and the counts.
+        """
         reads = (*(GetRange(prefix, prefix_end(prefix), 0) for prefix in prefixes), *more)
         result = await keyspace_of(self.client).txn(Txn((), reads), timeout=timeout)
         return result.revision, [step.total for step in result.steps]

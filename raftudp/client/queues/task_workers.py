@@ -25,8 +25,8 @@ make or end a claim is pending.
 """
 EXPIRED_POLL_S: Final = 0.2
 EXPIRED_TIMEOUT_S: Final = 1.0
-"""Interval and timeout, in seconds, of the check whether another worker has claimed a job whose
-claim has expired.
+"""The timeout, in seconds, of the check whether another worker has claimed a job whose claim has
+expired. The check is repeated every `EXPIRED_POLL_S`.
 """
 _WORK_OF_TASK: Final[ContextVar[object]] = ContextVar("work", default=None)
 
@@ -195,10 +195,11 @@ class _Worker(QueueWorker[AsyncLease, T]):
     async def _guard(
         self, job: JobState[AsyncLease, T], task: asyncio.Future[object], is_lost: asyncio.Event
     ) -> None:
-        """Set `is_lost` when the function must be cancelled.
+        """Set `is_lost` when the user's job function must be cancelled.
 
-        The function may have ended the lease itself, by blocking the event loop or keeping the
-        interpreter's lock. So it may finish its job, unless another worker has claimed the job.
+        A lost lease alone is not enough, because the function may have caused the loss by blocking
+        the event loop or holding the GIL. The function may continue until another worker claims the
+        job, or the check for that fails.
         """
         await job._lease.lost.wait()
         with suppress(ClientError):

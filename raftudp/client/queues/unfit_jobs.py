@@ -1,8 +1,8 @@
 """Leaves jobs that this worker can't decode to workers with a newer version of the program.
 
-During a deploy, an old worker fails such jobs at once, and the new workers may have a long backlog.
-The old worker would use up all attempts. So it makes a further attempt only when each other worker
-has had its chance, and none of them runs a job of another type.
+During a deploy, an old worker fails such a job at once, and could use up all of its attempts while
+the new workers are busy. So the old worker retries the job only when every other worker has had a
+chance to claim it, and none is seen running a job that the old worker can't decode.
 """
 
 from __future__ import annotations
@@ -31,7 +31,9 @@ class _Left(NamedTuple):
 
 
 class UnfitJobs:
-    """The unclaimed jobs that one call of `work` leaves to others."""
+    """The unclaimed jobs that one call of `work` can't decode, and leaves to other workers for a
+    time.
+    """
 
     def __init__(self) -> None:
         self._left: dict[bytes, _Left] = {}
@@ -66,8 +68,8 @@ class UnfitJobs:
         return left is not None and reviewed_s < left.until_s
 
     def leaves(self, queue: QueueKeys[Any], job_id: bytes, job: KeyValue, revision: int) -> bool:
-        """Start to leave the job to other workers, if it does not fit the queue's type and has not
-        been left to them since its last attempt. Returns whether that is the case.
+        """Begin to leave a job to other workers, and return True. Returns False instead if this
+        worker can decode the job, or has already left it to others since the job's last attempt.
         """
         left = self._left.get(job_id)
         was_left = left is not None and job.mod_revision <= left.revision  # since its last attempt

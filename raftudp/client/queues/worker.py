@@ -1,4 +1,4 @@
-"""The loop of `work`: the logic of both clients."""
+"""The loop in which a queue's worker claims and runs jobs, for both `Client` and `AsyncClient`."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
 
     @abstractmethod
     async def _work_with_new_lease(self) -> None:
-        """Run `_work` in the block of a lease."""
+        """Grant a new lease, and keep it alive while `_work` runs jobs under it."""
 
     @abstractmethod
     def _new_job(
@@ -73,8 +73,10 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
         await wait()
 
     async def run(self, *, rests_first: bool = False) -> None:
-        """Work until the group stops. After an error, the worker can't know which claim it has. So
-        it takes a new lease, which ends that claim.
+        """Run jobs until the worker group stops.
+
+        After an error, the worker can't know whether it still has a claim on a job. So it replaces
+        its lease, which ends any claim under the old lease.
         """
         try:
             if rests_first:

@@ -123,7 +123,9 @@ class QueueStop:
 
 
 def runs_job(client: ClientBase, prefix: bytes, job_id: bytes) -> bool:
-    """Whether any call of `work` of this client has this job."""
+    """Whether any queue worker of `client` currently has the job `job_id` of the queue at
+    `prefix`.
+    """
     return any(
         work.keys.prefix == prefix and job_id in work.group.job_ids and not work.group.is_forked
         for work in client._raftudp_work.copy()

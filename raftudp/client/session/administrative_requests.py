@@ -1,13 +1,14 @@
-"""Administrative requests. Each one ends as done, not done or unknown.
+"""Sends administrative requests, each of which ends as done, not done or unknown.
 
-For each request, the client first gets a challenge from one process. The request under this
-challenge is an *attempt*. The process runs it at most once, and answers repetitions as it answered
-the first time.
+For each request, the client first gets a challenge from one server process. Sending the request
+with that challenge is an *attempt*. The process executes an attempt at most once, and answers
+retransmissions as it answered the first time.
 
-*Done* needs an answer that says so. *Not done* needs a final refusal, and a refusal of every
-earlier attempt by the process that it names, because a leader that lost its majority may have left
-the change in its log. If an earlier attempt is still open after the final refusal, its process is
-asked again until the caller's time is over. Everything else is *unknown*.
+A request is *done* if an answer says so. It is *not done* if the latest attempt was permanently
+refused, and each earlier attempt was refused by the process that issued its challenge. Earlier
+attempts matter because a leader that lost its majority may have left the change in its log. While
+such an attempt is unresolved, its process is asked again until the call times out. Every other
+outcome is *unknown*.
 """
 
 from __future__ import annotations
@@ -175,8 +176,8 @@ class PendingAction(PendingRequest):
             self._want_challenge()
 
     def _may_repeat(self) -> bool:
-        """Whether a new attempt is safe. It is not for a leadership transfer that an earlier
-        attempt may have executed.
+        """Whether a new attempt is safe. It is unsafe only for a leadership transfer that an
+        earlier attempt may have executed.
         """
         return not (isinstance(self.action, Transfer) and self._open_attempts)
 
@@ -311,8 +312,8 @@ def _is_done_already(action: AdminAction, reason: RefusalReason) -> bool:
 
 
 class FeatureChange(PendingAction):
-    """Asks the leader to raise the feature level, or to use the state machine, for writes that
-    wait in `feature_gate`.
+    """Asks the leader to raise the feature level, or to enable the user's state machine. It is sent
+    on behalf of writes that wait for that feature in `feature_gate`.
     """
 
     def __init__(

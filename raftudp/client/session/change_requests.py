@@ -65,22 +65,23 @@ MARGIN_US: Final = 150_000
 A replica with many watches answers late by up to this margin.
 """
 SHORT_MARGIN_US: Final = 1_000
-"""The margin that replaces `MARGIN_US` when a late watch request is resent for the first time. That
-message finds out whether the replica still runs.
+"""The extra time allowed for an answer, in place of `MARGIN_US`, when an unanswered watch request
+is resent for the first time. That retransmission tests whether the replica still runs.
 """
 PROBE_INTERVAL_US: Final = 50_000
 """Shortest time between two status probes of one server. Requests that are sent within this time
 share one question for the server's status.
 """
 MOVE_US: Final = 10_000
-"""The delay before a watch moves from its unconfirmed server to one that has answered the leader
-search. Without this delay, all clients would go to the server that answers first.
+"""The delay before a watch moves from a server that may be gone to a server that has answered the
+client's search for the leader. Without this delay, all clients would go to the server that answers
+first.
 """
 REQUESTS_PER_BURST: Final = 128
 BURST_INTERVAL_US: Final = 10_000
-"""The size and interval of the bursts in which requests for changes are sent. A replica does not
-acknowledge a request that waits for changes. So the clock limits how fast they are sent, and not a
-number of unanswered requests.
+"""The interval between bursts of up to `REQUESTS_PER_BURST` watch requests. These requests are
+paced by time, and not by the number in flight, because a replica does not acknowledge a request
+that waits for changes.
 """
 QUIET_REQUESTS_PER_SECOND: Final = 1_000
 """Target rate of requests from idle watches. A session with more watches than this lets each one
@@ -141,9 +142,8 @@ class WatchedServers:
         requests. 0 if never.
         """
         self.searching: dict[PendingChanges, KnownServer] = {}
-        """The watch requests that wait at a server that may be gone, each mapped to that server. It
-        was not confirmed (see `is_confirmed`) when it was asked, so the request may move to a
-        server that answers the leader search.
+        """Maps each watch request that was sent to a server that may be gone (see `is_confirmed`)
+        to that server. Such a request may move to a server that answers the search for the leader.
         """
         self.leaving: dict[tuple[ReadChanges, int], PendingChanges] = {}
         """The unsent requests whose result an identical request can share, by query and rounded
@@ -195,7 +195,9 @@ class WatchedServers:
             self.failed_leader = None
 
     def is_confirmed(self, server: KnownServer) -> bool:
-        """Whether the server has answered since the session last lost a watched server."""
+        """Whether `server` is known to run: it has answered since the last time that any server of
+        this session's watches shut down or fell silent.
+        """
         return (server.answered_us or 0) >= self._lost_us and server.ended_process is None
 
     def note_hello(self, found: KnownServer, now_us: int) -> None:
@@ -249,8 +251,9 @@ class PendingChanges(PendingRequest):
         This request does not ask them again.
         """
         self.beginnings: list[tuple[int, Loss]] = []
-        """One pair for each answer that a server lacks the requested changes: the revision after
-        which that server has all changes, and why it lacks earlier ones.
+        """Where the history begins on the servers that lack the requested changes. Each such answer
+        adds a pair: the revision after which the server has all changes, and why it lacks earlier
+        ones.
         """
         self.other_cluster: Cluster | None = None
         """The cluster and recovery epoch that a server has reported, if they differ from those of
@@ -297,8 +300,8 @@ class PendingChanges(PendingRequest):
 
     @property
     def waits_for_leader(self) -> bool:
-        """Whether the leader search must continue, because it also finds a running server for this
-        request.
+        """Whether this request waits at a server that may be gone. If so, the search for the leader
+        must continue, because it also finds running servers to which the request can move.
         """
         server = self._watched.searching.get(self)
         return server is not None and not self._watched.is_confirmed(server)
