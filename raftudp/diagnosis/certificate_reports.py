@@ -1,7 +1,7 @@
-"""What a gateway reports about expiring certificates and refused files.
+"""What a gateway reports about expiring certificates, and about files that it can't use.
 
-The replicas don't know these gateways. So a gateway writes its report into a key with a time to
-live.
+The replicas don't know which gateways exist. So each gateway writes its report into a key with a
+time to live.
 """
 
 from __future__ import annotations

@@ -63,8 +63,9 @@ def programs_directory() -> str | None:
 def pod_for_commands(environment: Mapping[str, str], this_pod: str) -> str:
     """Return the name of the pod in which to run administrative commands.
 
-    That is `this_pod` if its RAFTUDP_MARKER names a ConfigMap, which can be written. Otherwise it
-    is the client pod, the only one with that setting in older manifests.
+    The result is `this_pod` if its RAFTUDP_MARKER setting names a ConfigMap, so that commands there
+    can write the marker. Otherwise it is the client pod, because older manifests give that setting
+    only to the client pod.
     """
     marker = environment.get("RAFTUDP_MARKER", "")
     return this_pod if marker.startswith(CONFIG_MAP) else CLIENT_POD

@@ -25,9 +25,10 @@ if TYPE_CHECKING:  # these imports would delay the first error of a client
 UNHEARD_US: Final = 2_000_000
 """Time without a message after which a server counts as cut off, stopped or overloaded."""
 JUST_HEARD_US: Final = 300_000
-"""The time within which another server must have heard from a server for it to count as running.
+"""How recently a peer must have heard from a silent server for that server to count as running.
 
-This is the shortest default wait for a status answer, so that server ran during the wait.
+The value equals the shortest default wait for a status answer. So the server was running while the
+client waited for it.
 """
 RECENT_REFUSAL_US: Final = 30_000_000
 THROTTLED_PERCENT: Final = "cpu_throttled_percent"

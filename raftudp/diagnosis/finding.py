@@ -15,8 +15,8 @@ class Finding(NamedTuple):
     """What is wrong with a cluster, and what to do."""
 
     cause: str
-    """The name of the cause, from raftudp/docs/reference/causes.md. Empty for a note or an
-    objection that has no cause of its own.
+    """The name of the cause, from raftudp/docs/reference/causes.md. Empty if the finding has no
+    cause of its own, as for a note or the refusal of an administrator's command.
     """
     problem: str
     step: str = ""
@@ -31,7 +31,7 @@ class Finding(NamedTuple):
     """Whether `status` shows this finding. `why` shows every finding."""
     footnote: str = ""
     """Text that is shown after the advised command. It may offer an alternative, such as giving up
-    the servers that don't answer, which programs don't get in `command`.
+    the servers that don't answer. The alternative never appears in `command`, which programs read.
     """
     advises_recovery: bool = False
     """Whether the command or the footnote proposes `recover`. `why` then suggests a backup first.

@@ -193,7 +193,9 @@ class Voters:
 
 
 def _with_versions(evidence: Evidence) -> Finding:
-    """Judge the cluster, and add the problems that the replicas' versions explain."""
+    """Diagnose the cluster, including problems that are caused by the replicas' software
+    versions.
+    """
     # A replica that waits for its peers to be upgraded looks as if it were cut off or empty.
     answers = evidence.answers.values()
     if stopped := versions.stopped_rollout(answers):
@@ -578,8 +580,9 @@ def _has_just_started(evidence: Evidence, name: str) -> bool:
 
 
 def _with_restart(found: Finding, evidence: Evidence) -> Finding:
-    """On Kubernetes, add to a finding that its silent servers may be restarting. After `stop`, a
-    replica starts again in its container, so Kubernetes reports nothing.
+    """On Kubernetes, add to a finding that its silent servers may be restarting. Kubernetes does
+    not show a restart after the `stop` command, because the replica restarts inside the same
+    container.
     """
     if not evidence.is_on_kubernetes or found.cause not in {"member-down", "leader-unreachable"}:
         return found
@@ -615,8 +618,9 @@ def _not_open(evidence: Evidence, leader: StatusAnswer) -> Finding:
 
 
 def _unfinished_creation(usual: Case, site: Site, epoch: int) -> Finding:
-    """Return the finding about an unfinished creation of a cluster. The case `usual` applies unless
-    the cluster replaces a lost cluster outside `raftudp up`.
+    """Return the finding for a cluster whose creation was not finished. It is built from the
+    template `usual`. A cluster that replaces a lost cluster gets other advice, except in the shell
+    of `raftudp up`.
     """
     # A cluster that begins in a later epoch replaces a lost one, whose clients may be running.
     if epoch == FIRST_EPOCH or site.places.prompt is Prompt.SHELL_OF_UP:
@@ -1001,7 +1005,9 @@ def _pod_explains(evidence: Evidence, name: str) -> bool:
 
 
 def _has_just_failed(evidence: Evidence, name: str) -> bool:
-    """Whether the replica has ended with an error, and has not run for long since."""
+    """Whether the replica's pod reports a failure, and is waiting to restart or has only just
+    restarted.
+    """
     pod = evidence.pods.get(name)
     if pod is None or not pod.has_failed:
         return False

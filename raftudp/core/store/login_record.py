@@ -1,7 +1,7 @@
-"""What the cluster stores about the logins and browser sessions of one name.
+"""What the cluster stores about the logins and browser sessions of one user name.
 
-A record only grows, and `merged` gives the same result in any order. So gateways can change their
-copies without a quorum, and write them back after the cluster has lost data.
+A record only grows, and merging copies (`merged`) gives the same result in any order. So gateways
+can change their copies without a quorum, and write them back after the cluster has lost data.
 """
 
 from __future__ import annotations
@@ -16,7 +16,9 @@ from raftudp.limits import SIGN_OUTS_MAXIMUM
 
 @dataclass(frozen=True, slots=True)
 class LoginRecord:
-    """Which logins and sessions of one name have ended. It has no secrets."""
+    """Records which logins and browser sessions of one user name have ended. It contains no
+    secrets.
+    """
 
     counters: Mapping[tuple[str, str], int] = field(default_factory=dict)
     """The counters that invalidate logins, by (password ID, ID of the users file with that

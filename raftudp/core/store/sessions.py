@@ -45,8 +45,9 @@ class StoredSession:
         results as objects would slow down every full garbage collection.
         """
         self.freeze = freeze
-        """The number of the latest call of `Sessions.freeze` that needs no further copy of this
-        session. During a later freeze, the session is copied before it changes.
+        """The copy-on-write marker: the serial number of the latest freeze (`Sessions.freeze`) that
+        has saved or read this session, or began before it existed. During a later freeze, the
+        session is copied before it changes.
         """
 
     def sorted_results(self) -> Iterator[tuple[int, int, int]]:
@@ -55,7 +56,7 @@ class StoredSession:
             yield sequence, packed & _OUTCOME_MASK, packed >> OUTCOME_BITS
 
     def frozen(self, client_id: bytes) -> FrozenSession:
-        """The session as part of a slice."""
+        """Return an immutable copy of the session, for a snapshot."""
         results = tuple([number for each in self.sorted_results() for number in each])
         return FrozenSession(client_id, self.opened_at, self.first_incomplete, results)
 
@@ -72,7 +73,7 @@ class Sessions:
 
     def __init__(self) -> None:
         self.by_client: OrderedDict[bytes, StoredSession] = OrderedDict()
-        """The least recently used session is first."""
+        """The sessions by client ID, least recently used first."""
         self.results_count = 0
         self.call_results: dict[int, bytes] = {}
         """What a user's own state machine answered, by the log index of the command. The first byte

@@ -1,6 +1,7 @@
-"""Lets an arriving snapshot share its memory with the state that it will replace.
+"""Lets an arriving snapshot share memory with the state that it will replace.
 
-The data limit leaves room for the data twice. A pending restore takes that room.
+The data limit leaves enough memory for two copies of the data. A pending restore already uses the
+second, so there is no room for a snapshot as a further copy.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""Finds out whether skipping a call can change the result of a later write of keys.
+"""Checks whether skipping a command of the user's state machine could change the result of a later
+write of keys.
 
 See raftudp/core/state_machines/README.md#sessions.
 """
@@ -27,8 +28,11 @@ _LARGEST_RESULT: Final = bytes(1 + CALL_RESULT_BYTES_MAXIMUM)
 
 
 class SkipCheck(ReplicatedState):
-    """Continues the log of a store, but applies commands only to two copies of its sessions. In
-    one copy, calls have no result. In the other, each has the largest possible result.
+    """Checks whether a `Call` can be skipped safely, by replaying the rest of the log on two copies
+    of the store's sessions. No keys are changed.
+
+    In one copy, calls store no result. In the other, each stores the largest possible result, which
+    may evict sessions sooner.
     """
 
     def __init__(self, store: ReplicatedState) -> None:

@@ -69,7 +69,9 @@ class RestoreSlice(NamedTuple):
 
 
 class ClockSlice(NamedTuple):
-    """The fields of `LogClock`. There is no such slice before the first tick."""
+    """The fields of `LogClock` in a snapshot. The slice is omitted until the first `Tick`
+    command.
+    """
 
     reading_us: int
     recovered_us: int

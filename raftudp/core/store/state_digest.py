@@ -118,7 +118,9 @@ def _digest_of(block: RestoreBlock) -> bytes:
 
 
 def _framed(*values: int | bytes) -> Iterable[bytes]:
-    """Each value after its length, so that different values never give the same bytes."""
+    """Prefix each value with its length, so that different sequences of values never give the same
+    bytes.
+    """
     for value in values:
         data = value if isinstance(value, bytes) else value.to_bytes(_LENGTH_BYTES)
         yield len(data).to_bytes(_LENGTH_BYTES)

@@ -132,8 +132,8 @@ class ReplicatedState:
         self.restore: PendingRestore | None = None
         """The restore that has begun and has not replaced the data yet; None if there is none."""
         self.kept_changes: KeptChanges | None = None
-        """The last changes of keys before the latest restore replaced the data, for watches of the
-        prefixes that it kept. None if it kept no prefixes, began on an empty store with reads
+        """The last changes of keys before the latest restore, for watches of the prefixes that the
+        restore kept. None if the restore kept no prefixes, began on an empty store with reads
         refused, or was not applied by this process.
         """
         self.switched_at = 0
@@ -173,12 +173,12 @@ class ReplicatedState:
         applied: list[AppliedWrite] | None = None,
         allowance: int = STEP_WORK,
     ) -> tuple[int, int]:
-        """Apply entries from `position` on with the native module, until one needs `command_steps`
-        or the work exceeds `allowance`. Returns their number, and the units of work used, excluding
-        the cost per byte.
+        """Apply small writes with the native module, starting at `entries[position]`. Stops at an
+        entry that needs `command_steps`, or when the work exceeds `allowance`. Returns the number
+        of entries applied and the units of work used, excluding the cost per byte.
 
-        An entry is a tuple of its term, its kind and its bytes. `kind` is that of whole commands.
-        Their results are appended to `applied`.
+        Each entry is a tuple (term, kind, data). `kind` is the value of `EntryKind.COMMAND`. The
+        results of the writes are appended to `applied`.
         """
         # A freeze holds the sessions until its end, also if a restore has replaced the store.
         if self._sessions.is_frozen or self.restore is not None:
@@ -211,13 +211,16 @@ class ReplicatedState:
     def command_steps(
         self, index: int, term: int, data: bytes
     ) -> Stepwise[tuple[Command | None, Result]]:
-        """Apply a whole command, or the last part of one (COMMAND). `last_applied` rises with the
-        last step. The state can't be frozen while `is_applying`, nor read while `is_half_applied`.
+        """Apply a COMMAND entry in steps. The entry is a whole command, or the last part of one.
+        `last_applied` rises with the last step. The state can't be frozen while `is_applying`, nor
+        read while `is_half_applied`.
 
-        Returns the command (None if it can't be decoded, or is left out) and its result. A command
-        that was already applied returns its first result and changes nothing.
+        Returns the command and its result. The command is None if it can't be decoded, or if
+        `skipping_next` suppresses it. A duplicate command returns its first result and changes
+        nothing.
 
-        After MachineOutOfMemory the entry is not applied, and must be given again.
+        If MachineOutOfMemory is raised, the entry was not applied, and the caller must pass it
+        again.
         """
         assert index == self.last_applied + 1, "entries are applied in order, each once"
         command, size_bytes = None, len(data)
@@ -256,7 +259,7 @@ class ReplicatedState:
 
     @property
     def is_restore_interrupted(self) -> bool:
-        """Whether a restore is pending, and no command holds the lock for restores."""
+        """Whether a restore is pending, but no client holds the restore lock (`RESTORE_LOCK`)."""
         return self.restore is not None and self.store.records.get(RESTORE_LOCK) is None
 
     def refuses(self, operation: Operation) -> bool:
@@ -290,8 +293,8 @@ class ReplicatedState:
         return self.store.revision if self.level >= SERVING_LEVEL else self.last_applied
 
     def revision_at(self, index: int) -> int:
-        """The revision that names the keys as they were at this log index. It is never above the
-        current one. Below the serving level it is the index itself.
+        """Return the store's revision as of the log index `index`, at most the current revision.
+        Below the feature level `SERVING_LEVEL`, the result is `index` itself.
         """
         store = self.store
         if self.level < SERVING_LEVEL:
@@ -311,11 +314,11 @@ class ReplicatedState:
     def new_small_writes(
         self, commands: Sequence[bytes]
     ) -> tuple[list[CommandKey], list[int]] | None:
-        """Return the `CommandKey` of each command, and the number of comparisons and steps of each
-        command that is not a put.
+        """Check with the native module that `commands` are distinct small writes of one session,
+        none of which has a stored result. Returns None if not, or if there is no native module.
 
-        None unless all are small writes of one session, all differ, and none has a result. Without
-        the native module it is always None.
+        Otherwise returns two lists: the `CommandKey` of each command, and the number of comparisons
+        and steps in each command that is not a put.
         """
         if APPLIER is None:
             return None
@@ -383,8 +386,8 @@ class ReplicatedState:
         return self.store.get(key)
 
     def save_machine(self) -> bytes | None:
-        """The state of the user's own state machine, and the results that are kept. None if the log
-        uses no machine.
+        """Return the saved state of the user's state machine, followed by the results of its
+        commands that sessions still keep. None if no such machine is in use.
         """
         slices = self.own_machine.slices()
         if not slices:
@@ -569,8 +572,9 @@ class ReplicatedState:
         return Result(outcome, index)
 
     def _apply_at_once(self, command: Command, index: int) -> Result | None:
-        """Apply a command that opens a session, is about the user's state machine as a whole, or
-        can't be executed. Returns None for all others.
+        """Return the result of a command that needs only one step: after applying an `OpenSession`,
+        `UseMachine` or `CompareMachines`, or rejecting an invalid command. None for any other
+        command.
         """
         operation = command.operation
         if type(operation) is OpenSession:

@@ -11,7 +11,7 @@ import sys
 
 
 def untracked(block: dict[bytes, bytes]) -> dict[bytes, bytes]:
-    """Return `block` itself, which the garbage collector does not visit any more."""
+    """Exclude the dict `block` from garbage collection, and return it."""
     if sys.version_info >= (3, 14):
         _untrack(block)
     return block

@@ -1,7 +1,7 @@
 """Defines the units of work, and the generators that divide a long task into steps.
 
-The unit is one key: about what it takes to read one and put it into an answer. Work is never
-measured with a clock, so the simulator runs the same steps as a real process.
+One unit is about the cost of reading one key and adding it to an answer. Work is never measured
+with a clock, so the simulator runs the same steps as a real process.
 """
 
 from __future__ import annotations

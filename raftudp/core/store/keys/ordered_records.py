@@ -171,10 +171,10 @@ class OrderedRecords:
         return min(self.key_count, (last + 1 - first) * self.block_keys)
 
     def cut(self, start: bytes, end: bytes) -> OrderedRecords:
-        """Remove and return the keys from `start` up to before `end`. Only the keys of the first
-        and last block are visited.
+        """Remove and return the keys in [start, end), with their records.
 
-        So `size_bytes` still includes them. The caller must subtract their size.
+        Blocks inside the range are moved whole, without visiting their keys. So this method does
+        not update `size_bytes`: the caller must subtract the size of the removed keys and records.
         """
         first, last = self._positions(start, end)
         taken = OrderedRecords(self.block_keys)
@@ -192,7 +192,9 @@ class OrderedRecords:
         return taken
 
     def with_same_blocks(self) -> OrderedRecords:
-        """A copy that shares the blocks. Neither may change a block, but each can replace one."""
+        """Return a shallow copy that shares the dicts in `blocks`. Neither object may then modify a
+        shared dict, but each may replace one in its own list.
+        """
         copy = OrderedRecords(self.block_keys)
         copy.blocks, copy.lower_bounds = self.blocks[:], self.lower_bounds[:]
         copy.key_count = self.key_count

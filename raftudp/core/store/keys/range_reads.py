@@ -1,8 +1,10 @@
-"""Reads ranges of keys, now or at an earlier place in the history.
+"""Reads ranges of keys, as they are now or as they were at an earlier position in the history.
 
-A read takes several steps, and the store may change between them. It still shows one moment,
-because it undoes all changes since its place. An earlier state depends on how much history this
-replica has. So no command may read one.
+A read takes several steps, and the store may change between them. The result is still consistent,
+because the read uses the history to undo later changes in what it returns.
+
+Replicas keep different amounts of history, so a command in the log must never read an earlier
+state.
 """
 
 from __future__ import annotations
@@ -156,10 +158,12 @@ def window_at(
 def _was_unchanged(
     store: KeyValueStore, start: bytes, end: bytes, place: Place, items: list[tuple[bytes, bytes]]
 ) -> Stepwise[bool]:
-    """Whether an interval had the same items at the history position `place`: all are older, and no
-    key was deleted.
+    """Whether `items`, the current content of [start, end), was the same at the history position
+    `place`: no item was written since, and no key in the interval was deleted.
 
-    So writes to other keys can't push a long read out of the history. Raises ChangesMissing.
+    The check needs only the log of deletions. So a long read can continue after writes to other
+    keys have pushed `place` out of the main history. Raises ChangesMissing if the log of deletions
+    does not reach back to `place`.
     """
     if place.entries or any(index_of(record) > place.after for _, record in items):
         return False

@@ -60,7 +60,9 @@ def record_of(index: int, item: KeyValue) -> bytes:
 
 
 def next_record(previous: bytes | None, value: bytes, index: int, offset: int, lease: int) -> bytes:
-    """The record of a key after a write. `offset` makes a log index into a revision."""
+    """Build a key's new record for a write at the log index `index`. `previous` is its old record,
+    if any. The new revision is `index + offset`.
+    """
     if previous is None:
         if not offset and not lease:
             return index.to_bytes(REVISION_BYTES) + value
@@ -102,7 +104,7 @@ def page_bytes(keys: Sequence[bytes], records: Sequence[bytes]) -> int:
 
 
 def long_start(index: int) -> bytes:
-    """The first bytes of a long record with this log index."""
+    """Encode the first field of a long record header: the log index, with `LONG_FLAG` set."""
     return _NUMBER.pack(index | _LONG_BIT)
 
 
@@ -191,8 +193,9 @@ def are_valid(records: Sequence[bytes]) -> bool:
 
 
 def restamped(records: Sequence[bytes], index: int, revision: int | None) -> list[bytes]:
-    """Rewrite records as long ones with this log index and revision. With None each keeps its
-    revision. Values, create revisions, versions and leases stay.
+    """Return the records in the long format, with the given log index and modification revision. If
+    `revision` is None, each record keeps its revision. Values, create revisions, versions and
+    leases are unchanged.
     """
     head = long_start(index) + (b"" if revision is None else _NUMBER.pack(revision))
     head_end, kept_revisions = len(head), 2 if revision is None else 1
@@ -208,7 +211,9 @@ def restamped(records: Sequence[bytes], index: int, revision: int | None) -> lis
 
 
 def earlier_if_same(earlier: Iterable[bytes | None], long_records: Sequence[bytes]) -> list[bytes]:
-    """Replace each long record by its earlier record, if that has the same lease and value."""
+    """Compare `earlier` and `long_records` pair by pair. For each pair, return the earlier record
+    if both have the same lease and value, and otherwise the new record.
+    """
     return [
         old
         if old is not None

@@ -21,13 +21,14 @@ STEP: Final = 1 << 20
 leader's clock is wrong.
 """
 ETCD_LEAD: Final = 1 << 32
-"""The minimum by which revisions continue above a restored snapshot of etcd, even if the leader's
-clock is wrong. etcd may have gone on after its snapshot. The lead covers more than a month of 1,000
-writes a second.
+"""The minimum gap between the revision of a restored etcd snapshot and the revisions that follow,
+even if the leader's clock is wrong. etcd may have used further revisions after the snapshot. The
+gap covers more than a month of 1,000 writes a second.
 """
 _CLOCK_START_US: Final = 1_735_689_600_000_000
 """The time from which `revision_by_clock` counts: the beginning of 2025. Revisions then stay below
-10^14 for 30 years. Lua, which APISIX uses, prints larger numbers in another form.
+10^14 for 30 years. This matters for clients written in Lua, such as APISIX, because Lua prints
+larger numbers in scientific notation.
 """
 _US_PER_REVISION: Final = 10
 
@@ -72,8 +73,9 @@ class Revisions(NamedTuple):
         )
 
     def after_restore(self, index: int, restored: int) -> Revisions:
-        """The revisions after the end of a restore at this log index. The keys are now as etcd had
-        them at the revision `restored`, unless that is 0.
+        """Return a copy for a restore that ends at the log index `index`. Earlier revisions count
+        as compacted. `restored` is the etcd revision whose keys the store now matches exactly, or
+        0.
         """
         revision = index + self.offset
         if self.of_index(self.index_of(restored)) == restored:
@@ -87,7 +89,9 @@ class Revisions(NamedTuple):
         return self.before_advance + 1 if revision == self.restored != 0 else revision
 
     def unified(self, index: int) -> Revisions:
-        """The revisions after the entry at this log index has raised the log to level 6."""
+        """Return a copy that records the rise to feature level 6 at the log index `index`. From
+        there on, all commands use revisions in place of log indexes.
+        """
         # Clients still hold log indexes up to here. No translated number may be one of them.
         first = self.before_advance + 1 - self.offset if self.before_advance >= index else index
         return self._replace(since=index, advances=((first, self.offset),) if self.offset else ())
@@ -99,10 +103,12 @@ class Revisions(NamedTuple):
         return revision_of(record) if self.since else index_of(record)
 
     def is_of(self, revision: int, record: bytes | None) -> bool:
-        """Whether a key has the expected revision. 0 means that it is absent.
+        """Whether the key with this `record` has the expected `revision`. Revision 0 matches an
+        absent key.
 
-        A key that was last written before `since` also has its log index, which clients were told.
-        A later key does not: after a recovery, its log index may be that of a lost write.
+        A key that was last written before feature level 6 (`since`) also matches its log index,
+        because clients were given log indexes then. A later key does not, because after a recovery
+        its log index may equal that of a lost write.
         """
         if record is None:
             return not revision
@@ -110,7 +116,9 @@ class Revisions(NamedTuple):
 
     @property
     def first_known(self) -> int:
-        """The first log index that can be translated. Earlier advances may have been dropped."""
+        """The first log index that can still be translated into a revision. Only the latest
+        `ADVANCES_KEPT` changes of the offset are remembered.
+        """
         return self.advances[0][0] if len(self.advances) == ADVANCES_KEPT else 0
 
     def is_index(self, number: int) -> bool:
@@ -127,8 +135,11 @@ class Revisions(NamedTuple):
         return index
 
     def index_of(self, revision: int) -> int:
-        """The last log index whose revision is not above this one. A log index from before `since`
-        stays as it is. For a future revision, ask again later: there may be an advance before it.
+        """Return the last log index whose revision is at most `revision`. A number below `since` is
+        already a log index, and is returned unchanged.
+
+        The result for a future revision is provisional, because the offset may be raised before
+        that revision is reached.
         """
         last = revision
         for first, offset in reversed(self.advances):

@@ -1,7 +1,8 @@
-"""Which keys have a time to live, and the latest fencing token.
+"""Tracks the keys that have a time to live, and the latest fencing token.
 
-The store measures no time. It counts renewals, by their log index: a leader measures the time and
-proposes that a key expires after a certain renewal. If there was a later one, nothing happens.
+The store measures no time. It only records the log index of each key's latest renewal. The leader
+measures the time, and proposes an expiry that names this index. If the key was renewed again
+meanwhile, the expiry has no effect.
 """
 
 from __future__ import annotations

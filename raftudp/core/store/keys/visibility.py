@@ -27,11 +27,15 @@ class View:
         self._gaps: Final = [(prefix, prefix_end(prefix)) for prefix in sorted(hidden)]
 
     def shows(self, key: bytes) -> bool:
-        """Whether the key is in this view. For a prefix: whether any key with it is."""
+        """Whether `key` is visible in this view. If `key` is used as a prefix: whether any key with
+        that prefix can be visible.
+        """
         return not key.startswith(self.hidden)
 
     def of_range(self, key: bytes, end: bytes) -> list[Interval]:
-        """The intervals of one of etcd's ranges. An empty `end` means only `key`."""
+        """Return the visible parts of the etcd range from `key` to `end`, as intervals. An empty
+        `end` means only `key`.
+        """
         if not end:
             return [] if key.startswith(self.hidden) else [(key, key + b"\0")]
         return self.between(key, ABOVE_ALL_KEYS if end == NO_END else end)
@@ -62,7 +66,9 @@ administrator's. Only the keys in this view can have a lease.
 
 
 def view_of(*, is_application: bool) -> View:
-    """What a client sees with the application key, or else with the cluster key."""
+    """Return the view for a client that authenticates with the application key if `is_application`,
+    and otherwise the view for the cluster key.
+    """
     return APPLICATION_KEYS if is_application else ALL_KEYS
 
 
@@ -72,8 +78,9 @@ def application_may_change(key: bytes) -> bool:
 
 
 def deletable_intervals(prefix: bytes) -> list[Interval]:
-    """The keys that are deleted with a prefix. Locks and the keys of the system are left out,
-    unless the prefix names them: a deleted lock may get a second holder.
+    """Return the intervals of keys that a deletion of `prefix` removes. Locks and system keys are
+    excluded, unless `prefix` begins with `LOCK_PREFIX` or `SYSTEM_PREFIX`. A lock that is deleted
+    by accident could get a second holder.
     """
     kept = [each for each in (LOCK_PREFIX, SYSTEM_PREFIX) if not prefix.startswith(each)]
     return View(*kept).of_prefix(prefix)

@@ -73,7 +73,9 @@ class BeginRestore(NamedTuple):
     memory_bytes: int
     """The memory that the restored data counts for the data limit."""
     expects_empty: bool
-    """Begin only if the restore would replace no data. Reads are then refused too."""
+    """Whether the restore may begin only if the store has no data to replace. If true, reads as
+    well as writes are refused during the restore.
+    """
     machine: str = ""
     """The class name of the user's state machine whose state the backup has. If empty, the restore
     leaves the state machine as it is.
@@ -91,8 +93,8 @@ class BeginRestore(NamedTuple):
     """
 
     def flattened(self) -> tuple[int | str | bytes, ...]:
-        """The command's fields in logs, snapshots and digests. Level 7 has only those before
-        `keeping`.
+        """Return the command's fields as a flat tuple, for logs, snapshots and digests. A default
+        `keeping` is omitted, because feature level 7 does not have that field.
         """
         leases, prefixes = self.keeping
         return self[:-1] if self.keeping == NOTHING_KEPT else (*self[:-1], leases, *prefixes)

@@ -77,8 +77,9 @@ def merged_access(key: bytes, present: bytes, saved: bytes) -> bytes:
 
 
 def _logins(value: bytes) -> LoginRecord:
-    """Decode a record of logins. Only the form that gateways write counts. Versions of Python may
-    read other JSON differently, for example if it is deeply nested.
+    """Decode a login record, or return an empty one unless `value` is exactly what `encode_logins`
+    writes. Versions of Python may parse other JSON differently, such as deeply nested JSON, and
+    replicas would then disagree.
     """
     record = decode_logins(value)
     return record if encode_logins(record) == value else LoginRecord()

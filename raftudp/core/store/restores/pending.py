@@ -32,8 +32,8 @@ def memory_of(block: RestoreBlock) -> int:
 
 
 class PendingRestore:
-    """A restore that has begun, with its blocks. It is part of the replicated state. Blocks never
-    change, so a freeze copies none.
+    """A restore that has begun, with the blocks of the backup received so far. It is part of the
+    replicated state. Blocks never change, so a snapshot need not copy them.
     """
 
     def __init__(
@@ -43,8 +43,8 @@ class PendingRestore:
         self.begun_at: Final = begun_at
         """The log index of `begin`."""
         self.is_closed: Final = is_closed
-        """Whether reads are refused too, because the store had no data when the restore began.
-        Readers must not take the empty store for the truth.
+        """Whether reads are refused as well as writes, because the store was empty when the restore
+        began. Readers would otherwise conclude that their keys don't exist.
         """
         self.revoked: Final = dict.fromkeys(revoked)
         """An ordered set of the keys of the access tokens that were revoked during the restore.
@@ -81,8 +81,8 @@ class PendingRestore:
                     self._with_leases.add(one.keys[0])
 
     def has_leases(self, one: RecordsSlice) -> bool:
-        """Whether a key in this slice of the restore has a lease. That is found out when the block
-        arrives, because other commands wait during the switch.
+        """Whether any key in the backup's slice `one` has a lease. This is computed when the slice
+        arrives, to shorten `SwitchRestore`, which blocks all other commands.
         """
         return not self._with_leases.isdisjoint(one.keys[:1])
 

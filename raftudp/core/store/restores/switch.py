@@ -72,9 +72,11 @@ def revisions_after(
 def beyond_lost_switch(
     advance: AdvanceEpoch, present: Revisions, restore: PendingRestore, index: int
 ) -> AdvanceEpoch:
-    """Return `advance` with a minimum revision that is high enough for a recovery during a restore.
-    The lost log entries may have included the `SwitchRestore`, which can put revisions further
-    ahead of the time of day than a recovery does.
+    """Adjust the recovery command `advance` for a pending restore: raise its minimum revision above
+    the revisions that the restore may have produced.
+
+    The log entries lost in the recovery may have included the `SwitchRestore`, which can raise
+    revisions further than a recovery normally does.
     """
     clock_revision = advance.minimum - STEP * advance.epoch
     by_clock = index + revisions_after(present, restore, clock_revision, index).offset
@@ -85,7 +87,9 @@ def beyond_lost_switch(
 
 
 def work_of_switch(present: KeyValueStore, restore: PendingRestore) -> int:
-    """An estimate of the units of work to load the blocks, and to add what stays."""
+    """Estimate the units of work for a `SwitchRestore`: loading the backup's blocks, and adding the
+    current keys that the restore keeps.
+    """
     keeping, leases = restore.begin.keeping, present.leases
     kept = sum(present.records.count_roughly(one, prefix_end(one)) for one in keeping.prefixes)
     if keeping.has_living_leases:
@@ -179,7 +183,9 @@ class Switch:
             self._new.revisions = self._new.revisions._replace(restored=0)
 
     def _with_unchanged(self, keys: Sequence[bytes], written: list[bytes]) -> list[bytes]:
-        """Use the present record for each key that does not change."""
+        """Return `written`, but with the current store's record for each key whose value and lease
+        the restore does not change.
+        """
         # A key that does not change keeps its record, because clients may hold its revision.
         present, new = self._present, self._new
         chosen = earlier_if_same(present.records.get_sorted(keys), written)
@@ -192,14 +198,16 @@ class Switch:
         ]
 
     def _end_unused(self, keys: Sequence[bytes]) -> Stepwise[None]:
-        """Drop the times to live of keys that were left out."""
+        """Drop the times to live of those keys of the backup that were not restored."""
         for key in keys:
             if self._new.records.get(key) is None:
                 self._new.ttls.end(key)
             yield 1
 
     def _carry_over(self) -> Stepwise[None]:
-        """Add the keys of raftudp that outlast a restore, with their revisions and renewals."""
+        """Copy raftudp's internal keys that a restore keeps into the new store, with their
+        revisions and times to live unchanged.
+        """
         present, new = self._present, self._new
         for key, record in present.records.items_between(RESERVED_PREFIX, _RESERVED_END):
             time_to_live = present.ttls.records.get(key)
@@ -211,8 +219,8 @@ class Switch:
             yield CHANGE_WORK
 
     def _keep_leases(self) -> Stepwise[None]:
-        """Add the living leases with their keys. They keep their latest renewal, so an expiry that
-        the leader has proposed meanwhile still ends them.
+        """Copy the current leases and their keys into the new store. Each lease keeps the log index
+        of its latest renewal, so an expiry that the leader has already proposed still ends it.
         """
         present = self._present
         for name, time_to_live in present.leases.times.records.items():
@@ -229,7 +237,7 @@ class Switch:
                 yield CHANGE_WORK
 
     def _keep_prefix(self, prefix: bytes) -> Stepwise[None]:
-        """Add the present keys with a prefix, and the leases that they need."""
+        """Copy the current keys that begin with `prefix`, and their leases, into the new store."""
         present = self._present
         for interval in USER_KEYS.of_prefix(prefix):
             yield SEEK_WORK
@@ -241,7 +249,9 @@ class Switch:
                 yield CHANGE_WORK
 
     def _keep(self, key: bytes, record: bytes) -> None:
-        """Add a present key of a user, in place of that of the backup."""
+        """Copy one current user key into the new store, replacing the backup's version of
+        that key.
+        """
         new = self._new
         new.adopt(key, record)
         new.ttls.end(key)

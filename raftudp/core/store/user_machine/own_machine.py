@@ -1,9 +1,10 @@
-"""A user's own state machine as part of the replicated state: which version is in force, and
-whether it has the same results as on the leader.
+"""A user's state machine as part of the replicated state: which version is active, and whether it
+has the same results as on the leader.
 
-A machine that is not deterministic is found by comparisons. The leader appends a `CompareMachines`
-now and then. Each replica computes a digest there, of all results since the comparison before, and
-compares its digest of the comparison before with that of the leader.
+To detect a machine that is not deterministic, the leader regularly appends a `CompareMachines`
+command. At each such command, every replica computes a digest of all results since the previous
+one. The next `CompareMachines` carries the leader's digest, which each replica compares with its
+own.
 """
 
 from __future__ import annotations
@@ -105,7 +106,9 @@ class OwnMachine:
         return answer
 
     def skip(self, operation: Call | RestoreMachine) -> CallAnswer:
-        """Answer a command that the log says to skip."""
+        """Return the failure (MemoryError) with which a skipped command is answered. Skipping a
+        `RestoreMachine` also discards the pieces received so far.
+        """
         if isinstance(operation, RestoreMachine):
             self._restored = []
         return CallAnswer(CallStatus.FAILED, b"MemoryError")
@@ -175,8 +178,8 @@ class OwnMachine:
         """Apply a `CompareMachines` command. Report a difference if this replica and the leader had
         different digests at the previous such command, and then compute the digest for `index`.
 
-        `is_skipping`: calls before this index were left out. A leader may have executed them, so
-        there is no digest to compare with its own.
+        `is_skipping` means that this replica has skipped calls before `index`. It then records no
+        digest, because a leader may have executed those calls.
         """
         runner = self._running()
         compared_at, digest = self.compared
@@ -240,7 +243,7 @@ class OwnMachine:
         self._pieces.append(loaded.data)
 
     def finish_loading(self) -> None:
-        """Load the state when all slices were taken."""
+        """Load the user's state machine from the snapshot slices that `load` has collected."""
         if self.in_use is not None:
             pieces, self._pieces = self._pieces, []
             self.size_bytes = sum(map(len, pieces))

@@ -1,10 +1,10 @@
 """Runs a user's state machine, and handles its exceptions and invalid results.
 
-An exception must have the same result on all replicas. So the result contains only the type of the
-exception: its text may have the address of an object.
+An exception must give the same result on all replicas. So the result contains only the exception's
+type, because its message could contain a memory address.
 
-MemoryError is different: other replicas may have enough memory, or fail at another line. So the
-command is undone, by creating the object again from a journal.
+A MemoryError is not deterministic: other replicas may have enough memory, or fail at another line.
+So the command is undone, by rebuilding the state machine from a journal.
 """
 
 from __future__ import annotations
@@ -58,8 +58,9 @@ class MachineRunner:
     def __init__(
         self, machine: StateMachine, report: Callable[[str, Exception], None] = lambda *_: None
     ) -> None:
-        """Wrap a user's state machine. `report` is called with the name of a method that failed,
-        and its exception. The name is empty if the machine differs from that of the leader.
+        """Wrap a user's state machine. When one of its methods fails, `report` is called with the
+        method's name and the exception. A difference from the leader's machine is reported with an
+        empty name.
         """
         self._class = type(machine)
         self._object: StateMachine | None = machine
@@ -137,7 +138,9 @@ class MachineRunner:
         return self._object
 
     def _replayed(self) -> StateMachine:
-        """A new object that has executed the journal. Its exceptions were reported before."""
+        """Build a new state machine object by replaying the journal. Exceptions of replayed
+        commands are not reported again.
+        """
         journal = self._journal
         if not journal.is_complete:
             raise MachineError(f"{self.latest.name}.save has failed")
@@ -154,8 +157,9 @@ class MachineRunner:
         return new._machine
 
     def replace(self, version: UseMachine, data: bytes, expected: bytes) -> CallAnswer:
-        """Load a state into a new object, and continue with that, if the present state is as
-        expected (see `RestoreMachine`). The answer is RESTORED or CHANGED. Raises MemoryError.
+        """Replace the state machine by a new object loaded from `data`, and answer RESTORED. If the
+        current state neither matches `expected` (see `RestoreMachine`) nor equals `data`, answer
+        CHANGED instead. If the user's class fails, the status is FAILED. Raises MemoryError.
         """
         try:
             new = self._new()
@@ -209,7 +213,9 @@ class MachineRunner:
             self._report("load", error)
 
     def _new(self) -> MachineRunner:
-        """Another object of the class, in its first state. Raises MachineError if that fails."""
+        """Return a runner for a newly constructed object of the user's class. Raises MachineError
+        if the constructor fails.
+        """
         try:
             machine = self._class()
         except Exception as error:
