@@ -82,7 +82,9 @@ class WatchState(NotCopied, ABC):
         return self._progress.is_current
 
     def take_all(self) -> list[Change]:
-        """All changes that were read, without waiting for more. None of them is incomplete."""
+        """Return all changes that were already read, without waiting for more. The result never
+        contains only some of the changes of a revision.
+        """
         self._require_process()
         return list(iter(self._progress.next_change, None))
 

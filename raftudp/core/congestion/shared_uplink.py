@@ -1,8 +1,8 @@
 """Keeps many senders on one uplink from starting at the same moment.
 
-Each `Path` knows only its own datagrams. The first windows of a hundred clients would fill the
-replica's queue for so long that heartbeats are late. So only a few paths start at a time. The
-others have one datagram in flight until it is their turn.
+Each `Path` knows only its own datagrams. If a replica sent a full initial window to a hundred
+clients at once, its network queue would delay heartbeats. So only a few paths start at a time. Each
+waiting path may have only one datagram in flight.
 """
 
 from __future__ import annotations

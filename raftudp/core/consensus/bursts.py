@@ -1,8 +1,9 @@
-"""Joins the messages of one round that continue a follower's log, before Raft's rules see them.
+"""Merges consecutive AppendEntries that a leader sent together, before the follower processes them.
 
-A leader cuts the entries of a round into datagrams. The joined message is the one that it would
-have sent in a larger datagram. So the rules run once for a burst, with the same result and the same
-answer. After a gap nothing is joined, because the leader needs an answer for each such message.
+A leader splits a batch of entries into datagrams. The merged message is what it would have sent in
+one larger datagram. So Raft's rules run only once for the burst, with the same result and the same
+answer. Messages that follow a gap in the log are not merged, because the leader needs an answer to
+each of them.
 """
 
 from __future__ import annotations

@@ -94,7 +94,7 @@ class SnapshotState:
 
     incoming: IncomingSnapshot | None = None
     has_new_pieces: bool = False
-    """Whether pieces arrived in this step and must be answered."""
+    """Whether pieces of a snapshot arrived in this step and must be acknowledged."""
     latest_cut_number: int = 0
     """The highest number that this server has given a snapshot in its messages."""
 
@@ -124,8 +124,8 @@ class DiscoveryState:
     leader, by name.
     """
     reported_addresses: dict[ServerId, tuple[str, str]] = field(default_factory=dict)
-    """Members that reported a new address: their address in the membership at that time, and
-    the new one.
+    """The members that have reported a new address. Each value is a pair: the address that the
+    membership had at the time of the report, and the new address.
     """
     has_wrong_address: bool = False
     """Whether the membership has a wrong address for this server. The server sends discovery
@@ -135,7 +135,9 @@ class DiscoveryState:
 
 @dataclass(slots=True)
 class QuorumLossState:
-    """The signs of a lost quorum that `discovery` has seen. A new leader makes them void."""
+    """The evidence of a lost quorum that the module `discovery` has collected. It no longer counts
+    once there is a new leader.
+    """
 
     replaced_members: dict[str, tuple[ServerId, int]] = field(default_factory=dict)
     """The members that have lost their data, by name. Each value is the other instance that now
@@ -229,8 +231,9 @@ class SkippingState:
     """The log index of the command for which the store has not enough memory; 0 if there is none.
     """
     decided_index: Index = 0
-    """The index up to which a follower may apply the log. It is a commit index that a leader has
-    reported and this server has reached, so the log has the SKIP entries of all commands up to it.
+    """The index up to which a follower may apply the log: a commit index that a leader has reported
+    and this server has reached. If any command up to this index must be skipped, the SKIP entry
+    that says so is already in the log.
     """
     awaited_index: Index = 0
     """The commit index from a leader that becomes `decided_index` once this server's own commit

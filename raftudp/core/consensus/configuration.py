@@ -13,7 +13,9 @@ from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES
 HEARTBEAT_MS = 50
 ELECTION_TIMEOUT_MS_MINIMUM = 300
 ELECTION_TIMEOUT_MS_MAXIMUM = 600
-"""The default timings of real replicas and of simulated ones."""
+"""The default upper limit of the random election timeout. Real and simulated replicas share this
+default, as well as `HEARTBEAT_MS` and `ELECTION_TIMEOUT_MS_MINIMUM`.
+"""
 DISCOVERY_INTERVAL_HEARTBEATS = 5
 
 
@@ -37,8 +39,9 @@ class ServerConfiguration(NamedTuple):
     is none.
     """
     commit_notice_us: int = 3_000
-    """How long a leader waits for other entries before it sends a new commit index alone. With 0 it
-    waits for the next heartbeat, for scripted scenarios that list every message.
+    """How long a leader waits for new entries that could carry a new commit index, before it sends
+    that index in a message of its own. 0 leaves it to the next heartbeat, for scripted test
+    scenarios that list every message.
     """
     membership_bytes: int = 0
     """The size limit of a message with a membership entry, which is never split into pieces. If

@@ -38,11 +38,12 @@ def is_due(state: State, now_us: int) -> bool:
 
 
 def messages(state: State, now_us: int) -> list[tuple[ServerId, DiscoveryMessage]]:
-    """Discovery messages of a server without a leader.
+    """Return the discovery messages that a server without a leader sends, and schedule the next
+    ones.
 
-    They go to all names that it expects, that are in its membership, or that were reported as the
-    leader. They also go to members that sent one to this server: these may have joined after its
-    list of servers was written, or while it was stopped.
+    They go to the configured peers, the members, and the reported leader. They also go to any
+    member that has sent a discovery message to this server. Such a member may have joined after
+    this server was configured, or while it was stopped.
     """
     state.discovery.deadline_us = now_us + state.configuration.discovery_interval_us
     discovery_message = message_of(state)
@@ -56,9 +57,11 @@ def messages(state: State, now_us: int) -> list[tuple[ServerId, DiscoveryMessage
 
 
 def messages_of_leader(state: State, now_us: int) -> list[tuple[ServerId, DiscoveryMessage]]:
-    """Discovery messages of a leader, to expected names and members that it does not hear from.
+    """Return a leader's discovery messages to the configured peers and members that it does not
+    hear from.
 
-    An empty server there may know only servers that are no longer members.
+    Such a server may be empty and know only former members, so it could not find the cluster by
+    itself.
     """
     horizon_us = now_us - state.configuration.election_timeout_us_maximum
     leadership = state.as_leader
@@ -165,9 +168,10 @@ def removal_of(
 ) -> Removed | None:
     """Return the `Removed` message for `sender` if it is no longer a member; otherwise None.
 
-    It also goes to a server that may have been removed without ever knowing that it was a member.
-    This is safe, because the committed log here reaches at least as far as the server's own latest
-    membership. So that membership was replaced by a committed one, or can never be committed.
+    The message also goes to a server that may have been removed without ever knowing that it was a
+    member. This is safe, because this server's committed log reaches at least as far as the latest
+    membership of `sender`. So that membership was replaced by a committed one, or can never be
+    committed.
     """
     log = state.log
     place = Removed(log.term_at(state.commit_index), state.commit_index)
@@ -197,7 +201,9 @@ def removal_of(
 
 
 def is_removed_by(state: State, message: Removed) -> bool:
-    """Whether the sender's committed log reaches at least to this server's latest membership."""
+    """Whether this server must obey a `Removed` message. It must if the sender's committed log
+    reaches at least to this server's latest membership.
+    """
     own = (state.log.membership_term, state.log.membership_index)
     return state.cluster is not None and message >= own
 
@@ -232,12 +238,14 @@ def is_everyone_empty(state: State, now_us: int) -> bool:
 
 
 def is_quorum_lost(state: State, now_us: int) -> bool:
-    """Whether too few members still have their data to form a quorum. Vacant members count as
-    having no data. Always False while a leader is known.
+    """Whether too few members still have their data to form a quorum. Always False while a leader
+    is known.
 
-    A member has lost its data if an empty server recently sent a discovery message under its name.
-    A member that is only unreachable has not. A server that is not a member also accepts the
-    judgement of others. A member does not, because it may have the last copy of the data.
+    A member has lost its data if it is vacant, or if an empty server recently sent a discovery
+    message under its name. Being unreachable is not enough.
+
+    A server that is not a member also believes other servers' reports of a lost quorum. A member
+    ignores such reports, because it may have the last copy of the data.
     """
     if state.leader is not None:
         return False

@@ -1,8 +1,8 @@
-"""A follower whose answer is late gets one heartbeat early.
+"""Sends one extra heartbeat to a follower whose answer is late.
 
-Its answer replaces a lost one, or shows which entries to send again. A leader may send a heartbeat
-at any time, so nothing here affects safety.
-See raftudp/core/congestion/README.md#early-repetitions.
+The follower's answer to that heartbeat replaces a lost answer, or shows which entries to resend. A
+leader may send a heartbeat at any time, so nothing here affects safety. See
+raftudp/core/congestion/README.md#early-repetitions.
 """
 
 from __future__ import annotations

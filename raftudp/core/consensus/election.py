@@ -3,11 +3,10 @@
 This module has the rules: who gets a vote, and which answers count. The section "elections" of
 `server` has the steps in their order, and `transitions` changes the roles.
 
-A *ballot* is one attempt of a server to collect pre-votes or votes.
-
-Requests are repeated, in the same ballot and term, to servers that have not answered. An answer
-counts once per server, only for its pre-vote or term, and only if the sender is in the latest
-membership of the server that counts. It may take longer than the election timeout.
+A *ballot* is one attempt of a server to collect pre-votes or votes. Requests are repeated, in the
+same ballot and term, to servers that have not answered. An answer counts once per server, only for
+its pre-vote or term, and only if the sender is in the candidate's latest membership. An answer can
+still count if it arrives after the election timeout.
 """
 
 from __future__ import annotations
@@ -39,11 +38,12 @@ def request(state: State, now_us: int) -> tuple[RequestPreVote | RequestVote, li
 
 
 def would_vote(state: State, message: RequestPreVote, now_us: int) -> bool:
-    """Whether this server would vote for the sender.
+    """Whether this server grants the sender a pre-vote.
 
-    It must not have heard from a leader within the shortest election timeout. This prevents a
+    It refuses if it has heard from a leader within the shortest election timeout. This prevents a
     disconnected or removed server from disturbing a working leader (dissertation, sections 4.2.3
-    and 9.6). Nor may it be saving a vote: that election is still open, however slow the disk is.
+    and 9.6). It also refuses while it is writing a vote to disk, because the election for that vote
+    is still open, however slow the disk is.
     """
     return (
         message.term > state.current_term
@@ -63,8 +63,8 @@ def is_handover(state: State, candidate: ServerId, message: RequestVote, now_us:
     """Whether `candidate` seems to have started its election because of a leadership transfer. The
     result is used only for trace events.
 
-    The request does not say so. But no other election begins without pre-votes while the leader is
-    heard. Call this before the term is adopted.
+    A RequestVote does not state its cause. But only a transfer starts an election without a
+    pre-vote while the leader is still heard. Call this before the message's term is adopted.
     """
     if message.term != state.current_term + 1:
         return False
@@ -116,8 +116,9 @@ def why_refused(state: State, candidate: ServerId, message: RequestPreVote | Req
 
 
 def count_pre_vote(state: State, voter: ServerId, message: RequestPreVoteResponse) -> bool:
-    """Count the answer if this server has been a pre-candidate since its ballot. Returns whether a
-    quorum would vote for this server.
+    """Count an answer to a pre-vote, and return whether a quorum would now vote for this server.
+    The answer is ignored unless this server has been a pre-candidate ever since it sent the
+    request.
     """
     if state.role is not Role.PRE_CANDIDATE:
         return False

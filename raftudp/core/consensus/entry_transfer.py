@@ -2,9 +2,9 @@
 resend.
 
 A follower answers every AppendEntries. An acceptance acknowledges all entries up to its index. A
-rejection of a message that came after a gap says that this message has arrived, and waits in the
-follower's `ReorderBuffer`. Of a message that travels in pieces, the follower reports the pieces
-until it has all. So the leader knows each datagram that is missing, and sends only these again.
+rejection because of a gap shows that the message has arrived and waits in the follower's
+`ReorderBuffer`. If a message is split into pieces, the follower reports which pieces it has until
+the message is complete. So the leader knows which datagrams are missing, and resends only those.
 
 Nothing here affects safety: only acceptances move the match index.
 """
@@ -30,8 +30,8 @@ from raftudp.limits import (
 
 WATCHED_ROUNDS_MAXIMUM: Final = 64
 KEYS_PER_MESSAGE: Final = ENTRY_PIECES_MAXIMUM + 1
-"""The number of `Flight` keys that are reserved for each message. One is never used, so that no
-range of lost keys reaches into the next message.
+"""The number of `Flight` keys (datagram identifiers) that are reserved for each AppendEntries. The
+last key stays unused, so that a range of consecutive lost keys never spans two messages.
 """
 
 
@@ -119,9 +119,9 @@ class EntryTransfer:
         `_watched` as lost. If the answers still come, the network has only reordered them.
         """
         self._lone: SentMessage | None = None
-        """A small message that is the only one under way. It is added to `_messages` and `flight`
-        only if another one follows before its answer. That saves much of the leader's time for a
-        client that writes one key after the other.
+        """A small message that was sent while no other was unacknowledged, or None. It is added to
+        `_messages` and `flight` only if another message is sent before its answer arrives. Skipping
+        that bookkeeping saves the leader much time when a client writes one key at a time.
         """
         self._lone_us = 0
 
@@ -242,11 +242,11 @@ class EntryTransfer:
             self._arrived([range(key_of(arrived[0]), key_of(arrived[-1] + 1))], now_us)
 
     def will_continue_after(self, index: Index) -> bool:
-        """Whether the entry after `index` is in a message of which a datagram is in flight or will
-        be sent.
+        """Whether the entry after `index` is still on its way to the follower: some datagram of its
+        message is in flight or waits to be sent.
 
-        If all of that message seemed to have arrived, a follower whose log ends at `index` has
-        dropped it or some of its pieces, for example in a restart.
+        If all datagrams were reported as arrived but the follower's log still ends at `index`, the
+        follower has dropped some of them, for example in a restart.
         """
         found = self._messages.get(index)
         if found is None:  # a message from before a rewind may have ended elsewhere

@@ -23,10 +23,10 @@ from raftudp.core.consensus.vocabulary import (
 
 
 def message_to_forward(state: State) -> FirstMembership | None:
-    """The first membership, to forward to other members.
+    """Return the message that forwards the cluster's first membership to other members.
 
-    None once the log was compacted: the membership is committed then, and AppendEntries also makes
-    a server join.
+    Returns None once the log was compacted. The membership is committed by then, and the remaining
+    members join when they receive an AppendEntries.
     """
     if state.log.base.index or not state.log.last_index:
         return None

@@ -89,7 +89,9 @@ class IncomingEntries:
         return entry
 
     def drop_before(self, last_index: Index) -> None:
-        """Drop the entries up to `last_index`: the log has got them in another way."""
+        """Drop the incomplete entries up to `last_index`, because the log already has entries at
+        those indexes.
+        """
         for previous in [previous for previous in self._entries if previous < last_index]:
             self._drop(previous)
 

@@ -12,8 +12,8 @@ from raftudp.core.congestion.path import NEVER
 from raftudp.core.consensus.vocabulary import Index
 
 SAMPLES_MAXIMUM: Final = 1_024
-"""The most commit indexes that a `Lag` remembers. When it is full, a new index replaces the latest
-one and inherits its time.
+"""The maximum number of commit indexes that a `Lag` remembers. At this limit, a new index replaces
+the newest remembered index and keeps its timestamp.
 """
 
 

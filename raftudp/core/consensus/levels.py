@@ -29,8 +29,8 @@ def too_old_members(state: State) -> tuple[str, ...]:
     """Return the names of the running members whose version is too old. While the result is not
     empty, this server starts no election and is not ready.
 
-    Once the log has the feature level `state.floor`, the result is empty if the other members are a
-    quorum: the old members then only count as down.
+    The result is empty if the log has reached the minimum feature level (`state.floor`) and the
+    remaining members form a quorum. The outdated members are then treated as if they were down.
     """
     names = state.levels.too_old_peers
     if not names:
@@ -63,10 +63,11 @@ def first_level(state: State, wanted: int, now_us: int) -> int | None:
 
 
 def obstacle(state: State, level: int, now_us: int) -> tuple[Refusal, str] | None:
-    """Why this leader can't raise the level, and the member that is the reason. None if it can.
+    """Return why this leader can't raise the feature level to `level`, and the name of the member
+    that prevents it. Returns None if it can.
 
-    A member without a running replica counts too: it will come back, and its version is not known.
-    So does a member that is silent, or that is about to stop.
+    A member that is vacant, silent or about to stop also prevents it, because that member may come
+    back with any version.
     """
     if state.configuration.level < level:
         return Refusal.NOT_SUPPORTED, state.identity.name
@@ -87,10 +88,11 @@ def obstacle(state: State, level: int, now_us: int) -> tuple[Refusal, str] | Non
 
 
 def obstacle_for_quorum(state: State, level: int, now_us: int) -> tuple[Refusal, str] | None:
-    """Why this leader can't raise the level for a restore, and the member that is the reason.
+    """Return why this leader can't raise the feature level for a restore, and the name of the
+    member that prevents it.
 
-    Unlike `obstacle`, it ignores members that are down if the others are a quorum. A member that is
-    known to be too old still counts, also if it is silent.
+    Unlike `obstacle`, this ignores members that are down if the remaining members form a quorum. A
+    member that is known to be too old prevents the raise even if it is silent.
     """
     found = obstacle(state, level, now_us)
     if found is None or found[0] is not Refusal.VERSION_UNKNOWN:

@@ -1,8 +1,11 @@
 """The replicated log in memory, and which of its entries the runtime must still write.
 
 Indexes start at 1. The log begins after a base, which is the head of a snapshot (paper, section 7)
-or `NOTHING`. The log also records the positions of the few entries that are not commands. So after
-a truncation, the previous membership and opening of the cluster are in force again.
+or `NOTHING`.
+
+The log also records the positions of the few entries that are not commands, such as memberships and
+the OPEN entry that admits clients. If a truncation removes such an entry, the previous entry of its
+kind is in force again.
 """
 
 from __future__ import annotations
@@ -156,9 +159,11 @@ class Log:
         return (last_term, last_index) >= (self.last_term, self.last_index)
 
     def greatest_index_not_above(self, index: Index, term: Term) -> Index:
-        """The highest index up to `index` whose term is not above `term`, or the base.
+        """Return the highest index up to `index` whose term is at most `term`, searching no further
+        back than the log's base.
 
-        Two logs may still agree there.
+        This is the last index at which this log can agree with another log that has `term` at
+        `index`.
         """
         index = min(index, self.last_index)
         base_index, entries = self.base.index, self._entries
@@ -337,10 +342,10 @@ class Log:
         return next((level for i, level in reversed(self._levels) if i <= index), self.base.level)
 
     def may_have_recovery(self) -> bool:
-        """Whether the log may contain an entry from a recovery.
+        """Whether the log may contain an entry that a recovery has appended.
 
-        A leader begins its term with a NOOP. After the first term, only a recovery begins one with
-        a membership.
+        Such an entry is a membership at the start of any term but the first. An ordinary leader
+        starts its term with a NOOP instead.
         """
         if self.base.index and self.level:
             return True  # it may be compacted. Before that, its first leader has appended a level

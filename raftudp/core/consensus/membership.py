@@ -57,7 +57,9 @@ def added(membership: Membership, identity: ServerId, address: str) -> Membershi
 
 
 def removed(membership: Membership, name: str, *, is_dismissed: bool) -> Membership:
-    """Remove the member with this name. If dismissed, the name can't join again by itself."""
+    """Return the membership without the member `name`. With `is_dismissed`, that name can't join
+    again until an administrator allows it.
+    """
     members = tuple(member for member in membership.members if member.name != name)
     assert len(members) == len(membership.members) - 1 >= 1
     dismissed = allowed(membership, name).dismissed

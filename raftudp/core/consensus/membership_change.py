@@ -59,10 +59,11 @@ class ChangeDecision(NamedTuple):
 
 
 def handle_leave(state: State, sender: ServerId, now_us: int) -> bool:
-    """Process the request of a server to remove it. Returns whether this leader handles it.
+    """Process a server's request to be removed from the membership. Returns whether this server
+    leads and accepts the request.
 
-    A learner can ask for the vacant member of its name. It repeats the request until it
-    learns that the member was removed.
+    A learner may request the removal of the vacant member that has its name. The sender repeats the
+    request until it learns that the member was removed.
     """
     if state.role is not Role.LEADER or not _may_give_up_membership(state, sender):
         return False
@@ -136,11 +137,11 @@ def _answer_by_membership(
     state: State, token: Hashable, refusal: Refusal | None
 ) -> ChangeDecision | None:
     """Queue the answer to a request that needs no change of the latest membership, and return None.
-    If that membership is not committed, return a NOT_READY refusal instead.
+    If that membership is not committed, and so could still be rolled back, return a NOT_READY
+    refusal instead.
 
-    That membership could still be rolled back, or another leader may have changed it. So it must be
-    committed, and the answer waits until a quorum confirms that this server still leads, like a
-    read.
+    As with a read, the answer waits until a quorum confirms that this server still leads, because
+    another leader may have changed the membership.
     """
     if not _is_committed(state):
         return ChangeDecision(token, Refusal.NOT_READY)
@@ -363,8 +364,8 @@ def _is_healthy(state: State, member: Member, since_us: int, asked_us: int = -NE
 
 
 def _keeps_quorum(state: State, resulting: Membership, now_us: int, asked_us: int = -NEVER) -> bool:
-    """Whether a quorum of the new membership is filled, caught up, and was heard from within an
-    election timeout. See `State.is_healthy` for `asked_us`.
+    """Whether the membership `resulting` has a quorum of members that are not vacant, are caught
+    up, and were heard from within an election timeout. See `State.is_healthy` for `asked_us`.
     """
     since_us = now_us - state.configuration.election_timeout_us_minimum
     healthy = sum(_is_healthy(state, member, since_us, asked_us) for member in resulting.members)
@@ -372,10 +373,12 @@ def _keeps_quorum(state: State, resulting: Membership, now_us: int, asked_us: in
 
 
 def _is_everyone_healthy(state: State, asked_us: int, now_us: int, besides: str = "") -> bool:
-    """Whether *every* other member is filled, caught up and was heard from recently.
+    """Whether *every* member except this leader and `besides` has a running replica that is caught
+    up and was heard from recently. Each must have answered a message that was sent after the change
+    was requested, at `asked_us`.
 
-    It must also have answered a round that began after the change was requested. Voluntary changes
-    require this. Otherwise a change could stop the cluster although only one replica lost its data.
+    Voluntary membership changes require this. Otherwise a change could stop the cluster although
+    only one replica lost its data.
     """
     since_us = now_us - state.configuration.election_timeout_us_minimum
     return all(

@@ -159,11 +159,11 @@ class MayStop(NamedTuple):
 
 
 class Removed(NamedTuple):
-    """The receiver is not in the membership that the sender has committed up to this term and
-    index.
+    """Tells the receiver that it is not in the membership that the sender has committed up to this
+    term and index.
 
-    If the receiver's own latest membership is not later, then it was vacated or removed, or it
-    can't know whether it was. It must restart empty.
+    Unless the receiver has a later membership in its own log, it must restart empty. Either it was
+    removed or its member was made vacant, or it can't rule that out.
     """
 
     term: Term
@@ -233,11 +233,11 @@ INDEPENDENT_OF_LOG = (
     MayStop,
     LeftBehind,
 )
-"""Messages that promise nothing about the sender's log. They wait only until its term and vote are
-durable.
+"""The message types that promise nothing about the sender's log. They can be sent as soon as the
+sender's term and vote are durable.
 
-EntryPiecesReceived promises nothing either, but must not overtake an acceptance that waits for the
-disk. The leader would take the accepted entries for lost.
+EntryPiecesReceived promises nothing either, but is not included. If it overtook an acceptance that
+waits for the disk, the leader would count the accepted entries as lost.
 """
 
 

@@ -68,10 +68,11 @@ def handle_challenge_response(
 
 
 def _may_join(state: State, sender: ServerId, membership_position: MembershipPosition) -> bool:
-    """Whether this instance may ever become a member.
+    """Whether the instance `sender` may become a member.
 
-    It must not have been one before, as far as its own log or this one shows. If neither log
-    reaches back far enough to show that, it may not.
+    An instance is refused if its own log or this server's log shows that it was a member before, or
+    if neither log reaches back far enough to rule that out. A name that an administrator has
+    removed is refused too.
     """
     member = state.membership.member(sender.name)
     return not (
@@ -197,8 +198,9 @@ def is_abandoned(state: State, now_us: int) -> bool:
     """Whether this server is a learner with an empty log whose leader has been silent for
     `SILENCE_ELECTION_TIMEOUTS` election timeouts.
 
-    The newcomer has no data that others could need. As an empty server it can join a new cluster,
-    if the others lost their data. By now, the leader has dropped it too.
+    Such a learner can safely become an empty server again: it has no data that other servers could
+    need, and the leader has dropped it by now. It can then join a new cluster, in case the members
+    have lost their data.
     """
     silence_us = SILENCE_ELECTION_TIMEOUTS * state.configuration.election_timeout_us_maximum
     return (

@@ -91,7 +91,9 @@ class Refusal(IntEnum):
 
 @dataclass(slots=True)
 class Proposal:
-    """The result of a request with a token. For reads, see ReadGrant."""
+    """The acceptance or refusal of a request, such as proposed commands or an administrator's
+    action. `token` identifies the request. Reads get a `ReadGrant` instead.
+    """
 
     token: Hashable
     refusal: Refusal | None
@@ -129,9 +131,10 @@ class PieceToSend(NamedTuple):
 
 
 class PieceReceived(NamedTuple):
-    """Pieces of a leader's snapshot that the runtime must store. Each number is output once.
+    """Pieces of a leader's snapshot that the runtime must store. Each piece is output only once.
 
-    The first piece of another leader or with another `snapshot` number replaces all pieces before.
+    If a piece comes from another leader or has another `snapshot` number, the runtime must discard
+    all earlier pieces.
     """
 
     leader: ServerId
@@ -186,8 +189,8 @@ class FollowerStatus(NamedTuple):
     name: str
     match_index: Index
     lag_entries: int
-    """The number of entries that the follower lacks. Until it answers this leader, only those since
-    the election.
+    """The number of entries that the follower lacks. Until the follower answers this leader, only
+    the entries appended since the election are counted.
     """
     rtt_us: int | None
     """The round-trip time. None until the follower has answered."""
@@ -208,8 +211,8 @@ class FollowerStatus(NamedTuple):
     """Whether the follower has asked for permission to stop, and is not back yet."""
     arrived_count: int = 0
     lost_count: int = 0
-    """The numbers of datagrams that the follower has acknowledged to this leader, and that counted
-    as lost.
+    """The number of this leader's datagrams to the follower that were counted as lost.
+    `arrived_count` is the number that the follower has acknowledged.
     """
 
 
@@ -241,7 +244,7 @@ class ServerStatus(NamedTuple):
     may_stop: bool
     """The leader gave this server permission to stop."""
     is_dismissed: bool
-    """An administrator removed this name."""
+    """Whether an administrator has removed this server's name from the membership."""
     followers: tuple[FollowerStatus, ...]
     """The progress of each follower. Empty unless this server leads."""
     cluster_seen: Cluster | None

@@ -90,7 +90,8 @@ class Progress:
         self.sent_commit_index: Index = 0
         """The commit index in the latest message to the follower."""
         self.notice_us: int | None = None
-        """When the follower gets a message only to learn a higher commit index, if one is planned.
+        """When to send the follower a message just to announce a higher commit index. None if no
+        such message is planned.
         """
         self.probe_sent = False
         """Whether the single message allowed in `Mode.PROBE` was sent. The next one waits for its
@@ -113,9 +114,9 @@ class Progress:
         time to its timeouts for the follower.
         """
         self.caught_up_us: int | None = None
-        """The latest time at which the follower is known to have been caught up. It is the time
-        when a round was *sent* whose answer showed that the follower had all entries committed by
-        then.
+        """The latest time as of which the follower is known to be caught up. When an answer shows
+        that the follower has all entries that were committed when the leader *sent* the answered
+        message, this field becomes that send time.
         """
         self.matched_round = 0
         """The leader's round number when `match_index` last increased. Only the rejection of a
@@ -198,7 +199,9 @@ class Progress:
         self.path.resize(body_bytes)
 
     def compacted(self, base_index: Index) -> None:
-        """Continue after `base_index`, where the log begins now. Use a snapshot if necessary."""
+        """Adjust replication after the leader has compacted its log up to `base_index`. The
+        follower gets a snapshot unless it is known to have all compacted entries.
+        """
         if self.match_index < base_index:
             self._continue_at(Mode.SNAPSHOT, base_index + 1)
         else:  # a lost message, of which the follower has acknowledged the beginning
