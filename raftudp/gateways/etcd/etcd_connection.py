@@ -29,10 +29,12 @@ from raftudp.system.network.addresses import HostPort
 _HTTP2_START: Final = b"PRI "
 _HOST: Final = re.compile(r"([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}")
 _KEEP_ALIVE: Final = (("TCP_KEEPIDLE", 60), ("TCP_KEEPINTVL", 10), ("TCP_KEEPCNT", 6))
-"""TCP keep-alive options. They detect callers that have gone, as a watch may be silent for ever."""
+"""TCP keep-alive options. They detect a dead client whose connection has only idle watches, and so
+no traffic.
+"""
 UNSENT_BYTES_MAXIMUM: Final = 128 * KIB
-"""Limit of a connection's unsent data in the kernel. Otherwise megabytes of one answer would wait
-there before all other answers.
+"""Limit of a connection's unsent data in the kernel's socket buffer. Without the limit, megabytes
+of one large answer could queue there and delay all later answers.
 """
 
 

@@ -1,4 +1,6 @@
-"""Finds restrictions in etcd's own environment variables that this gateway would not have."""
+"""Finds access restrictions that etcd's environment variables configure, but that this gateway
+would not enforce.
+"""
 
 from __future__ import annotations
 

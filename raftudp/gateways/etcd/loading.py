@@ -1,4 +1,6 @@
-"""Imports the etcd gateway only when it is used. This works without the extra `etcd`."""
+"""Imports the etcd gateway lazily. This module can be imported without the optional dependencies of
+`raftudp[etcd]`.
+"""
 
 from __future__ import annotations
 

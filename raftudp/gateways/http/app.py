@@ -67,8 +67,8 @@ class GatewayApi(Application):
 
 
 def _is_event_source(request: Request) -> bool:
-    """Whether the request is a watch from a browser's `EventSource`, which may get an error with
-    the status 200. Other routes are excluded, because there 200 means that the request was
-    executed.
+    """Whether the request is a watch from a browser's `EventSource`. Only such a request may have
+    its error reported in a response with the status 200. On other routes, 200 means that the
+    request was executed.
     """
     return request.state.route == watch.PATH and request.headers.get("accept") == EVENT_STREAM

@@ -1,4 +1,4 @@
-"""All that a request can do with the cluster. Rights are checked here."""
+"""The cluster operations that are available to an HTTP request, with their checks of rights."""
 
 from __future__ import annotations
 
@@ -370,7 +370,9 @@ class Caller(KnownCaller):
     async def take_lock(
         self, name: bytes, owner: str, ttl_s: float, wait_s: float
     ) -> tuple[int, float]:
-        """Take a lock. Returns the fencing token, and for how many seconds it is held at least."""
+        """Take a lock. Returns the fencing token, and the minimum number of seconds for which the
+        lock remains held.
+        """
         await self._permit_lock(name)
         claims: list[AsyncLock] = []
         try:

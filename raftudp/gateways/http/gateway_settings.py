@@ -10,5 +10,7 @@ PORT: Final = 8080
 
 
 def sign_in_url(url: str, code: str) -> str:
-    """The link that signs a browser in. Browsers send a fragment to no server, so no log has it."""
+    """Build the link that signs a browser in. The one-time `code` is in the URL's fragment, which
+    browsers don't send, so it appears in no server's log.
+    """
     return f"{url.rstrip('/')}/#code={code}"

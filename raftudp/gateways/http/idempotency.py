@@ -1,8 +1,9 @@
 """Executes requests with the same `Idempotency-Key` at most once among all gateways.
 
 Such a request has a record in the store, with a time to live. Only the attempt that creates the
-record executes the request. It then replaces the record by its answer, which later attempts repeat.
-Nobody takes over a record without an answer, because its gateway may only be paused.
+record executes the request. That attempt then stores its response in the record, and later attempts
+return the stored response. A later attempt never takes over a record that lacks a response, because
+the first gateway may only be paused and could still execute the request.
 """
 
 from __future__ import annotations
@@ -66,8 +67,8 @@ def raise_for_all_attempts(error: HttpError) -> NoReturn:
     """Raise the error of an attempt that has not created the idempotency record. The statuses 429
     and 503 become 504, which means an unknown outcome.
 
-    After 429 or 503, a caller assumes that nothing was changed. But a proxy may have made an
-    earlier attempt for it.
+    429 and 503 would tell the caller that nothing was changed. That may be false, because a proxy
+    may have sent an earlier attempt of the same request, which was executed.
     """
     if error.status not in TEMPORARY:
         raise error

@@ -1,4 +1,6 @@
-"""Imports the HTTP gateway only when it is used. This works without the extra `http`."""
+"""Imports the HTTP gateway lazily. This module can be imported without the optional dependencies of
+`raftudp[http]`.
+"""
 
 from __future__ import annotations
 

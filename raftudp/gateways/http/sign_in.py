@@ -22,9 +22,10 @@ from raftudp.limits import CODE_PREFIX, HTTP_CODES_MAXIMUM
 CODE_S: Final = 300
 SESSION_S: Final = 12 * 3_600
 SESSION_LEAD_S: Final = 300
-"""Maximum time by which a new browser session is extended so that it expires after earlier sessions
-of the same name. The expiry time should be unique, because it is also the session's ID. To pass the
-ID of a signed-out session, this limit may be exceeded.
+"""Maximum number of seconds that are added to a new browser session's expiry time to make it
+unique. The expiry time is also the session's ID, so it should be later than those of the same
+user's or token's earlier sessions. The limit is ignored where needed to stay above the IDs of
+signed-out sessions.
 """
 SIGN_OUT_AGE_S: Final = 1.0
 """Age of the cached list of signed-out sessions beyond which a request with a cookie waits for it
@@ -129,9 +130,10 @@ class SignIn:
         return item.value.decode(errors="replace")
 
     async def new_cookie(self, identity: ValidToken) -> str:
-        """The value of a cookie that all gateways with the same token file accept.
+        """Create a session cookie's value, which all gateways with the same token file accept.
 
-        Its end time is also its ID, because gateways of version 0.6.0 accept no further field.
+        The session's expiry time is also its ID, because gateways of version 0.6.0 would reject a
+        cookie with a separate ID field.
         """
         identity = await self._authenticator.for_login(identity)
         name, end_s = identity.name, int(time.time()) + SESSION_S

@@ -1,9 +1,10 @@
 """Reads and changes keys together with their versions, which HTTP calls ETags.
 
-A version is a `Position`: cluster, recovery epoch and revision. The revision alone is not enough:
-another cluster may have the same one.
-A version gets the epoch from *before* its request. If the epoch changes meanwhile, the version
-matches nothing, which is safe.
+A version is a `Position`: cluster, recovery epoch and revision. The revision alone is not enough,
+because another cluster may use the same number.
+
+A returned version carries the epoch that was current *before* the request. If a recovery happens
+during the request, conditions on that version fail, which is safe.
 """
 
 from __future__ import annotations
@@ -55,7 +56,9 @@ class VersionedPage(NamedTuple):
 
 
 class Lifetime(NamedTuple):
-    """How long a written key stays. One field at most is set."""
+    """How a written key expires: by a time to live, with a lease, or as it did before the write. At
+    most one field is set.
+    """
 
     ttl_s: float | None = None
     lease: int | None = None
@@ -128,11 +131,11 @@ class VersionedKeys:
         limit: int | None = None,
         revision: int | None = None,
     ) -> AsyncIterator[tuple[list[Item], Position]]:
-        """The keys of a set from `KeySet.below` in order, in pages of up to `limit`. Each page has
-        the position at which it was read.
+        """Yield the keys in the set `keys` in order, in pages of up to `limit`, each with the
+        position at which it was read. `keys` must be a result of `KeySet.below`.
 
-        All have the same revision. Raises Compacted if the history loses it, or if the cluster is
-        recovered or replaced.
+        All pages are read at the same revision. Raises Compacted if that revision becomes
+        unavailable, or if the cluster is recovered or replaced.
         """
         cursor = ListCursor(after, revision)
         for prefix in keys.prefixes:
@@ -190,12 +193,12 @@ class VersionedKeys:
         )
 
     async def extend(self, found: Versioned, ttl_s: float) -> bool:
-        """Let a key live for at least `ttl_s` from now, and never shorten its life. False if it was
-        changed since it was read, or has no time to live.
+        """Extend a key's time to live to at least `ttl_s` from now; never shorten it. Returns False
+        if the key has changed since `found` was read, or has no time to live.
 
-        A renewal of the store sets the time to live, and keeps the revision. If it came late, it
-        could undo a later and longer one. So this writes the key again. Of two extensions that
-        have read the same version, only one succeeds.
+        The key is rewritten conditionally, so only one of two extensions of the same version
+        succeeds. The store's own renewal is not used, because it keeps the key's revision: a
+        delayed renewal could then overwrite a newer, longer time to live.
         """
         key, value, _ = found.item
         left_s = await self._client.lifetime(key)
@@ -229,8 +232,9 @@ class VersionedKeys:
         """Return the current cluster and recovery epoch, or None if a version in `expected` belongs
         to a different cluster or epoch.
 
-        Submit the write without an `await` in between. From then on, the client itself refuses to
-        send a revision to another epoch.
+        The caller must submit its write before any further `await`, during which the epoch could
+        change. Once the write is submitted, the client itself refuses to send its revisions to
+        another epoch.
         """
         named = {each.cluster for each in expected if isinstance(each, Position)}
         if self._client.cluster is None or named - {self._client.cluster}:

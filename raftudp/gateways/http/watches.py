@@ -1,6 +1,6 @@
 """Turns watches of the cluster into server-sent events.
 
-All watchers of the same keys are readers of one feed, so each change is read and encoded once.
+All watchers of the same keys share one change feed, so each change is read and encoded once.
 """
 
 from __future__ import annotations
@@ -71,8 +71,8 @@ SendEvents: TypeAlias = Callable[[bytes], Awaitable[None]]
 
 
 class _Source:
-    """The changes of a set of keys. It is one watch for all prefixes, because changes must keep
-    their order across them.
+    """Reads the changes of a set of keys from the cluster. A single watch covers all prefixes of
+    the set, so that changes under different prefixes stay in order.
     """
 
     def __init__(self, client: AsyncClient, keys: KeySet, cluster: Cluster, after: int) -> None:
@@ -113,8 +113,9 @@ class _Watcher(FeedReader):
         self._woken.set()
 
     def catch_up(self) -> None:
-        """Drop the unsent batches, and rewind so that their changes are read again. Otherwise each
-        slow watcher could hold different batches in memory.
+        """Drop this watcher's unsent batches, and rewind it so that their changes are read again
+        from the replicas. Keeping the batches would let each slow watcher hold its own backlog in
+        memory.
         """
         if self._unsent:
             batch, after = self._unsent[0]

@@ -26,9 +26,9 @@ from raftudp.gateways.shared.turns import Share, Turns
 from raftudp.limits import ETCD_CONNECTION_BYTES, ETCD_EVENT_BYTES_MINIMUM, ETCD_WATCHES_MAXIMUM
 
 JOIN_S: Final = 0.005
-"""Maximum time for which a range read waits for an equal running one to end, so that more callers
-can share its request. The wait pays off because reading a page of keys costs far more than reading
-one key.
+"""Maximum time for which a range read is delayed while an identical read is running. Identical
+reads that arrive during the delay then share one request. The delay pays off because reading a page
+of keys costs far more than reading one key.
 """
 
 

@@ -63,8 +63,10 @@ class UnsentEvents:
 
 
 class ConnectionEvents:
-    """The unsent events of one connection. It gets no new events once it holds half of the
-    gateway's memory for events, but may always hold `ETCD_CONNECTION_BYTES`.
+    """Accounts for the memory of one connection's unsent watch events.
+
+    The connection may always hold `ETCD_CONNECTION_BYTES`. Beyond that, it gets no new events while
+    it holds half of the gateway's event memory, or while that memory is full.
     """
 
     def __init__(self, whole: UnsentEvents) -> None:
@@ -105,11 +107,12 @@ class ConnectionEvents:
 
     @asynccontextmanager
     async def turn_to_read(self) -> AsyncIterator[bool]:
-        """Wait until the connection may read events, and hold that permission during the block.
+        """Wait until the connection may read events from a replica, and hold that permission during
+        the `async with` block.
 
-        If memory is short, reads run one at a time and wait for free memory. This then yields True,
-        and the events may be kept. After False, the caller must check `has_room` before it keeps
-        them.
+        If memory is short, reads run one at a time and first wait for free memory. The yielded
+        value is then True, and the caller may keep the events. Otherwise the value is False, and
+        the caller must check `has_room` before keeping them.
         """
         async with self._reads:
             if not self._is_short:

@@ -52,14 +52,14 @@ class AllChanges:
 
 
 class Missing(NamedTuple):
-    """The changes that a watch lacks."""
+    """Identifies the changes that a lagging watch still needs, by key range and revision."""
 
     key_range: KeyRange
     after: int
     with_previous: bool
     is_new: bool
-    """Whether the watch is just starting. Only then does a compaction beyond `after` refuse it even
-    if the replica still has the changes.
+    """Whether the watch is just starting. A new watch is refused if the history was compacted
+    beyond `after`. A running watch continues as long as the replica still has the changes.
     """
 
 
@@ -70,8 +70,10 @@ class _Read:
 
 
 class CatchUps:
-    """Reads changes for watches that are behind the feed. Watches of the same keys often fall
-    behind together. They share their reads, and so also the memory and the encoding of the events.
+    """Reads changes from the replicas for watches that lag behind the gateway's shared change feed.
+
+    Watches of the same keys often fall behind together. They share their reads, and so also the
+    memory and the encoding of the events.
     """
 
     def __init__(self, client: AsyncClient) -> None:

@@ -1,6 +1,8 @@
-"""Writes a response in parts, as protobuf or as JSON, without a message that has all its keys.
+"""Encodes a response as a list of byte strings, in protobuf or JSON, without first building one
+message object that holds all its keys.
 
-A field is built from *elements*, which are encoded one after the other and never joined.
+The *elements* of a field, such as its keys, are encoded one after the other and never joined into
+one buffer.
 """
 
 from __future__ import annotations
@@ -44,7 +46,9 @@ def fill_item(message: Proto, item: KeyValue) -> None:
 
 
 class Format(Protocol):
-    """Encodes answers in parts. The functions that take parts may change that list."""
+    """The interface for encoding a response as a list of byte strings (`Parts`), in protobuf or
+    JSON. Methods may modify a list that is passed to them.
+    """
 
     def items(self, field: Field, keys: tuple[bytes, ...], records: tuple[bytes, ...], /) -> bytes:
         """Encode keys and their records as the KeyValue elements of the repeated field `field`."""
@@ -65,7 +69,9 @@ class Format(Protocol):
 
 
 def encode_key_values(number: int, keys: tuple[bytes, ...], records: tuple[bytes, ...]) -> bytes:
-    """Encode keys as KeyValue messages in the field `number`. The native module does so too."""
+    """Encode keys and their records as protobuf KeyValue messages with the field number `number`.
+    The native module has an equivalent function.
+    """
     parts: Parts = []
     message = pb.KeyValue()
     for item in map(key_value_of, keys, records):
@@ -107,8 +113,8 @@ class _Protobuf(Format):
 
 
 class _Json(Format):
-    """Encodes answers as JSON. The text is that of protobuf's own encoder. Each element begins with
-    a separator.
+    """Encodes answers as JSON, with the same output as protobuf's own JSON encoder. Each encoded
+    element of a field begins with a comma, which `whole` removes from the first element.
     """
 
     def items(self, _field: Field, keys: tuple[bytes, ...], records: tuple[bytes, ...], /) -> bytes:

@@ -73,21 +73,25 @@ class EtcdError(RaftudpError):
 
     @property
     def counted_status(self) -> int:
-        """The status for metrics and the log. etcd's code `Unknown` is for ordinary answers, such
-        as that an election has no leader. They must not look like failures of the gateway.
+        """The HTTP status under which this error appears in metrics and the log.
+
+        The gRPC code `Unknown` counts as 409. etcd uses that code for ordinary outcomes, such as an
+        election without a leader, which must not look like failures of the gateway.
         """
         return 409 if self.code is Code.UNKNOWN else self.http_status
 
     @property
     def is_worth_logging(self) -> bool:
-        """Whether the error is about a token, a limit or the cluster, and not only its request."""
+        """Whether to log the error: True if it concerns credentials, rights, a limit or the
+        cluster, and False if only the request itself is at fault.
+        """
         is_about_token = (self.code, str(self)) in (NO_USER, WRONG_PASSWORD)
         status = self.counted_status
         return is_about_token or status in (401, 403, 429) or status >= 500
 
     @property
     def cancel_reason(self) -> str:
-        """The text for a watch that is refused."""
+        """This error as the `cancel_reason` text of the response that refuses a watch."""
         return f"rpc error: code = {_IN_HTTP[self.code][0]} desc = {self}"
 
 
@@ -123,7 +127,9 @@ NO_CERTIFICATE: Final = (
         " shown none. Give the client a certificate of the gateway's authority, and its key"
     ),
 )
-"""The error for a missing client certificate. etcd has none, because it ends the handshake."""
+"""The error for a missing client certificate. etcd has no such error, because it fails the TLS
+handshake instead.
+"""
 INVALID_TOKEN: Final = Code.UNAUTHENTICATED, "etcdserver: invalid auth token"
 DENIED: Final = Code.PERMISSION_DENIED, "etcdserver: permission denied"
 NO_LEADER: Final = Code.UNAVAILABLE, "etcdserver: no leader"

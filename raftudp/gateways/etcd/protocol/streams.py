@@ -10,7 +10,9 @@ from raftudp.gateways.etcd.protocol.messages import Proto
 
 
 class Encoded(NamedTuple):
-    """A response that is encoded already. Many responses can share a part."""
+    """A response that is already encoded in protobuf, as a list of byte strings. Several responses
+    can share a byte string.
+    """
 
     kind: Proto
     """The class of the message."""

@@ -27,7 +27,9 @@ def change_of(operation: str, parts: Iterable[Compare | Step]) -> AuditedChange 
 
 
 def note_outcomes(caller: EtcdCaller, txn: Txn, outcomes: Iterable[bool]) -> None:
-    """Limit the audit line of the running change to the branches that were executed."""
+    """Update the call's pending audit log entry, so that it lists only the writes in the branches
+    of `txn` that were executed.
+    """
     remaining = iter(outcomes)
     _, keys, size_bytes = change_of("", txn.steps(lambda _: next(remaining))) or ("", (), 0)
     caller.known.note_executed(keys, size_bytes)

@@ -1,4 +1,4 @@
-"""The service Auth: logging in, and whether callers have to."""
+"""etcd's Auth service: logs callers in, and reports whether authentication is required."""
 
 from __future__ import annotations
 

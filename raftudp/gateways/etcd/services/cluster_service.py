@@ -53,7 +53,8 @@ async def list_members(caller: EtcdCaller, _request: Proto) -> Proto:
     """Cluster.MemberList: return a single member with the gateways' URLs. Clients connect to the
     listed URLs, so the replicas' addresses are not listed.
 
-    Patroni asks before it authenticates. The answer has only these addresses and the cluster's ID.
+    The call needs no token, because Patroni makes it before authenticating. The answer reveals only
+    the gateways' URLs and the cluster's ID.
     """
     urls = await caller.shared.member_urls.for_caller(caller.origin.url)
     response = caller.response(pb.MemberListResponse, 0)

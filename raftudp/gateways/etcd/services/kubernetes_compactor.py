@@ -1,8 +1,10 @@
-"""Keeps Kubernetes' API server running if the key of its compactor has disappeared.
+"""Recreates the key `compact_rev_key` if it is missing, so that Kubernetes' API server does not
+crash.
 
-The compactor compares the version of that key, and reads it if the version differs. If the key is
-absent then, the API server panics. That happens after a restore of a backup from before the first
-compaction. Keeping the key in a restore would not help after a total loss, so it is created again.
+The API server's compactor compares the key's version in a transaction, and reads the key if the
+version differs. It panics if that read finds nothing. This happens after restoring a backup that
+predates the first compaction. Preserving the key during a restore would not be enough, because all
+replicas may have lost their data.
 """
 
 from __future__ import annotations

@@ -144,7 +144,9 @@ def work_of(request: Proto) -> int:
 
 
 def transact(caller: EtcdCaller, request: Proto) -> Plan | Later:
-    """KV.Txn: validate and plan a transaction. Returns a `Later` if it needs several steps."""
+    """KV.Txn: validate a transaction, and return the plan for executing it. If the transaction
+    needs several steps, return a coroutine function (`Later`) that performs them instead.
+    """
     count = _count_parts(request, caller.shared.settings.operations_maximum)
     if count > SMALL_TRANSACTION_PARTS:
         return Later(_transact_large, caller, request, PART_WORK * count)
@@ -195,7 +197,9 @@ async def _transact_large(caller: EtcdCaller, request: Proto, step_work: int) ->
 
 
 async def _transact_in_steps(caller: EtcdCaller, request: Proto, step_work: int) -> Proto:
-    """Execute a large transaction in steps, between which other callers can use the event loop."""
+    """Prepare and execute a transaction that needs several steps, such as a large one. Other calls
+    can run between the steps, but the transaction itself is atomic.
+    """
     if step_work:
         await caller.share.take(step_work)
     earlier: _Earlier = {}
@@ -325,10 +329,11 @@ def _steps(request: Proto, earlier: _Earlier) -> tuple[Step | Txn, ...]:
 
 
 def _refuse_duplicates(parts: Sequence[Step | Txn]) -> tuple[set[bytes], list[DeleteRange]]:
-    """Refuse a key that is put twice, or put and deleted. Returns the puts and the deletes.
+    """Raise EtcdError if a transaction's branch puts a key twice, or both puts and deletes it.
+    Returns the keys that are put, and the deletes.
 
-    This accepts what etcd accepts: it does not look at a delete without an end, or at one in a
-    later nested transaction.
+    As in etcd, two conflicts go undetected: a put with the delete of an open-ended range, and a
+    nested put with a delete in a later nested transaction.
     """
     puts: set[bytes] = set()
     deletes = [part for part in parts if isinstance(part, DeleteRange)]

@@ -212,7 +212,9 @@ class SortedKeys(AnswerKeys):
 
 
 def _memory_of(items: list[KeyValue]) -> int:
-    """The memory for these keys: at least their size in either format. Base64 adds a third."""
+    """Estimate the bytes of memory that `items` need. The estimate covers their size in protobuf or
+    in JSON, where base64 adds a third.
+    """
     size_bytes = sum([len(item.key) + len(item.value) for item in items])
     return size_bytes * 4 // 3 + ITEM_BYTES * len(items)
 

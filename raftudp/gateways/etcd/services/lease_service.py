@@ -22,9 +22,12 @@ TTL_S_MINIMUM: Final = 2
 """Shortest time to live of a lease. Shorter ones are raised to it, as etcd does by default."""
 TTL_S_MAXIMUM: Final = 9_000_000_000
 ORDER_WAIT_S: Final = 0.25
-"""Maximum time, from the receipt of a lease renewal, for which the answers to later renewals on its
-stream wait for its answer. Go's client counts a lease's time to live from the answer, so this must
-not exceed the leader's `LEASE_MARGIN_US`.
+"""Maximum time for which a pending lease renewal holds back the answers to later renewals on its
+stream, counted from its arrival.
+
+Go's client counts a lease's time to live from the answer, so a delayed answer makes it expect a
+later expiry. The delay must therefore not exceed `LEASE_MARGIN_US`, the grace period that the
+leader adds to each lease.
 """
 UNDECIDED_PAUSE_S: Final = 0.05
 """Maximum backoff before the leader is asked again about lease renewals that it has neither
@@ -58,8 +61,8 @@ async def revoke(caller: EtcdCaller, request: Proto) -> Proto:
 
 async def keep_alive(caller: EtcdCaller, stream: MessageStream) -> None:
     """Lease.LeaseKeepAlive: renew leases. A client sends the requests for all its leases on one
-    stream. Those that have arrived are renewed together, each lease once, and flow control holds
-    back the rest.
+    stream. The requests that have arrived are handled as one batch, which renews each lease once.
+    Flow control holds back further requests.
     """
     await _KeepAlive(caller, stream).run()
 

@@ -55,7 +55,9 @@ class _Entry(NamedTuple):
 
 
 async def lock(caller: EtcdCaller, request: Proto) -> Later:
-    """Lock.Lock: add the caller's key to the queue. Returns a `Later` that waits for the lock."""
+    """Lock.Lock: add the caller's key to the lock's queue. Returns a coroutine function that waits
+    until the caller holds the lock.
+    """
     entering = await _join(caller, "lock", request.name, request.lease, b"")
     return Later(_wait_for_lock, caller, request.name, entering)
 
@@ -76,8 +78,8 @@ async def unlock(caller: EtcdCaller, request: Proto) -> Proto:
 
 
 async def campaign(caller: EtcdCaller, request: Proto) -> Later:
-    """Election.Campaign: add the caller's key to the queue. Returns a `Later` that waits until the
-    caller is the leader.
+    """Election.Campaign: add the caller's key to the election's queue. Returns a coroutine function
+    that waits until the caller is the leader.
     """
     entering = await _join(caller, "campaign", request.name, request.lease, request.value)
     return Later(_wait_to_lead, caller, request.name, entering)
@@ -239,8 +241,10 @@ async def _leave_on_error(
 
 
 async def _enter(caller: EtcdCaller, operation: str, prefix: bytes, put: PutKey) -> _Entry:
-    """Write the caller's key. An existing key keeps its position in the queue. It is written
-    anyway, so that `_leave` of an earlier call does not delete it.
+    """Write the caller's key into the queue of a lock or an election.
+
+    An existing key keeps its position in the queue. It is rewritten anyway, because the cleanup of
+    an earlier failed call (`_leave`) would delete an unchanged key.
     """
     own = commands.GetRange(put.key, keys_only=True)
     count = commands.GetRange(prefix, prefix_end(prefix), 0)
@@ -249,11 +253,12 @@ async def _enter(caller: EtcdCaller, operation: str, prefix: bytes, put: PutKey)
 
 
 async def _leave(caller: EtcdCaller, prefix: bytes, entering: asyncio.Task[_Entry]) -> None:
-    """Delete the key of a wait that has ended without the lock, as soon as the cluster answers.
+    """Delete the caller's key from the queue after its call has ended without the lock. Retries
+    until the cluster answers.
 
-    The caller may have repeated its call meanwhile, and may hold the lock with the same key. So the
-    key stays if it was written again. It also stays if it holds the lock for an earlier call. That
-    call may win at any moment, so the same command must check this and delete the key.
+    Other calls of the same caller may use the same key. The key therefore stays if a later call has
+    rewritten it, or if an earlier call holds the lock with it. The earlier call may get the lock at
+    any moment, so the checks and the deletion are one transaction.
     """
     await asyncio.wait([entering])
     if entering.cancelled() or entering.exception() is not None:
@@ -329,7 +334,9 @@ async def _grant(caller: EtcdCaller, lease: int) -> int:
 
 
 async def _write(caller: EtcdCaller, operation: str, put: PutKey, txn: Txn) -> TxnResult:
-    """Execute a transaction whose only change is this put. Call `wait_for_log` first."""
+    """Execute and audit `txn`, whose only write is `put`. Await `caller.known.wait_for_log` first,
+    because this function does not wait for a backlog of the audit log.
+    """
     size_bytes = len(put.key) + len(put.value)
     try:
         async with caller.audited(operation, put.key, size_bytes=size_bytes, has_waited=True):

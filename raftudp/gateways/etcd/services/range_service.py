@@ -1,4 +1,4 @@
-"""Ranges with many keys, and the other responses of the service KV that can have many."""
+"""Builds the responses of etcd's KV service that can contain many keys, such as range reads."""
 
 from __future__ import annotations
 
@@ -128,8 +128,9 @@ async def execute(
     within: Prefixes | None = None,
     executed: list[Value] | None = None,
 ) -> Response:
-    """Execute the transaction for a put, a delete or a TxnRequest, and build the response.
-    `executed` is as for `Keyspace.txn_then`.
+    """Execute the transaction for a put, a delete or a TxnRequest, and build the response. If the
+    transaction was already executed, pass its outcome in the list `executed`, which is emptied to
+    free memory.
     """
     kind, parts_of = _RESPONSES[type(request)]
 

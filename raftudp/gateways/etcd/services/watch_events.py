@@ -1,4 +1,6 @@
-"""Encodes the events of watches. Each is encoded once for each form in which watches want it."""
+"""Encodes watch events. Watches that request the same encoding and filters share the
+encoded event.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +41,7 @@ _shared_form: Final = cache(Form)
 
 
 def form_of(request: Proto, *, is_json: bool) -> Form:
-    """The form that a WatchCreateRequest asks for."""
+    """The encoding and the event filters that a WatchCreateRequest asks for."""
     puts = deletions = True
     if filters := request.filters:
         puts, deletions = pb.FilterType.NOPUT not in filters, pb.FilterType.NODELETE not in filters

@@ -1,4 +1,6 @@
-"""The service Watch: many watches on one stream. Each is a reader of the gateway's feed."""
+"""etcd's Watch service. One stream carries many watches, which get their events from the gateway's
+shared change feed.
+"""
 
 from __future__ import annotations
 
@@ -29,9 +31,9 @@ NO_WATCH: Final = -1
 progress of the whole stream.
 """
 BURST_S: Final = 0.02
-"""Time after each request to create a watch in which the stream's next such request uses the
-gateway's known revision, instead of asking the cluster. This saves a round trip per watch for Go's
-client, which waits for each watch before it creates the next.
+"""Maximum gap between a stream's requests to create watches that still counts as one burst. Within
+a burst, new watches use the gateway's known revision instead of asking the cluster. This saves a
+round trip per watch for Go's client, which waits for each watch before it creates the next.
 """
 UNSENT_BYTES_MAXIMUM: Final = 256 * KIB
 UNSENT_BYTES_PER_WATCH: Final = 2 * KIB
@@ -122,14 +124,14 @@ class _Outbox:
         self._unsent: deque[tuple[Proto | _Delivery, int]] = deque()
         self.of_connection = caller.shared.unsent_events.part_of(caller.share)
         self._counted: deque[tuple[Reading, int]] = deque()
-        """The memory that this stream has charged to `of_connection`, in response order. Each item
-        has a replica's answer and the number of bytes charged for it.
+        """The memory charges that this stream has made to its connection for unsent events, oldest
+        first. Each item is a replica's answer and the number of bytes charged for its events.
         """
         self._reading: Reading | None = None
         """The replica's answer from which the latest queued events came."""
         self._uncounted_bytes = 0
-        """The bytes of `_reading` that are not yet charged to the connection. Its events take their
-        memory once, however many watches get them.
+        """The bytes of the latest replica answer (`_reading`) that are not yet charged to the
+        connection. Watches share its events, so the charges stop at the answer's size.
         """
         self._is_sending = False
         self._posted = asyncio.Event()
@@ -285,8 +287,8 @@ class _Watches:
 
     async def _handle(self, requests: list[Proto]) -> bool:
         """Handle requests to create a watch, cancel a watch or report progress. Returns whether
-        there were any requests. As this is a separate method, they are freed before the next wait
-        for requests.
+        there were any requests. This is a separate method so that the requests are freed before the
+        stream waits for more.
         """
         is_recent = time.monotonic() < self._burst_ends_s
         for request in requests:

@@ -351,7 +351,9 @@ class GrpcCall(StreamCall):
             await rest()
 
     def send_now(self, *responses: Proto | Encoded) -> Callable[[], Awaitable[None]] | None:
-        """Like `send`, without waiting. If bytes are left, return a function to await them."""
+        """Queue responses without waiting. If some bytes can't be sent yet, return a coroutine
+        function that waits until they are sent. Otherwise return None.
+        """
         if not self._has_sent:
             self._has_sent = True
             self._http2.send_headers(self._stream, _HEADERS)

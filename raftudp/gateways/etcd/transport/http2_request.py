@@ -1,4 +1,4 @@
-"""A request on a stream of HTTP/2 that is not gRPC: etcd's JSON, a probe, or the metrics."""
+"""Serves HTTP/2 requests that are not gRPC: etcd's JSON API, health probes and metrics."""
 
 from __future__ import annotations
 

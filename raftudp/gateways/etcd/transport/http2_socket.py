@@ -34,8 +34,9 @@ and the caller could lose the last frames.
 """
 MANY_CALLS: Final = 128
 CROWD_CALLS: Final = 1_024
-"""Number of open calls in the whole gateway at or above which a connection's parsing is throttled
-as soon as it has `SOME_CALLS` calls. Otherwise that takes `MANY_CALLS`.
+"""Number of open calls at which the whole gateway counts as crowded. A crowded gateway throttles
+the parsing of a connection that has `SOME_CALLS` calls. Otherwise throttling begins at
+`MANY_CALLS`.
 """
 UNPAID_S: Final = 2.0
 """How long the cost of a connection's last parsing step is remembered. The scheduler charges that
@@ -72,7 +73,9 @@ class StreamCall(ABC):
         self.task = self._socket.loop.create_task(self.run())
 
     async def run(self) -> None:
-        """Answer the call in a task. An answer that is not complete at its end is reset."""
+        """The body of the call's task: run `answer`, and reset the stream if the response is left
+        incomplete.
+        """
         try:
             await self.answer()
         except asyncio.CancelledError:
@@ -108,9 +111,10 @@ class StreamCall(ABC):
         await self._arrival
 
     async def _wait_until_sent(self) -> None:
-        """Wait until the stream's data is sent. A caller that takes nothing of an answer for a long
-        time loses the stream, so that the memory is free for others. A lasting call may wait while
-        its connection has room for events.
+        """Wait until the stream's data is sent.
+
+        If the caller reads nothing for a long time, the stream is reset to free its memory. A
+        long-lived call, such as a watch, is spared while its connection has memory left for events.
         """
         stream, sender = self._stream, self._http2.sender
         while stream.unsent_bytes:
@@ -207,10 +211,11 @@ class Http2Socket:
         return self.http2.has_frames and not (self.is_paused or self._transport.is_closing())
 
     def _parse(self) -> int:
-        """Parse some frames, and return the units of work to charge to the connection.
+        """Parse some frames, and return their cost in the scheduler's units of work.
 
-        A connection with many calls is charged for each new call too, so further calls wait in its
-        socket. Connections with long-lived calls are exempt, because lease renewals must not wait.
+        If the connection has many calls, each new call adds to the cost. This delays the next
+        parsing step, so further calls wait in the socket. Connections with long-lived calls are
+        exempt, because lease renewals must not wait.
         """
         http2, calls = self.http2, len(self.calls)
         work = http2.parse(self.loop.time())
@@ -256,9 +261,10 @@ class Http2Socket:
     # -- calls ------------------------------------------------------------------------------------
 
     def keep(self, call: StreamCall) -> None:
-        """Mark a call as long-lived, and raise the connection's stream limit if needed. Such calls
-        count against the gateway's limit on streams instead, because Java's client opens a call for
-        each watch.
+        """Mark a call as long-lived, and raise the connection's HTTP/2 stream limit if needed.
+
+        Long-lived calls are limited per gateway and not per connection, because Java's client opens
+        a separate call for each watch.
         """
         call.is_lasting = True
         self.lasting_calls += 1
@@ -270,9 +276,9 @@ class Http2Socket:
         """Reset a stream that the caller has not read for a long time. A long-lived call is spared
         while its connection has memory left for events.
 
-        `with_others` says that the caller has read no other stream either. If this call is a short
-        one, the other short calls that have waited as long are then reset too. Otherwise they would
-        occupy the memory one after the other.
+        `with_others` says that the caller has read no other stream either. If the stalled call is
+        not long-lived, the connection's other overdue short calls are then reset too. Otherwise
+        each of them would in turn take the freed memory and stall.
         """
         if (call := self.calls.get(stream)) is None or (
             call.is_lasting and self._events.has_room()

@@ -108,7 +108,9 @@ class JsonCall:
         return partial(self.send, response)
 
     def end(self, error: Exception | None) -> None:
-        """Do nothing: the request's task raises the error, and the application answers it."""
+        """Do nothing. For a JSON call, the task of the HTTP request raises any error, and the ASGI
+        application sends the error response.
+        """
 
     async def receive(self) -> list[Proto]:
         """Wait for requests. The list is empty when the caller has sent its last one."""
@@ -144,8 +146,9 @@ class JsonCall:
         return found
 
     def _parse_requests(self) -> list[Proto]:
-        """Parse up to `STREAM_OBJECTS_MAXIMUM` complete requests from the received text. An invalid
-        request raises ValueError only after an earlier call has returned the requests before it.
+        """Parse up to `STREAM_OBJECTS_MAXIMUM` complete requests from the received text. Raises
+        ValueError for an invalid request. If valid requests precede it, they are returned first,
+        and the next call raises the error.
         """
         found: list[Proto] = []
         text, at = self._unparsed, 0

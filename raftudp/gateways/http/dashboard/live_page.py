@@ -1,4 +1,6 @@
-"""Adds the live page to a gateway. This module works without the extra `http`."""
+"""Adds the web dashboard (the live page) to a gateway. This module can be imported without the
+optional dependencies of `raftudp[http]`.
+"""
 
 from __future__ import annotations
 

@@ -27,8 +27,8 @@ how long ago an event was, so its computed time varies with the delay of each an
 """
 _ACTIONS: Final[Mapping[str, Action]] = {action.value: action for action in Action}
 _REPEATED: Final = {Action.PRE_CAMPAIGN, Action.REFUSE_VOTE}
-"""Actions whose identical repetitions within a term are not recorded, because they happen twice a
-second without a quorum.
+"""The server actions that the timeline records only once if they repeat identically within a term.
+Without a quorum, they happen twice a second.
 """
 _TIME: Final = attrgetter("at_us")
 
@@ -91,8 +91,10 @@ class Recorder:
         return self._records.setdefault(server, _ServerRecord(server))
 
     def _discard_oldest(self) -> None:
-        """Drop the oldest events if there are too many. The same cut-off time applies to all
-        servers. Otherwise an outage could lose the event that ends it.
+        """Drop the oldest events if there are too many.
+
+        The same cut-off time applies to all servers. Otherwise the timeline could keep the start of
+        an outage but lose the event that ended it.
         """
         times_us = sorted(e.at_us for record in self._records.values() for e in record.events)
         if len(times_us) > PAGE_EVENTS_MAXIMUM:
@@ -119,8 +121,9 @@ class _ServerRecord:
         unreachable. None while the server is taken to be running.
         """
         self._told_us: dict[PastEvent, int] = {}
-        """The computed monotonic time of each event in the server's latest history, by that event
-        with `ago_us` set to 0. It identifies the events that are recorded already.
+        """Maps each event in the server's latest history to its computed monotonic time, so that
+        the next poll recognises events that are already recorded. The keys have `ago_us` set to 0,
+        because that field changes with each poll.
         """
 
     def ran_at(self, at_us: int) -> None:

@@ -1,4 +1,6 @@
-"""The routes of the live page. Keys, locks and signing in use the gateway's `/v1`."""
+"""The dashboard's own routes. For keys, locks and signing in, the dashboard uses the gateway's
+ordinary `/v1` API.
+"""
 
 from __future__ import annotations
 

@@ -63,7 +63,8 @@ def _why(finding: Finding) -> JsonObject:
 
 def _button(finding: Finding, faults: Faults) -> JsonObject:
     """Return the JSON fields that replace a finding's suggested command by a button, or no fields
-    if no button helps. Faults that lose no data are undone first.
+    if no button helps. Resuming paused servers and healing partitions are offered first, because
+    they lose no data.
     """
     if faults.paused:
         action, names = "resume", Names(faults.paused)

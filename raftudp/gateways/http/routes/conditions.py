@@ -34,9 +34,10 @@ def etag_template(cluster: Cluster) -> str:
 
 
 def version_in(etag: str) -> Position | None:
-    """The version that an ETag names; None if no key can have this ETag. A shell may have removed
-    the quotation marks, and a proxy that compresses may have added `W/` (nginx) or an ending such
-    as `-gzip` (Apache, Caddy).
+    """Parse an ETag into a key's version. Returns None if no key can have this ETag.
+
+    Altered ETags are accepted: a shell may have removed the quotation marks, and a compressing
+    proxy may have added `W/` (nginx) or a suffix such as `-gzip` (Apache, Caddy).
     """
     with suppress(InvalidRequest):
         version = position_from(_COMPRESSION.sub("", etag.removeprefix("W/").strip('"')))
@@ -52,7 +53,9 @@ class Conditions:
         self._none_match = _etags(request, "if-none-match")
 
     def check_match(self, version: Position | None) -> None:
-        """Raise ConditionFailed unless `If-Match` allows this version. None: the key is absent."""
+        """Raise ConditionFailed unless `If-Match` allows `version`, which is None for an absent
+        key.
+        """
         if self._match and not _includes(self._match, version):
             raise ConditionFailed
 

@@ -28,8 +28,9 @@ def once(
 ) -> RouteHandler:
     """Wrap a handler so that it runs at most once for each `Idempotency-Key`.
 
-    A repeated request gets the stored response. If that has the status 200, the optional function
-    `refresh` first brings it up to date, for example because a lock may have expired since.
+    A repeated request gets the stored response. If its status is 200, the optional function
+    `refresh` first brings the response up to date. For example, a lock that was granted may have
+    expired since.
     """
 
     async def handle(request: Request, caller: Caller, name: str) -> Response:

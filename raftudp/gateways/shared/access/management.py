@@ -77,7 +77,9 @@ def _prefix(text: str) -> bytes:
 
 
 def add_token(client: Client, name: str, rights: Rights, expires_s: int | None = None) -> str:
-    """Store a token record under a new name, and return the text of its first token."""
+    """Create an access token under the unused name `name`, store its record, and return the secret
+    token.
+    """
     token = new_token(name)
     record = TokenRecord(name, rights, (TokenHash(hash_of(token), expires_s),))
     if not client.compare_and_set(_checked_key(name), None, encode_record(record)):
@@ -91,8 +93,8 @@ def add_token(client: Client, name: str, rights: Rights, expires_s: int | None =
 
 
 def _mark(client: Client, name: str) -> None:
-    """Record in the store that a name has had rights of its own. From now on, a certificate with
-    this name never gets the default rights.
+    """Record in the store that a token named `name` has existed. A client certificate with this
+    name then never gets the default rights, even after the token is removed.
     """
     client.update(TOKEN_MARK_PREFIX + name.encode(), lambda value: value or b"")
 

@@ -59,8 +59,10 @@ def hashed_password(text: str) -> Password:
 
 
 def plain_password(name: str, text: str) -> Password:
-    """A password that is given as plain text. The salt is the same at all gateways, so that they
-    accept each other's logins. The hash is never stored or sent. Raises ConfigurationError.
+    """Build a `Password` from plain text. Raises ConfigurationError.
+
+    All gateways derive the same salt, so that they accept each other's logins. The hash is never
+    stored or sent.
     """
     return Password(f"raftudp user {name}".encode(), _checked(text), is_plain=True)
 

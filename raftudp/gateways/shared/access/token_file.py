@@ -18,7 +18,9 @@ _TOKEN: Final = re.compile(r"[!-~]{16,1024}")
 
 
 def read_token_file(path: Path) -> list[str]:
-    """The tokens in the file: one, or two during a change. Raises ConfigurationError."""
+    """Read the administrator's tokens from the file: one, or two during a rotation. Raises
+    ConfigurationError.
+    """
     try:
         text = decode(read_limited(path, KEY_FILE_BYTES_MAXIMUM))
     except (OSError, TextError) as error:

@@ -1,4 +1,6 @@
-"""The text of a token, and the record that the cluster stores for its name."""
+"""Generates access tokens, and encodes the records in which the cluster stores their hashes and
+rights.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +49,7 @@ class TokenHash(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class TokenRecord:
-    """A name with its rights and tokens."""
+    """The stored record of a named access token: its rights, and the hashes of its secrets."""
 
     name: str
     rights: Rights

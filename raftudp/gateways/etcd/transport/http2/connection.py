@@ -50,9 +50,10 @@ Headers and operations on streams count extra.
 """
 STREAM_WORK: Final = 4
 GO_PING: Final = bytes((2, 4, 16, 16, 9, 14, 7, 7))
-"""The payload of the PING with which Go's gRPC client estimates the bandwidth-delay product. It
-sends one after each answer, unless the previous one is unacknowledged. So a delayed acknowledgement
-saves a system call per call on both sides.
+"""The payload of the PING with which Go's gRPC client estimates the bandwidth-delay product. The
+client sends such a ping after each answer, unless its previous ping is still unacknowledged.
+Delaying the acknowledgement therefore suppresses pings, and saves both sides a system call for each
+gRPC call.
 """
 _TOO_LARGE: Final = encode([(b":status", b"431")])
 
@@ -162,8 +163,8 @@ class Http2Connection:
 
     def acknowledge(self, stream: Stream, buffer_bytes: int = DEFAULT_WINDOW_BYTES) -> None:
         """Reopen the flow-control windows, so that the client can fill `stream.received` up to
-        `buffer_bytes`. A stream that is not acknowledged holds back only itself, until many of them
-        fill the connection's window.
+        `buffer_bytes`. If this is not called for a stream, only that stream stalls, until many such
+        streams use up the connection's window.
         """
         self._give_back(stream.unacknowledged)
         stream.unacknowledged = 0
@@ -173,7 +174,7 @@ class Http2Connection:
             self.sender.add(frames.WINDOW_UPDATE, 0, stream.id, more.to_bytes(4))
 
     def send_headers(self, stream: Stream, block: bytes) -> None:
-        """Begin the answer with a block from `encode`."""
+        """Begin a stream's response with `block`, its HPACK-encoded headers."""
         if not stream.is_closed:
             self.sender.add_headers(stream.id, block, 0)
 
@@ -183,7 +184,9 @@ class Http2Connection:
             self.sender.add_data(stream, parts, size_bytes)
 
     def end(self, stream: Stream, block: bytes | None = None) -> None:
-        """End the answer, perhaps with headers. Data that still waits is not sent."""
+        """End a stream's response, with the encoded headers `block` as trailers if given. Data that
+        is still queued for the stream is discarded.
+        """
         if stream.is_closed:
             return
         if block is None:
@@ -217,7 +220,9 @@ class Http2Connection:
         self.owes_ping = False
 
     def announce_end(self) -> None:
-        """Tell the client to open no more streams. Those on their way are still accepted."""
+        """Tell the client to open no more streams. New streams whose frames are already in flight
+        are still accepted.
+        """
         if not self.is_closed:
             self.is_ending = True
             self.sender.add(frames.GOAWAY, 0, 0, NUMBER_MAXIMUM.to_bytes(4) + bytes(4))

@@ -10,8 +10,8 @@ CREDIT_MAXIMUM: Final = 2_048
 CREDIT_PER_SECOND: Final = 512
 FRAME_COST: Final = 4
 """The amount that a PING, PRIORITY, CONTINUATION, GOAWAY, empty DATA or unknown frame takes from a
-connection's flood allowance (`Credit`). Each header block or DATA frame of an answer earns as much,
-because clients answer data with pings.
+connection's flood allowance (`Credit`). Each header block or DATA frame that the gateway sends adds
+the same amount, because ordinary clients send pings when they receive data.
 """
 SETTINGS_COST: Final = 16
 RESET_COST: Final = 1
@@ -51,8 +51,8 @@ class Credit:
         self._cancelled_at_s = 0.0
 
     def begin(self, now_s: float) -> None:
-        """Start the time in which the allowance for early resets grows, when the client's
-        connection preface has arrived.
+        """Start the clock by which the allowance for early stream resets refills. This is called
+        when the client's connection preface has arrived.
         """
         self._cancelled_at_s = now_s
 

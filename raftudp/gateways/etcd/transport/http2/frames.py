@@ -19,7 +19,9 @@ which every peer supports.
 FRAME_BYTES_LARGEST: Final = 2**24 - 1
 DEFAULT_WINDOW_BYTES: Final = 65_535
 NUMBER_MAXIMUM: Final = 2**31 - 1
-"""The largest window and the largest stream ID. It also masks the reserved bit before them."""
+"""The largest flow-control window and the largest stream ID. It is also the mask that clears the
+reserved top bit of these 32-bit fields.
+"""
 
 # Types. They are plain numbers, because each frame is compared with them.
 DATA: Final = 0

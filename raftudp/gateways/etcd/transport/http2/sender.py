@@ -169,7 +169,7 @@ class Sender:
             )
 
     def limit_table(self, size_bytes: int) -> None:
-        """Handle the client's limit for the table of headers."""
+        """Handle the client's setting for the maximum size of the HPACK dynamic table."""
         # The gateway uses no table of headers, but must confirm a smaller one (RFC 7541, 4.2).
         if size_bytes < self._table_bytes:
             self._table_bytes, self._block_start = 0, EMPTY_TABLE
