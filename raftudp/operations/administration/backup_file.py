@@ -192,11 +192,13 @@ class CheckedBackup(Protocol):
         """The facts that the check of the backup has found."""
 
     def slices(self) -> Iterator[Slice]:
-        """All slices of the backup, in the order of a snapshot."""
+        """Yield all slices of the backup (groups of keys, leases or other data), in the order in
+        which a snapshot stores them.
+        """
 
     def outline(self) -> Iterator[Slice]:
-        """Like `slices`, but possibly faster: only the lease in each key's record must be
-        correct.
+        """Like `slices`, for callers that need only the keys and their leases. An implementation
+        may omit the rest of each record, such as the value, to be faster.
         """
 
     def leased_keys(self) -> Iterator[bytes]:
@@ -394,7 +396,7 @@ class _Contents:
 def verify(path: BackupSource, see: Callable[[Slice], None] | None = None) -> BackupFacts:
     """Read and check all of a backup; raises BackupError if it is incomplete or damaged.
 
-    `see` gets each slice, so that the caller needs no pass of its own.
+    `see` is called with each slice of data, so that the caller need not read the file again.
     """
     contents = _Contents()
     try:

@@ -28,7 +28,7 @@ def open_backup(
 ) -> Iterator[CheckedBackup]:
     """Read and check the whole backup. Raises BackupError if it is incomplete or damaged.
 
-    `see` gets the slices of a backup of raftudp during the check.
+    For a backup in raftudp's own format, `see` is called with each slice of data during the check.
     """
     if isinstance(source, Path) and (db := etcd_file_in(source)) is not None:
         raise BackupError(f"{source} is a folder of etcd. Give this file:\n{db}")

@@ -38,7 +38,9 @@ HELD_BYTES_MAXIMUM: Final = 32 * MIB
 While all of it is still in the buffer, a failed download can be started again.
 """
 _SYSTEM_DIRECTORIES: Final = ("/var/tmp", "/tmp")  # noqa: S108  # the files have no names
-"""The system's temporary directories, in order of preference: /tmp is often in memory."""
+"""The system's temporary directories, in order of preference. /tmp comes last, because it is often
+kept in memory.
+"""
 _OPEN_FILES: Final = Path("/proc/self/fd")
 _DATA_VARIABLE: Final = "RAFTUDP_DATA_DIRECTORY"
 _FREE_PER_COPIED_BYTE: Final = 3
@@ -164,9 +166,10 @@ def _link(file: BinaryIO, path: Path) -> None:
 
 
 class StandardOutput:
-    """Standard output as the destination of a backup, usually a pipe. Up to `held_bytes_maximum`
-    bytes are buffered until the backup is complete, so that it can be started again. The limit is
-    there because the client may have little memory.
+    """Standard output as the destination of a backup, usually a pipe.
+
+    Up to `held_bytes_maximum` bytes are buffered until the backup is complete, so that a failed
+    download can be restarted. The buffer is limited because the client may have little memory.
     """
 
     def __init__(self, stream: BinaryIO, held_bytes_maximum: int = HELD_BYTES_MAXIMUM) -> None:
@@ -259,8 +262,9 @@ def temporary_directory(preferred: Path | None = None) -> str | None:
 class TemporaryCopy:
     """A temporary copy of a backup. Its file is unnamed, so a killed process leaves nothing behind.
 
-    The copy stays in memory while it is small, or if `directory` is None. The pod of a replica
-    without a volume has no writable directory, but has memory for one more copy of a full store.
+    The copy stays in memory while it is small, or if `directory` is None. The latter is for a
+    replica's pod without a volume, which has no writable directory but enough memory for a second
+    copy of the store.
     """
 
     is_partly_out = False

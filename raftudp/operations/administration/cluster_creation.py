@@ -2,10 +2,12 @@
 
 See raftudp/operations/administration/README.md#creating-a-cluster.
 
-The order of the steps makes it safe. The marker file says *founding* before any replica is told,
-and *founded* only after the first membership is committed. Clients are let in after that. If a run
-ends between two steps, the next run continues from the marker file. After a total loss, an
-administrator can replace the lost cluster by a new one.
+Safety depends on the order of the steps. The marker file, which records that the cluster was
+created, gets the state `founding` before any replica is asked to join. It gets the state `founded`
+only after the first membership is committed. Then the cluster is opened to clients.
+
+If a run ends between two steps, the next run continues from the marker file. If all data is lost,
+an administrator can replace the cluster by a new one.
 """
 
 from __future__ import annotations
@@ -94,12 +96,12 @@ def replace_lost_cluster(
     stays_empty: bool = True,
     before_creation: Callable[[], object] = tuple,
 ) -> CreatedCluster:
-    """Create a new, empty cluster in place of the one with the ID `lost`, whose data no server has:
-    all expected servers must answer and be empty.
+    """Like `create_cluster`, but replace the cluster with the ID `lost`, whose data is lost on all
+    servers. All `expected` servers must answer and be empty.
 
-    `gone` are members in the marker file that are not expected, and whose data is lost for good,
-    by the administrator's word. Otherwise like `create_cluster`. `confirm` is called before
-    anything is changed. `stays_empty` is False if a restore follows at once.
+    `gone` names the members in the marker file that are not in `expected`, and whose data the
+    administrator declares permanently lost. `confirm` is called before anything is changed.
+    `stays_empty` is False if a restore follows at once.
     """
     creation = _Creation(expected, marker, replicas, settings, gone=gone)
     creation.stays_empty = stays_empty

@@ -60,8 +60,8 @@ class _Section(NamedTuple):
     keys: Sequence[bytes] = ()
     records: Sequence[bytes] = ()
     leased: frozenset[bytes] = frozenset()
-    """The section's keys that have a time to live of their own. After `split_after`, the set also
-    contains those of the other part.
+    """The section's keys that have a time to live of their own. `split_after` gives the whole set
+    to both halves, so it may also contain keys outside this section.
     """
 
     def split_after(self, last: bytes) -> tuple[_Section, _Section]:
@@ -73,7 +73,7 @@ class _Section(NamedTuple):
         """Split the section into two dictionaries, both by key.
 
         The first has the records that a restore replaces. The second has the values of the keys
-        below `ACCESS_PREFIX`, which record the access that has ended.
+        below `ACCESS_PREFIX`, which record former users and tokens, and invalidated logins.
         """
         keys = self.keys
         data, access = dict(zip(keys, self.records, strict=True)), {}
@@ -338,7 +338,11 @@ class BackupComparison:
     def _why_leased(
         self, key: bytes, saved_lease: int | None, is_held: bool
     ) -> omissions.OmissionReason:
-        """Why the rule for leases leaves out a key of the backup."""
+        """Return the reason for leaving out a key that has a lease in the backup or in the cluster.
+
+        `saved_lease` is the key's lease ID in the backup, if any. `is_held` says whether the key
+        has a lease in the cluster.
+        """
         if saved_lease is None:
             return omissions.NEW_LEASE
         if is_held or lease_name(saved_lease) in self._living:
@@ -414,7 +418,9 @@ class _Pass:
 def _aligned(
     present: Iterator[_Section], wanted: Iterator[_Section]
 ) -> Iterator[tuple[_Section, _Section]]:
-    """Pairs of sections that cover the same range of keys. One of a pair may be empty."""
+    """Yield pairs of sections, one from `present` and one from `wanted`, that cover the same range
+    of keys. Either section may be empty.
+    """
     old = new = _Section()
     while True:
         old = old if old.keys else next(present, _Section())

@@ -25,7 +25,9 @@ def find_cluster(
     replicas: Replicas,
     settings: CommandSettings,
 ) -> CreatedCluster:
-    """Run `create` up to its first change. Returns the cluster that it would find or create."""
+    """Run the function `create` read-only, stopping it before it would change anything. Returns the
+    cluster that it would find or create.
+    """
     reader = _ReadOnlyReplicas(replicas)
     try:
         return create(expected, _ReadOnlyMarker(marker), reader, settings._replace(opener=reader))
@@ -39,8 +41,8 @@ def find_cluster(
 def would_change(
     steps: RestoreSteps, present: PresentData, *, is_new: bool, is_pending: bool
 ) -> bool:
-    """Return whether the restore would change anything. This runs only the steps that read, after
-    which `steps` has its plan. Raises ClientError.
+    """Return whether the restore would change anything. Only its read-only steps are run; they
+    leave the restore's plan in `steps`. Raises ClientError.
     """
     procedure = steps.run(is_new=is_new, is_pending=is_pending)
     with suppress(StopIteration):

@@ -19,8 +19,9 @@ class KnownProgram(NamedTuple):
 
     name: str
     signs: tuple[tuple[bytes, bytes], ...]
-    """Pairs of regular expressions that identify the program's keys: one matches the end of a key,
-    the other its value. The group in the first begins where the installation's key prefix ends.
+    """Pairs of regular expressions (key pattern, value pattern) that identify the program's keys.
+    The key pattern matches the end of a key. Everything in the key before its capturing group is
+    the installation's key prefix.
     """
     signs_needed: int
     """The number of different pairs in `signs` that must match below a key prefix before that
@@ -64,7 +65,9 @@ class KnownProgram(NamedTuple):
         return self.name.lower()
 
     def owns(self, name: bytes) -> bool:
-        """Whether a key with this name in the program's folder belongs to the program."""
+        """Whether a key belongs to this program. `name` is the key without the installation's key
+        prefix.
+        """
         return re.fullmatch(self.own_names, name) is not None
 
 
@@ -124,8 +127,8 @@ PROGRAMS: Final = (
         steps_after_restore="Restart the controller managers and schedulers after the restore.",
     ),
 )
-"""The programs whose keys a restore recognises. Add a new one at the end: the ID of a restore has a
-bit for each position.
+"""The programs whose keys a restore recognises. Add new programs only at the end, because a
+program's position selects the bit that records its --include option in a restore's ID.
 """
 _SIGNS: Final = [
     (program, re.compile(key + rb"\Z"), re.compile(value))

@@ -11,7 +11,9 @@ from raftudp.operations.administration.backup_file import BackupFacts
 
 
 class LeaseMode(StrEnum):
-    """The values of `--leases`. Each but the default is a `LeaseRule` of the replicas."""
+    """The values of the restore option `--leases`. Each value except the default corresponds to a
+    `LeaseRule` that the replicas apply.
+    """
 
     UNEXPIRED = auto()
     """The default: the cluster's current leases are kept, and a lease of the backup is restored

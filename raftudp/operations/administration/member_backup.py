@@ -1,7 +1,8 @@
 """Makes a backup without a quorum, from one running member or from its data directory.
 
-Both have a snapshot and the log after it. The command replays them in its own memory, and writes
-the result as an ordinary backup. No replica is told, so the alert for old backups is not silenced.
+Either source supplies a snapshot and the log entries after it. The command replays them in its own
+memory, and writes the result as an ordinary backup. This backup is not reported to the replicas, so
+it does not silence the alert for overdue backups.
 """
 
 from __future__ import annotations
@@ -157,8 +158,8 @@ class _Received:
 
 
 def _require_memory(needed_bytes: int) -> None:
-    """Raise BackupError if the container has less than `needed_bytes` of free memory. At the limit,
-    the kernel could kill the surviving replica.
+    """Raise BackupError if the container has less than `needed_bytes` of free memory. The surviving
+    replica may run in the same container, and the kernel could kill it if memory runs out.
     """
     free_bytes = free_in_container()
     if free_bytes is not None and free_bytes < needed_bytes:

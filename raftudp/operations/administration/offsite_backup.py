@@ -102,17 +102,22 @@ def _require_newer_data(
 
 
 def _was_restored(backup: OwnBackup) -> bool:
-    """Whether the backup's cluster has got another cluster's data. Revisions advance once for each
-    such restore, and once for each recovery epoch after the first.
+    """Whether another cluster's data was ever restored into the cluster that this backup is from.
+
+    The store records one jump of its revision for each such restore, and one for each recovery. So
+    there was a restore if there are more jumps than recoveries.
     """
     found = (one.revisions for one in backup.slices() if isinstance(one, RevisionsSlice))
     return any(len(revisions.advances) >= revisions.epoch for revisions in found)
 
 
 def _require_own_repository(backup: OwnBackup, upload: UploadSettings) -> None:
-    """Raise BackupError if the repository belongs to another cluster, and this cluster may not take
-    it over yet. A cluster that was installed after a loss must not become `latest` before it is
-    restored. Its number of keys does not show that, because programs may already write to it.
+    """Raise BackupError if the restic repository belongs to another cluster, and this cluster may
+    not take it over yet.
+
+    A cluster that replaces a lost one may upload only after the lost data was restored into it.
+    Otherwise restic's `latest` would be a backup without that data. Merely having keys does not
+    prove a restore, because applications may already be writing to the new cluster.
     """
     cluster_id = backup.facts.cluster.cluster_id.hex()
     found = restic.backups(upload.open_timeout_s)

@@ -1,4 +1,6 @@
-"""What a restore leaves out: each reason, with the option that brings the data back."""
+"""The reasons for which a restore leaves out data of a backup, each with the command-line option
+that would include that data.
+"""
 
 from __future__ import annotations
 

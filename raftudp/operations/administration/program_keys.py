@@ -1,9 +1,10 @@
 """Decides what a restore does with the keys of known programs, such as Patroni.
 
-A folder (the key prefix of one installation) that the cluster has stays as it is. A folder that
-only the backup has is *lost*: its keys are left out, and it gets the program's guard, the keys that
-prevent an automatic choice of a leader. The guard is sent as a part of the backup, so it takes
-effect together with the restored data.
+Each installation of a program has a key prefix, called its folder. A folder that exists in the
+cluster is left unchanged. A folder that exists only in the backup is called *lost*. Its keys are
+not restored; the restore instead writes guard keys, which stop the program from choosing a leader
+automatically. They are sent as part of the backup, so they take effect together with the restored
+data.
 """
 
 from __future__ import annotations
@@ -49,7 +50,8 @@ class ProgramPlan(NamedTuple):
 
     @property
     def keeps_single_keys(self) -> bool:
-        """Whether a prefix that is kept for a known program is not a whole folder.
+        """Whether the restore preserves some keys of a known program individually, rather than by a
+        prefix that ends with `/`.
 
         A key that the program creates later may then match none of the kept prefixes.
         """
@@ -270,10 +272,11 @@ def _without_keys(data: CheckedBackup, prefixes: tuple[bytes, ...]) -> tuple[byt
 def _around(
     needed: Collection[bytes], prefixes: tuple[bytes, ...], backup: CheckedBackup
 ) -> tuple[list[bytes], list[bytes]]:
-    """Narrow `prefixes`, so that they cover the same keys of the backup except the `needed` ones.
+    """Narrow `prefixes`, so that they cover the same keys of the backup except those in `needed`.
 
-    Returns the new prefixes, and the keys that can't be covered because a needed key begins with
-    them. Prefixes are preferred to edits of the backup, because --resume knows only prefixes.
+    Returns the new prefixes, and the keys that can't be covered because each is itself a prefix of
+    a needed key. Keys are excluded by prefix where possible, rather than by editing the backup,
+    because --resume can recover only the prefixes of an interrupted restore.
     """
     taken = {key[:end] for key in needed for end in range(len(key) + 1)}
     narrower, without = set(), []

@@ -3,12 +3,12 @@ in a new recovery epoch.
 
 See raftudp/operations/administration/README.md#recovery.
 
-1. The marker file changes to *recovering* by compare-and-set, before the surviving server is told.
-   So only one of two recoveries at the same time succeeds.
-2. It changes to *recovered* only after that server has started the epoch: until then other copies
-   of the data must be kept. The feature level is raised before that too, so that no command can
-   open the cluster without it.
-3. Then clients are let in.
+1. The marker file changes to *recovering* by compare-and-set, before the surviving server is asked
+   to start the new epoch. So only one of two concurrent recoveries succeeds.
+2. The file changes to *recovered* only after that server has started the epoch. Until then, other
+   copies of the data must be kept. The server raises the feature level, if necessary, as it starts
+   the epoch, so no command can open the cluster at too low a level.
+3. The cluster is opened to clients.
 
 If a run ends between two steps, the next run continues from the marker file. If the surviving
 server is lost too, another recovery with a higher epoch replaces this one.
@@ -71,13 +71,16 @@ def recover(
     gone: Collection[str] = (),
     confirm: Confirm,
 ) -> Recovered:
-    """Continue the cluster with the data of `survivor`, in a new epoch, or finish such a recovery.
+    """Continue the cluster with the data of `survivor`, in a new recovery epoch, or finish such a
+    recovery.
 
-    `expected` are all servers, (name, `host:port`) each. `gone` are the silent servers whose data
-    is lost for good, by the administrator's word: a server that is only unreachable may still have
-    its data. `confirm` is called before anything is changed. It is safe to run this again, or twice
-    at the same time. Raises RecoveryError, whose text says what to do, and FoundingError if the
-    marker file can't be used.
+    `expected` has the name and `host:port` of every server. `gone` names the servers that do not
+    answer and whose data the administrator declares permanently lost. That declaration is needed
+    because an unreachable server may still have its data. `confirm` is called before anything is
+    changed.
+
+    It is safe to run this again, or twice at the same time. Raises RecoveryError, whose text says
+    what to do, and FoundingError if the marker file can't be used.
     """
     return _Recovery(expected, marker, replicas, settings, gone).run(survivor, confirm)
 
@@ -164,10 +167,11 @@ class _Recovery(AdministrativeCommand):
             )
 
     def _is_under_way(self, seen: MarkerContent, evidence: Evidence) -> bool:
-        """Whether the recovery that the marker file names can still be finished.
+        """Whether the interrupted recovery that the marker file records can still be finished.
 
-        If no server has started its epoch, the old cluster may have accepted more writes: servers
-        that were declared gone can come back. Then everything is checked as for a new recovery.
+        If no server has entered the new recovery epoch, the conditions for a recovery are checked
+        again. Servers that were declared lost may have come back, so the old cluster may have
+        accepted more writes.
         """
         member = seen.survivor
         answer = evidence.answers.get(member.name)

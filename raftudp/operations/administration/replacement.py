@@ -1,4 +1,6 @@
-"""The present data of a cluster in use: fetches it for the preview, and saves it for a restore."""
+"""Fetches a cluster's current data for the preview of a restore, and saves that data before the
+restore replaces it.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +37,9 @@ _OTHER_DIRECTORY: Final = (
 
 
 class Replacement(NamedTuple):
-    """How a restore replaces the data of a cluster."""
+    """The safeguards of a restore that overwrites existing data: how to ask for confirmation, and
+    where to save that data first.
+    """
 
     confirm: Confirm
     save_to: Path | StandardOutput
@@ -74,8 +78,8 @@ class PresentData:
         self._written: Path | None = None
 
     def fetch(self) -> CheckedBackup | None:
-        """Fetch a copy of the present data, which is valid until the next call. None if a restore
-        has closed the cluster.
+        """Fetch a copy of the cluster's current data. The copy is valid until the next call.
+        Returns None if the cluster refuses reads because a restore is pending.
         """
         try:
             return self._fetch()

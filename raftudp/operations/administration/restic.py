@@ -1,7 +1,8 @@
 """Runs restic, which encrypts backups and keeps them in a repository.
 
-restic takes the address, the password and the credentials from the environment. A snapshot's host
-is the cluster ID, because the names of pods change, and several machines back up one cluster.
+restic takes the repository's address, password and credentials from the environment. Each restic
+snapshot gets the cluster ID as its host name, because the names of pods change, and several
+machines may back up one cluster.
 """
 
 from __future__ import annotations
@@ -71,9 +72,11 @@ def missing_settings(variables: Mapping[str, str]) -> list[str]:
 
 
 def backups(timeout_s: float) -> list[UploadedBackup]:
-    """The backups of all clusters, the latest first. Raises BackupError.
+    """List the backups of all clusters in the restic repository, the latest first. Raises
+    BackupError.
 
-    A missing repository is not created: a mistyped address would get the backups unnoticed.
+    A missing repository is not created. Otherwise, after a typo in its address, backups would
+    silently go to the wrong place.
     """
     if missing := missing_settings(os.environ):
         raise BackupError(f"Set {' and '.join(missing)} in restic's Secret or file of settings.")
@@ -201,8 +204,8 @@ def _plain_text(line: str) -> str:
 
 
 def _without_password(text: str) -> str:
-    """Remove passwords from an error message. restic prints an address that it can't parse in full,
-    and quotes the wrong part of it.
+    """Remove passwords from an error message of restic. If restic can't parse a repository's
+    address, it prints the whole address and quotes the invalid part; either may contain a password.
     """
     text = re.sub(r'(invalid (?:port|URL escape)) ".*"', r"\1", text)
     return re.sub(r"(//[^\s:/]*:).*@", r"\1***@", text)

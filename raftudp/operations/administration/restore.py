@@ -84,16 +84,17 @@ from raftudp.operations.administration.restore_steps import (
 from raftudp.system.marker.content import Marker
 
 BEGIN_TIMEOUT_S: Final = 10.0
-"""The longest timeout of `BeginRestore`. It limits the wait for members that do not answer, without
-which a user's state machine can't be started.
+"""The maximum timeout of the `BeginRestore` command. Starting a user's state machine requires
+answers from the members, and this limits the wait for those that do not answer.
 """
 _ID_BYTES: Final = 7
 _DEFAULT_LEASES: Final = 2 << 8 * _ID_BYTES
 _WITHOUT_KEEP: Final = _DEFAULT_LEASES << 1
 _INCLUDED: Final = {one.option: _WITHOUT_KEEP << at for at, one in enumerate(PROGRAMS, 1)}
-"""Maps each value of --include to its bit in a restore's ID. These bits, `_DEFAULT_LEASES` and
-`_WITHOUT_KEEP` lie above the ID's random part. From them, --resume learns the options for which
-`BeginRestore` has no field.
+"""Maps each value of --include to its flag bit in a restore's ID.
+
+`BeginRestore` has no field for some options, so they are stored as bits above the random part of
+the ID, where --resume finds them. `_DEFAULT_LEASES` and `_WITHOUT_KEEP` are such bits too.
 """
 _FINISH: Final = "To finish the restore, run the same command again."
 _NOT_PENDING: Final = "There is no interrupted restore. To begin a new one, leave out --resume."
@@ -322,8 +323,9 @@ def _new_id(options: RestoreOptions, settings: CommandSettings) -> int:
 
 
 def _options_of(pending: RestoreAnswer) -> RestoreOptions:
-    """The options of a pending restore. If it had --keep, the prefixes of known programs count as
-    values of that option too.
+    """Reconstruct the command-line options of a pending restore. If that restore used --keep, all
+    its kept prefixes become values of --keep, including those added for known programs such as
+    Patroni.
     """
     return RestoreOptions(
         pending.keys_only,

@@ -1,6 +1,7 @@
 """Decides what a restore keeps and what it leaves out, and writes its preview.
 
-Replicas get only a rule for leases, prefixes and blocks.
+The replicas never see this plan. They receive only a rule for leases, the key prefixes to keep, and
+the blocks of data.
 """
 
 from __future__ import annotations
@@ -77,7 +78,8 @@ class RestorePlan(NamedTuple):
     def keeps_tokens(self) -> bool:
         """Whether --keep selects access tokens, so that `slices` includes their current records.
 
-        The plan must then be made after `BeginRestore`.
+        If so, the plan must be made again after `BeginRestore`, because the tokens may have changed
+        before the restore began.
         """
         return bool(token_prefixes(self.keeping.prefixes))
 

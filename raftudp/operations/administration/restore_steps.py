@@ -77,7 +77,7 @@ Procedure: TypeAlias = Generator[RestoreStep, Any, T]
 
 
 class RestoreStage(Enum):
-    """The state of the cluster, as far as the command knows."""
+    """How far a restore has progressed in the cluster, as far as the `restore` command knows."""
 
     UNCHANGED = auto()
     BEGINNING = auto()

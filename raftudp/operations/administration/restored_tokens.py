@@ -1,7 +1,7 @@
 """Handles access tokens in a restore: their lines in the preview, and the option --keep.
 
-Replicas do not apply --keep below `raftudp/`. So the command sends the cluster's current tokens in
-place of the backup's tokens.
+Tokens are stored below `raftudp/`, where the replicas ignore --keep. To keep tokens, the `restore`
+command therefore sends the cluster's current tokens in place of the backup's.
 """
 
 from __future__ import annotations

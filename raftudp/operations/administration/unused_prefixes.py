@@ -11,8 +11,9 @@ from raftudp.core.store.keys.intervals import prefix_end
 from raftudp.operations.administration.backup_file import shown_key
 
 CANDIDATES_MAXIMUM: Final = 2_000
-"""The number of candidates for a "Did you mean" hint, per unmatched --keep prefix, after which only
-keys that sort next to the prefix add more. Keys without a slash could otherwise give a million.
+"""The limit on the candidates collected for the "Did you mean" hint of one unmatched --keep prefix.
+Keys that sort next to the prefix are added even beyond it. Without a limit, each of a million keys
+without a slash could become a candidate.
 """
 _CANDIDATES_PER_SECTION: Final = 100
 _SIMILARITY_MINIMUM: Final = 0.75

@@ -252,7 +252,7 @@ class LoadGenerator:
         client.due_us = session.next_deadline()
 
     def _replace(self, client: _Client, completion: Completion) -> None:
-        """The client's only operation has succeeded: record it, and start the next one."""
+        """Record the success of a client's only pending operation, and start its next operation."""
         handle, _ = completion
         began_us, tally = client.under_way.pop(handle)
         time_us = monotonic_us()

@@ -128,8 +128,11 @@ class KeptDirectory:
             )
 
     def settle(self) -> None:
-        """Store the layout, and rename the logs of the previous run. Call this when the run can
-        start, because a refused run must change nothing. May raise OSError.
+        """Store the cluster's settings (`layout`) in the directory, and rename the logs of the
+        previous run. May raise OSError.
+
+        Call this only after all start-up checks have passed, because a refused run must change
+        nothing.
         """
         aside = self.path / (_CLUSTER + _NEW)
         facts = {"format": FORMAT, **self.layout._asdict()}
@@ -139,8 +142,8 @@ class KeptDirectory:
             log.replace(log.with_name(log.name + ".before"))
 
     def delete_all_data(self) -> None:
-        """Delete the marker file and the data of all replicas, except the folders that were set
-        aside. No replica may run.
+        """Delete the marker file and the data of all replicas. Folders in which a replica has set
+        aside unusable data are kept. All replicas must be stopped.
         """
         (self.path / "marker").unlink(missing_ok=True)
         for number in range(self.layout.replicas):
@@ -157,8 +160,8 @@ class KeptDirectory:
 
 
 def delete_data(data: Path) -> None:
-    """Delete the data directory of a replica that does not run. A crash leaves all of it or
-    nothing. The folders that were set aside are moved to a new directory.
+    """Delete the data directory of a stopped replica, atomically with respect to a crash. Folders
+    in which the replica has set aside unusable data are kept, in a new directory at the same path.
     """
     aside = data.with_name(f"{data.name}.forgotten")
     _delete_moved(aside, data)
@@ -168,14 +171,17 @@ def delete_data(data: Path) -> None:
 
 
 def set_aside_folders(data: Path) -> list[Path]:
-    """The folders that were set aside in a replica's data directory, oldest first."""
+    """The folders in a data directory to which the replica has moved files that it could no longer
+    use, oldest first.
+    """
     folders = [path for path in data.glob(f"{SET_ASIDE}*") if path.is_dir()]
     return sorted(path for path in folders if path.name.removeprefix(SET_ASIDE).isdecimal())
 
 
 def _delete_moved(aside: Path, data: Path) -> None:
-    """Move the set-aside folders from the renamed data directory `aside` back to `data`, and delete
-    `aside`. This also finishes an interrupted deletion, even if `data` is in use again.
+    """Delete `aside`, a data directory that was renamed for deletion, after moving its
+    `set_aside_folders` back to the original path `data`. This also finishes an interrupted
+    deletion, even if `data` is in use again.
     """
     for folder in set_aside_folders(aside):
         make_directory(data)

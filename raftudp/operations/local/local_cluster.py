@@ -114,7 +114,7 @@ class LocalCluster:
         return [*self.addresses]
 
     def __enter__(self) -> Self:
-        """Start the replicas and create the cluster. It serves clients then."""
+        """Start the replicas and create the cluster. On return, the cluster serves clients."""
         try:
             self._require_new_directory()
             remove_abandoned()
@@ -244,8 +244,8 @@ class LocalCluster:
     # -- failures ---------------------------------------------------------------------------------
 
     def start(self, name: str) -> None:
-        """Start a replica that was killed or has ended, and wait until it answers. Without disks it
-        has no data, and gets it from the others.
+        """Start a replica that was killed or has ended, and wait until it answers. Without
+        `has_disks`, it starts empty and gets its data from the other replicas.
         """
         self.processes.start(name)
         self.wait_until_answering([name])

@@ -16,7 +16,7 @@ _END_BYTES: Final = 64 * KIB
 
 
 class ProcessFailure(NamedTuple):
-    """How a process ended by itself or by a signal, and why."""
+    """The exit status and the error message of a process that has failed."""
 
     exit_status: int
     """The exit status of the process, or -N if signal N killed it."""

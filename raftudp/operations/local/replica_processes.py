@@ -25,8 +25,9 @@ from raftudp.server.runtime.stopping.parent_death_signal import PARENT_VARIABLE
 from raftudp.server.runtime.stopping.stop_intent import ALL_STOP_SIGNAL
 
 STOP_TIMEOUT_S = 0.5
-"""The --stop-timeout of local replicas: how long one waits for permission to stop before it stops
-anyway. It is short, because the user of the shell may stop a majority.
+"""The --stop-timeout of local replicas: how long a replica waits for the cluster's permission to
+stop before it stops anyway. It is short because the shell's user may stop a majority, for which no
+permission would come.
 """
 END_TIMEOUT_S = 3.0
 """How long `ReplicaProcesses.end` waits in total for all replicas to exit, before it sends SIGKILL
@@ -174,7 +175,7 @@ class ReplicaProcesses:
 
     def wipe(self, names: Sequence[str]) -> None:
         """Kill these replicas and start them without their data. All are killed before the first
-        one starts. Folders that were set aside are kept.
+        one starts. Folders in which a replica has set aside unusable data are kept.
         """
         wiped = [self.find(name) for name in names]
         self.kill(names)
@@ -211,7 +212,9 @@ class ReplicaProcesses:
         self._call(lambda: self._partition.change(groups, running))
 
     def set_aside(self) -> list[str]:
-        """The paths of all folders with data that was set aside."""
+        """The paths of all folders to which replicas have moved data that they could no
+        longer use.
+        """
         data = [self._data(replica.name) for replica in self.replicas if self.has_disks]
         return [str(folder) for each in data for folder in kept_directory.set_aside_folders(each)]
 
@@ -240,9 +243,10 @@ class ReplicaProcesses:
     def wait_until_answering(
         self, names: Sequence[str], silent: Callable[[Sequence[str]], list[str]]
     ) -> None:
-        """Wait until all these replicas answer. `silent` returns those that do not.
+        """Wait until all replicas in `names` answer. The callback `silent` takes replica names, and
+        returns those that do not answer.
 
-        Raises RaftudpError if one of them ends or takes too long.
+        Raises RaftudpError if a replica exits or takes too long.
         """
         timeout_s = RECOVERY_TIMEOUT_S if self.has_disks else ANSWER_TIMEOUT_S
         deadline = monotonic_s() + timeout_s
@@ -295,7 +299,9 @@ class ReplicaProcesses:
         return ProcessFailure(exit_status, last_error(self.find(name).log_file))
 
     def end(self) -> None:
-        """Stop all processes together, without a handover. Kill them after `END_TIMEOUT_S`."""
+        """Stop all replica processes together, without a transfer of leadership. Kill any that are
+        still running after `END_TIMEOUT_S`.
+        """
         self._call(self._end)
         self._thread.shutdown()
 

@@ -102,8 +102,8 @@ def write_files(root: Path, files: Mapping[str, MachineFile], group: int = -1) -
 
 
 def start_services(wanted: MachineSettings, files: Mapping[str, MachineFile]) -> list[str]:
-    """Start the services now and at each boot, and return their names. Those that run are
-    restarted.
+    """Start the services now and at each boot, and return their names. Services that are already
+    running are restarted.
     """
     services = [f"raftudp@{wanted.name}.service"]
     services += [GATEWAY_UNITS[name] for name, is_wanted in wanted.gateways.items() if is_wanted]

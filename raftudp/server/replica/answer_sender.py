@@ -78,7 +78,7 @@ that would cost as much as reading their data.
 
 
 class AnswerSender:
-    """Sends the answers of one instance, and reports failed and slow requests to the log."""
+    """Sends a replica's answers to its clients, and logs failed and slow requests."""
 
     def __init__(
         self,
@@ -214,10 +214,11 @@ def _checked_body(origin: Origin, answer: Answer) -> bytes:
 
 
 def _may_be_large(answer: Answer, body_bytes: int) -> bool:
-    """Whether an answer may be too large for a datagram, so that it must be encoded to find out.
-    The batcher keeps all others small enough.
+    """Whether an answer may be too large for a datagram, so that it must be encoded to find out. If
+    this returns False, `ResponseBatcher` has already kept the answer small enough.
 
-    A large value shares its answer only with other large ones.
+    Only the first value of a `ReadAnswer` is checked, because large and small values are never
+    batched together.
     """
     if isinstance(answer, wire.WatchPage):
         return len(answer.changes) > body_bytes // 2

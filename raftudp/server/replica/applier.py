@@ -20,8 +20,9 @@ from raftudp.server.replica.snapshots.snapshot_work import SnapshotWork
 PUT_WORK: Final = 2
 """The units of work to apply and answer one put, not counting its bytes. No write costs less."""
 ENTRIES_PER_STEP: Final = 256
-"""The most entries that are applied in one batch. A small write has up to 9 KiB, so the bytes of a
-batch cost less work than one iteration may spend on commands.
+"""The maximum number of entries that are applied in one batch. Even if each is a small write of the
+maximum size (9 KiB), the work charged for their bytes fits into one event-loop iteration's budget
+for commands.
 """
 AT_ONCE: Final = 2**62
 """An unlimited allowance of work, with which `apply` applies all entries without a pause."""
@@ -29,7 +30,7 @@ _DATA: Final = itemgetter(2)
 
 
 class Applier:
-    """Applies the committed entries of one instance to its store."""
+    """Applies a replica's committed log entries to its store."""
 
     def __init__(
         self,

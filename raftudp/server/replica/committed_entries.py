@@ -59,7 +59,9 @@ class CommittedEntries:
         return 0 if self._pacing is None else self._pacing.stopped_at
 
     def next_step_us(self) -> int:
-        """When the core must run: for one of its timers, or because entries must be applied."""
+        """The time at which the Raft core must next run, either for one of its timers or because
+        entries must be applied.
+        """
         if self._committed > self._state_machine.last_applied:
             return NOW
         due_us = self._server.next_deadline()
@@ -79,8 +81,9 @@ class CommittedEntries:
         return False
 
     def _apply(self, first: Index, committed: Sequence[Entry], now_us: int) -> None:
-        """Apply committed entries. Those that earlier iterations have left are taken from the log,
-        which is never compacted beyond the store.
+        """Apply committed entries within this event-loop iteration's budget. Entries left over from
+        earlier iterations are read from the log, which never discards an entry that is not applied
+        yet.
         """
         if committed:
             self._committed = first + len(committed) - 1

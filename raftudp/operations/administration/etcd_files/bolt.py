@@ -161,9 +161,10 @@ class _Walk:
         return self.elements(data, start, (1 + further) * page_bytes, depth)
 
     def elements(self, data: bytes, start: int, size_bytes: int, depth: int) -> Iterator[Element]:
-        """Like `leaves`, for the page at the offset `start`, which begins with `data`.
+        """Yield the elements of all leaves at or below the page at file offset `start`. `data`
+        holds the first bytes of that page, and `size_bytes` is its full size.
 
-        The rest of a long page is read element by element, because a damaged one can have any size.
+        The rest is read element by element, because a damaged page can claim any size.
         """
         _, kind, count, _ = _PAGE.unpack_from(data)
         at, free = _PAGE.size, _PAGE.size + count * _ELEMENT_BYTES

@@ -1,6 +1,7 @@
-"""Decodes the records in etcd's buckets. Most are messages of protobuf with plain fields.
+"""Decodes the records in etcd's buckets. Most are protobuf messages with plain fields.
 
-The package `protobuf` belongs to the extra `etcd`, and a restore must work without it.
+The package `protobuf` is not used: it is an optional dependency (`raftudp[etcd]`), and a restore
+must work without it.
 """
 
 from __future__ import annotations

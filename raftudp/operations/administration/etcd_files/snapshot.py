@@ -1,7 +1,8 @@
-"""One of etcd's snapshots as a backup: checks it, and finds the latest state of each key.
+"""Reads an etcd snapshot as a backup: checks it, and finds the latest state of each key.
 
-The file has every change since the last compaction, ordered by revision. A restore needs the latest
-one of each key, ordered by key. So a temporary database of SQLite says where these are in the file.
+The file has every change since the last compaction, ordered by revision. A restore needs only the
+latest change of each key, ordered by key. A temporary SQLite database therefore maps each key to
+the position of its latest value in the file.
 """
 
 from __future__ import annotations
@@ -45,8 +46,8 @@ from raftudp.operations.administration.etcd_files.bolt import BoltFile
 from raftudp.operations.administration.known_programs import Folders, FolderSearch, possible_signs
 
 NAMES_MAXIMUM: Final = 20
-"""The maximum number of keys that the error message about keys that raftudp can't store lists for
-each reason.
+"""The maximum number of example keys, per reason, in the error message about etcd keys that raftudp
+can't store.
 """
 _LARGEST_KEYS: Final = 5
 _TEXT_BYTES_MAXIMUM: Final = 64
@@ -211,8 +212,9 @@ class EtcdSnapshot:
         return iter(())
 
     def _verify_checksum(self) -> bool:
-        """Check the file's checksum, and return whether it has one. Pages fill whole sectors, and
-        the SHA-256 follows.
+        """Verify the SHA-256 at the end of the file, and return False if there is none. The
+        database's pages fill whole sectors, so any bytes after the last whole sector must be the
+        checksum.
         """
         bolt, digest = self._bolt, sha256()
         rest_bytes = bolt.size_bytes % SECTOR_BYTES

@@ -1,11 +1,11 @@
-"""Handles administrative requests. Each needs a challenge, which is valid for one request and a
-short time.
+"""Handles administrative requests. Each must carry a challenge: a random token from this process
+that is valid for one request and a short time.
 
-A challenge proves that the request was made now and for this process. If the same request arrives
-again, it gets the answer of the first one, however long that takes. So a lost answer does no harm.
+The challenge proves that the request is recent and meant for this process. A retransmitted request
+gets the answer of the original, however long that takes, so a lost answer does no harm.
 
-A request that only a leader can run must arrive in the term in which the leader gave the challenge.
-So a delayed request does not run after a later leader has answered the same call.
+A request that only a leader can run must arrive in the term in which its challenge was issued. This
+keeps a delayed request from running after a later leader has answered the client's retry.
 """
 
 from __future__ import annotations
@@ -83,7 +83,9 @@ class _Challenge:
 
 
 class Administration:
-    """Handles administrative requests, and remembers the challenges that this process has given."""
+    """Handles administrative requests, and remembers the challenges (single-use random tokens) that
+    this process has issued for them.
+    """
 
     def __init__(
         self,
@@ -199,11 +201,12 @@ class Administration:
     def _enable(
         self, known: _Challenge, action: RaiseLevel | StartMachine, token: bytes
     ) -> list[Input]:
-        """Handle a request to raise the feature level or to use a user's state machine, which not
-        all versions and replicas have.
+        """Handle a request to raise the feature level, or to start the user's state machine. Not
+        every replica may support the level or have the state machine.
 
-        If the log uses the state machine already, accept the request. Then the leader still tries
-        to change to its own version of the state machine, if that version is newer.
+        If the cluster already uses the state machine, the request succeeds at once. If the leader
+        has a newer version of the state machine, it still tries to switch the cluster to that
+        version.
         """
         if isinstance(action, RaiseLevel):
             return [LevelRequested(token, action.level)]

@@ -26,8 +26,9 @@ class MachineComparison:
         self._next_us = 0
 
     def core_inputs(self, now_us: int) -> list[CommandsProposed]:
-        """Returns the proposal of a comparison, unless the latest one was within `INTERVAL_US`. A
-        server that does not lead refuses it.
+        """Return the input for the Raft core that proposes a comparison of the replicas' state
+        machines, or an empty list if one was proposed within `INTERVAL_US`. The core refuses the
+        proposal unless this server is the leader.
         """
         if now_us < self._next_us:
             return []

@@ -1,5 +1,6 @@
-"""Checks the log before an administrator may skip a command. The log may be long, so this is done
-in steps. See raftudp/core/state_machines/README.md#sessions.
+"""Checks whether an administrator can safely skip a command that the user's state machine could not
+execute. The check reads the rest of the log, which may be long, so it runs in steps. See
+raftudp/core/state_machines/README.md#sessions.
 """
 
 from __future__ import annotations
