@@ -1,7 +1,8 @@
-"""Late, repeated and forgotten answers, at the moments at which a client could mistake them.
+"""Delays and duplicates answers, so that they arrive when a client could mistake them for the
+answer to its next request. Also makes replicas forget receipts (the stored results of commands).
 
-The network delays messages too. But its copies rarely arrive while the next request is the only
-pending one, and no run is long enough for a replica to forget a receipt.
+Ordinary runs hardly cover these cases. The network's duplicates rarely arrive while the client's
+next request is its only pending one, and no run is long enough for a replica to forget a receipt.
 """
 
 from __future__ import annotations
@@ -55,8 +56,8 @@ class AnswerFaults:
         return self._kept.pop(process, [])
 
     def _forget_receipt(self, answer: Called) -> None:
-        """Drop the receipt of this answer at all replicas. Replicas do this after many other
-        commands, or when they load a snapshot.
+        """Make all replicas forget the stored result (receipt) of the command that `answer` belongs
+        to. Real replicas forget it after many other commands, or when they load a snapshot.
         """
         for process in self._pods.running():
             machine = process.state_machine

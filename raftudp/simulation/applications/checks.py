@@ -1,4 +1,6 @@
-"""Compares what the programs of the service have seen with the committed logs."""
+"""Checks the results that the simulated job queue and counter programs have recorded against the
+committed logs.
+"""
 
 from __future__ import annotations
 

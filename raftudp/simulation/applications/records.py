@@ -1,4 +1,6 @@
-"""The keys of the simulated service, and what its programs have seen."""
+"""Defines the store keys of the simulated job queue and counter, and the records of the results
+that their programs have seen.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +42,9 @@ class Addition:
 
 @dataclass
 class Records:
-    """What all programs of a run have seen. A job's value is its name: its kind and a number."""
+    """The results that the simulated producers and workers have seen in one run. A job is
+    identified by its value, called its name, which consists of its `JobKind` and a number.
+    """
 
     acknowledged: list[str] = field(default_factory=list)
     """The names of the jobs that a producer has added to the queue without an error."""

@@ -1,4 +1,6 @@
-"""A service with a job queue and a counter: its programs, and the faults of its processes."""
+"""Simulates an application that uses a job queue and a counter. Runs its producers and workers, and
+injects faults into their processes.
+"""
 
 from __future__ import annotations
 
@@ -185,8 +187,10 @@ class Service:
         self._disturb_later()
 
     def heal(self) -> None:
-        """End the faults and the producers. No worker is restarted, because a new lease would free
-        the claims that it has forgotten.
+        """Stop injecting faults, and stop the producers.
+
+        The workers are deliberately not restarted. A restart would replace a worker's lease and so
+        release its job claims, which would hide a claim that the worker has leaked.
         """
         self._has_faults = False
         self._answer_faults.share = 0
@@ -280,8 +284,8 @@ class Service:
             await asyncio.sleep(process.random.uniform(0, INTERVAL_S_MAXIMUM))
 
     async def _put_jobs(self, process: ClientProcess) -> None:
-        """Add one job or a burst of jobs. After a burst, workers read several jobs and claim one
-        after the other.
+        """Add one job or a burst of jobs to the queue. A burst exercises the case in which a worker
+        reads several jobs at once and then claims them in turn.
         """
         count = process.random.choice((1, 1, 1, 1, BURST))
         await asyncio.gather(*(self._put_job(process) for _ in range(count)))
@@ -298,8 +302,8 @@ class Service:
         await asyncio.gather(self._add(process), self._add(process))
 
     async def _add_in_a_row(self, process: ClientProcess) -> None:
-        """Increment the counter many times in sequence. Only a client with one request at a time
-        uses the fast path.
+        """Increment the counter many times in sequence. This exercises the client's fast path,
+        which is used only with one request at a time.
         """
         for _ in range(ADDITIONS_IN_A_ROW):
             if self._is_producing:

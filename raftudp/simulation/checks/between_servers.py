@@ -121,8 +121,8 @@ class Checks:
     def check_recovered(
         self, identity: ServerId, kept: RecoveredState, pending: Sequence[Outputs]
     ) -> None:
-        """Check the state that a restarted instance has read from its disk. A disk must return
-        everything that was durable, and of the `pending` writes only a first part.
+        """Check the state that a restarted instance has read from its disk. It must contain
+        everything that was durable, and may also contain a prefix of the `pending` writes.
         """
         seen = self._instances.get(identity)
         if seen is None:
@@ -153,10 +153,11 @@ class Checks:
         self.membership_checks.returned(identity)
 
     def allow_creation(self, cluster_id: bytes) -> None:
-        """Allow a second cluster, because an administrator recorded it in the marker file.
+        """Allow the creation of the cluster `cluster_id`, even as a second cluster, because an
+        administrator has recorded it in the marker file.
 
-        Another administrator may replace that record. A delayed request can then still initialise a
-        server for a cluster that never opens.
+        The permission remains if another administrator overwrites that record, because a delayed
+        request can still initialise a server for the abandoned cluster.
         """
         self._may_be_created.add(cluster_id)
 
@@ -308,7 +309,9 @@ class Checks:
     # ---- clusters and epochs
 
     def _check_binding(self, seen: InstanceState, cluster: Cluster) -> None:
-        """Check a server that now belongs to another cluster or epoch."""
+        """Check a server's move to `cluster`. That cluster must have been created, and a server
+        that already had a cluster may only move to a later recovery epoch of it.
+        """
         before, identity = seen.cluster, seen.state.identity
         if cluster not in self._epoch_records:
             raise Violation("epochs", f"{identity} joins {cluster}, which was never created")
@@ -336,7 +339,9 @@ class Checks:
             )
 
     def _check_adoption(self, state: State, index: Index) -> None:
-        """Check a surviving replica that starts a new epoch, whose membership is at `index`."""
+        """Check that only one replica starts a given recovery epoch, and create the record of that
+        epoch. `index` is the log index of the epoch's first membership.
+        """
         cluster, before = state.cluster, self._instances[state.identity].cluster
         assert cluster is not None and before is not None
         number = (cluster.cluster_id, cluster.epoch)
@@ -468,11 +473,14 @@ class Checks:
                 _check_later_leaders(epoch_record, index, entry.term)
 
     def _check_level(self, state: State, outputs: Outputs) -> None:
-        """Check the feature level of a leader's log. A leader raises the feature level only if
-        every member has supported it. A member that does not support it gets no data. A restore
-        does not wait for members that are not heard, if the others are a quorum.
+        """Check the rules for the feature level in a leader's log.
 
-        No leader's log is below its floor, unless the cluster was never opened.
+        A leader may raise the level only if every member has supported the new level, because a
+        member without support gets no data. Members whose level is unknown are exempt if the new
+        level is at most the minimum level (`floor`), or if a restore raises it and the other
+        members form a quorum.
+
+        A leader's log must not be below `floor`, unless the cluster was never opened to clients.
         """
         floor = min(state.configuration.floor, state.configuration.level)
         if state.log.level < floor and not state.is_new_cluster:
@@ -593,10 +601,11 @@ class Checks:
 
 
 def _check_later_leaders(epoch_record: EpochRecord, index: Index, term: Term) -> None:
-    """Check that the leaders of later terms have a newly committed entry. A leader may commit after
-    its successors were elected.
+    """Check that the leaders of later terms had a newly committed entry when they were elected.
+    Such leaders can exist, because a leader may commit after its successors were elected.
 
-    A log that ends in a later term continues the log of that term's leader, which is checked too.
+    A leader whose last entry has a term above `term` passes. Its log extends the log of the leader
+    who wrote that entry, and that leader is checked too.
     """
     for later, last in epoch_record.elected_with.items():
         if later > term and last < (term, index):

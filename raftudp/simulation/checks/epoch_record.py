@@ -25,9 +25,10 @@ from raftudp.core.consensus.vocabulary import (
 
 
 class MemberChange(NamedTuple):
-    """A difference between two memberships.
+    """The change of one member between two memberships.
 
-    An instance of None means a member without a running replica, and empty bytes mean no member.
+    `before` and `after` are instance IDs. None means that the member has no running replica, and
+    empty bytes mean that `name` is not a member.
     """
 
     name: str
@@ -36,7 +37,9 @@ class MemberChange(NamedTuple):
 
     @property
     def kind(self) -> str:
-        """ADD, REMOVE, VACATE, FILL, or SWAP if one instance directly replaces another."""
+        """The kind of change: ADD or REMOVE (a member), VACATE (a member loses its instance), FILL
+        (it gets one), or SWAP (one instance directly replaces another).
+        """
         if self.before == b"":
             return "ADD"
         if self.after == b"":
@@ -142,10 +145,11 @@ class EpochRecord:
         return found
 
     def _begins_an_epoch(self, index: Index) -> bool:
-        """Whether the entry at `index` is the first membership of this epoch or of an earlier one.
+        """Whether the entry at `index` is the first membership after a recovery, in this epoch or
+        an earlier one.
 
-        An earlier one can be committed late, because the next surviving replica may have had it
-        uncommitted.
+        Earlier epochs count because their first membership may still have been uncommitted at the
+        next recovery, and is then committed in this epoch.
         """
         epoch_record = self
         while epoch_record.parent is not None and index <= epoch_record.inherited_index:
@@ -188,10 +192,11 @@ class EpochRecord:
 def is_before(
     epoch_records: Sequence[EpochRecord], one: Cluster | None, other: Cluster | None
 ) -> bool:
-    """Whether cluster or epoch `other` was started to replace `one`.
+    """Whether the cluster or recovery epoch `one` began before `other`. False if either is None.
+    `epoch_records` must be in the order in which the epochs began.
 
-    `epoch_records` are in the order in which they began. An operation may wait until a new cluster
-    exists, so a newer epoch than the one that was open may answer it, but never an older one.
+    The order matters because an operation may wait until a new cluster exists. It may be answered
+    by a newer epoch than the one that was open at its start, but never by an older one.
     """
     if one is None or other is None or one == other:
         return False

@@ -67,8 +67,8 @@ class Figure3:
 
     def __init__(self) -> None:
         self._leaders: dict[Term, tuple[str, Sequence[Entry]]] = {}
-        """Maps each term to the name of its leader and the last log that this server had as its
-        leader.
+        """Maps each term to the name of its leader, and to that server's log as last seen while it
+        led the term.
         """
         self._committed: dict[Index, tuple[Entry, str, Term]] = {}
         """Each committed entry by index, with the server that committed it first, and that server's

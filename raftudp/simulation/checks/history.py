@@ -30,7 +30,9 @@ class KnownEffect(StrEnum):
 
 
 class CompareArgument(NamedTuple):
-    """The argument of a compare. None means "absent"."""
+    """The expected and the new value of a compare-and-set operation. None means that the key is
+    absent.
+    """
 
     expected: bytes | None
     new: bytes | None
@@ -140,7 +142,9 @@ Content: TypeAlias = bytes | Literal[_Nothing.NOTHING] | None
 
 
 class Effect(NamedTuple):
-    """What an operation requires of the value and what it changes, if it took effect."""
+    """The precondition of an operation on one key, and the key's value afterwards, assuming that
+    the operation took effect.
+    """
 
     requires: Content
     """The value that the key must have had before the operation. None means absent, and `NOTHING`
@@ -226,11 +230,12 @@ def shown(content: Content) -> str:
 
 
 def revisions_violated(operations: Iterable[Recorded]) -> str | None:
-    """The contradiction between the revisions of one key's operations, or None.
+    """Check the revisions in the operations on one key. Returns a description of a violation, or
+    None.
 
-    Each change has its own revision. The revision of a read is that of the write that it saw. An
-    operation that began after another one had ended has no lower revision. Operations without a
-    revision are ignored.
+    Each change must have its own revision. A read must have the revision of the write that it saw.
+    An operation that began after another had ended must not have a lower revision. Operations
+    without a revision are ignored.
     """
     known = [r for r in operations if r.outcome is KnownEffect.DONE and r.revision]
     return _revision_shared(known) or _revision_going_back(known)

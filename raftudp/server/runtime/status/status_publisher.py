@@ -44,8 +44,8 @@ from raftudp.server.runtime.transport.peer_versions import too_old_finding
 from raftudp.system.network.udp import UdpSocket
 
 QUIET_WAIT_US: Final = 5_000_000
-"""The time after a stop request from which a replica reports what it waits for. Most replicas end
-sooner.
+"""How long after a stop request a replica begins to report why it is still running. Most replicas
+end sooner.
 """
 REFUSALS_INTERVAL_US: Final = 10_000_000
 """The shortest time between two log lines about refused datagrams, so that a flood of datagrams
@@ -369,7 +369,8 @@ class StatusPublisher:
         """Log the number of newly refused datagrams and requests, at most once per
         `REFUSALS_INTERVAL_US`.
 
-        Messages for an earlier instance of this replica are normal after a restart without data.
+        Messages addressed to an earlier instance of this replica are not counted, because they are
+        normal after a restart without data.
         """
         refused = refused - Counter(misaddressed=self._transport.for_earlier_instances)
         news = refused - self._refused_logged

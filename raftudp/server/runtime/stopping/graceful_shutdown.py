@@ -18,9 +18,9 @@ from raftudp.core.consensus.vocabulary import Role
 
 TRANSFER_INTERVAL_US: Final = 100_000
 ANNOUNCEMENT_US: Final = 100_000
-"""How long a stopping replica keeps running after it is allowed to end, to send its clients to
-other replicas. Over UDP, they would otherwise learn of the end only by a timeout. A single notice
-would miss a busy watch that is between two requests.
+"""How long a stopping replica keeps running after it is allowed to end, to redirect its clients to
+other replicas. Over UDP, clients would otherwise notice the end only by a timeout. One notice at
+the end is not enough, because it would miss a watching client that is between two requests.
 """
 
 
@@ -40,8 +40,10 @@ class GracefulShutdown:
         missing_pods_timeout_us: int = 0,
     ) -> None:
         """`leaves`: the replica does not come back, so it must be removed from the membership.
-        `peers`: the names that must be members too before this replica counts as the only one.
-        After a recovery it may be the only member for a while.
+
+        `peers`: the names of the other servers that are expected to be members. A sole member may
+        end at once only if all of them were removed from the cluster, because after a recovery they
+        may just not have rejoined yet.
 
         `last_copy_timeout_us`: how long the stop timeout is suspended while the replica may have
         the only copy of the data; for a replica without a disk.
@@ -77,8 +79,10 @@ class GracefulShutdown:
         return has_successor and self._may_end_now(status)
 
     def members_without_pods(self, status: ServerStatus) -> list[str]:
-        """The members that the StatefulSet does not start, if the cluster works and would stop
-        without this replica. The disruption budget counts only pods, so it allows this eviction.
+        """Return the members that have no pod in the StatefulSet, if their absence means that a
+        working cluster would lose its quorum without this replica. Otherwise the list is empty.
+
+        The PodDisruptionBudget does not prevent such an eviction, because it counts only pods.
         """
         if not self._missing_pods_timeout_us or self.leaves or status.leader is None:
             return []
@@ -129,11 +133,12 @@ class GracefulShutdown:
         return "without this replica, no majority of the members has all data"
 
     def _may_be_listed(self, status: ServerStatus) -> bool:
-        """Whether a replica that is leaving, and is not a voting member, may still have an entry in
-        the membership under its name.
+        """Whether a replica that is leaving, and is not a voting member, may still be listed in the
+        membership under its name.
 
-        The leader makes it a learner, which asks to be removed and is told when there is no entry.
-        An empty replica that has not heard of any cluster has nothing to remove.
+        The leader makes such a replica a learner. The learner asks to be removed, and the leader
+        tells it once it is no longer listed. An empty replica that has not heard of any cluster has
+        nothing to remove.
         """
         if not self.leaves or status.is_quorum_lost or status.is_dismissed:
             return False

@@ -70,10 +70,10 @@ ALL_STOP: Final = Intent(leaves=False, why=ALL_STOP_SIGNAL.name, waits=False)
 
 
 def intent_by(name: str, ordinal: int, replicas: object, start: object = 0) -> Intent:
-    """The purpose of a stop if the StatefulSet `name` has this number of replicas, counted from
-    `start` (`.spec.ordinals.start`).
+    """Decide whether the stopping pod with this `ordinal` leaves the cluster or will come back. The
+    StatefulSet `name` has `replicas` pods, numbered from `start` (`.spec.ordinals.start`).
 
-    A StatefulSet that is scaled to 0 is paused, not made smaller: no member would remain.
+    Scaling to 0 counts as pausing the cluster. No pod leaves then, because no member would remain.
     """
     if not _is_count(replicas) or not _is_count(start):
         return Intent(leaves=False, why="the StatefulSet has no valid number of replicas")
@@ -224,7 +224,9 @@ class StopIntent:
     """
 
     def __init__(self, ask: Callable[[], Intent], start: Starter = start_thread) -> None:
-        """`ask` returns the purpose of the stop, and may raise KubernetesError."""
+        """`ask` returns the `Intent` that says whether the replica will come back. It may raise
+        KubernetesError.
+        """
         self._ask = ask
         self._start = start
         self._began_us: int | None = None
@@ -240,8 +242,9 @@ class StopIntent:
         self._problem = "it does not answer"
 
     def update(self, now_us: int, wake: Callable[[], None]) -> Intent | None:
-        """The purpose of the stop, by the latest valid answer. None while the first answer may
-        still come. `wake` is called after each answer.
+        """Call `ask` if that is due, and return the latest valid `Intent`, which says whether the
+        replica will come back. Returns None while the first answer is awaited; after
+        `ANSWER_TIMEOUT_US`, a restart is assumed. `wake` is called after each answer.
         """
         if self._began_us is None:
             self._began_us = self._due_us = now_us

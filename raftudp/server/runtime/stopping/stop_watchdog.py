@@ -17,8 +17,8 @@ from typing import Final
 TICK_S: Final = 1.0
 STUCK_TICKS: Final = 30
 """The number of consecutive checks, `TICK_S` apart, without progress after which the event loop
-counts as stuck. Checks are counted instead of time, so that a suspended process gets the same
-chance after it continues.
+counts as stuck. Checks are counted instead of elapsed time, so that a process that was suspended is
+not ended as soon as it resumes.
 """
 
 

@@ -1,7 +1,8 @@
 """Decrypts the requests of clients that have an application key, and encrypts their answers.
 
-Applications share no state with the processes that have the cluster key. Process IDs are public, so
-otherwise an application could advance the replay window of a replica, and cut it off.
+The state for applications, such as replay windows, is separate from that for holders of the cluster
+key. Process IDs are public, so an application could otherwise use a replica's ID to advance that
+replica's replay window, and its real messages would be dropped.
 """
 
 from __future__ import annotations

@@ -65,12 +65,14 @@ from raftudp.system.network.paths import WORTHWHILE_BYTES, PathChange, Paths
 from raftudp.system.network.udp import Datagram, Datagrams, SocketAddress, UdpSocket
 
 HEARD_WITHIN_US: Final = 5_000_000
-"""How recently a peer must have been heard for its path to count in the datagram size that a
-diagnosis reports.
+"""The maximum time since a peer's last message for that peer to be considered when a diagnosis
+reports the datagram size.
 """
 NOTE_INTERVAL_US: Final = 10_000
-"""The length of the periods in which only the first message of a peer is recorded as a contact.
-Discovery messages, and messages from a new process or address, are always recorded."""
+"""The interval at which contact with a peer is recorded: only the peer's first message in each
+interval updates the record. Discovery messages, and messages from a new process or address, always
+update it.
+"""
 _RECEIVER_NAME: Final = attrgetter("receiver.name")
 _ABOUT_TRANSPORT: Final = frozenset({AddressRequest, DiagnosisRequest, Part, PartsArrived})
 
@@ -280,7 +282,8 @@ class DatagramTransport:
         """Hold a message back until its sender's version is known, and ask for that version.
         Returns False if the message is refused whatever the version.
 
-        A sender in a later epoch is asked too: the core must see its later messages.
+        A sender in another recovery epoch is asked for its version even if this message is refused,
+        because the Raft core may need its later messages, such as an `EpochNotice`.
         """
         if not self._is_of_my_cluster(opened):
             return False
@@ -313,8 +316,9 @@ class DatagramTransport:
         )
 
     def _is_for_me(self, opened: DecryptedDatagram) -> bool:
-        """Whether a request is for this instance or any server, and names no other cluster. For
-        another recovery epoch, the service sends a refusal.
+        """Whether a request is addressed to this instance or to any server, and not to another
+        cluster. The recovery epoch is not checked here: `ClientService` answers a wrong epoch with
+        a refusal.
         """
         name, instance_id = opened.receiver
         return (
@@ -435,7 +439,9 @@ class DatagramTransport:
         return next(iter(split_segments(self._encrypt_answers([AnswerTo(origin, probe)]))), None)
 
     def _probe_for_peer(self, name: str, probe: Part) -> Datagram | None:
-        """A probe of the path to another replica."""
+        """Build the datagram that tests the maximum datagram size on the path to the replica
+        `name`. Returns None if that replica's address is unknown.
+        """
         # The probe is a client's request, because every version of a replica acknowledges that.
         address = self._addresses.address_of(ServerId(name, ANY_INSTANCE))
         return None if address is None else (self._encrypt_request(name, probe), address)

@@ -1,8 +1,9 @@
-"""Learns the version of each other replica's process, before the core gets any of its messages.
+"""Finds out which version each peer's process runs, before its messages are passed to the Raft
+core.
 
-The question is a client's `Status` request, because every release answers it. The answer holds for
-one process, so a replica may restart with another version.
-See raftudp/core/consensus/README.md#versions-of-peers.
+The replica sends the peer a `Status` request, as a client would, because every release answers that
+request. The version is remembered per process, so a peer may restart with another version. See
+raftudp/core/consensus/README.md#versions-of-peers.
 """
 
 from __future__ import annotations
@@ -131,8 +132,9 @@ class PeerVersions:
 
     def watch(self, now_us: int) -> None:
         """Update `too_old`, and ask the peers that are not `accepted` for their versions again.
-        Call this several times a second, because a follower sends nothing unless it is asked, even
-        after a lost request or a broken link.
+
+        Call this several times a second. A follower sends no messages on its own, so after a lost
+        request or a broken link nothing else would trigger a new request.
         """
         running = set()
         for process, known in self._processes.items():
