@@ -207,6 +207,20 @@ def test_adding_a_stopped_server_shows_how_to_start_it(
     assert "kubectl scale -n raft statefulset ss --replicas=3\n" in capsys.readouterr().out
 
 
+@pytest.mark.parametrize("name", ["ss-0", "ss-1", "ss", "ss1", "other-3"])
+def test_adding_a_server_never_advises_a_smaller_stateful_set(
+    capsys: Captured, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    """Scaling to this name's number would delete the pods of members, or of another StatefulSet."""
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "10.96.0.1")
+    others = tuple(member for member in MEMBERSHIP.members if member.name != name)
+    cluster = FakeCluster(membership=Membership(others, (name,)), silent={name, "ss-2"})
+    run(cluster, f"member add {name}", places=Places(namespace="raft"))
+    out = capsys.readouterr().out
+    assert "scale" not in out
+    assert out.endswith("kubectl get -n raft pods -o wide\n")
+
+
 def test_a_member_with_a_disk_is_started_with_its_data(capsys: Captured) -> None:
     """Without its data directory, the command would start it empty."""
     out = printed(capsys, FakeCluster(durability="disk", silent={"ss-2"}), "member add ss-2")

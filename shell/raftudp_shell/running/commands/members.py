@@ -25,6 +25,7 @@ from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.judgement import SAFE_MEMBERS, tolerated_failures
 from raftudp.errors import NotDone
 from raftudp.formats.wire.client_messages import StatusAnswer
+from raftudp.system.kubernetes.pod_names import set_and_ordinal
 from raftudp_shell.parsing.texts import visible
 from raftudp_shell.printing.command_results import (
     CommandResult,
@@ -191,7 +192,10 @@ def _start_advice(context: CommandContext, best: StatusAnswer, name: str) -> str
     if context.processes is None and name in known:
         if is_started_by_up(context.places, known.values()):
             return f". {START_BESIDE_UP.found(servers=[name], line=start_command([name]))}"
-    command = _starting(context, best, name)
+    is_own_process = context.processes is not None and name in known
+    if not is_own_process and is_kubernetes(next(iter(known.values()), "")):
+        return _pod_advice(context.places.namespace, best, name)
+    command = start_command([name]) if is_own_process else _serve_command(context, best, name)
     has_directory = best.durability == "disk" and command.program == "raftudp"
     if has_directory and best.membership.member(name) is not None:
         return f". {START_WITH_DISK.found(servers=[name])}"
@@ -201,15 +205,25 @@ def _start_advice(context: CommandContext, best: StatusAnswer, name: str) -> str
     return f". To start it{where}{disk if has_directory else ''}:\n{command}"
 
 
-def _starting(context: CommandContext, best: StatusAnswer, name: str) -> CommandLine:
-    """The command that starts this server."""
+def _pod_advice(namespace: str | None, best: StatusAnswer, name: str) -> str:
+    """Return advice on the pod of the stopped server `name`, to append to a message.
+
+    Scaling is advised only if no member has a higher ordinal, because it would delete their pods.
+    """
+    if pod := set_and_ordinal(name):
+        stateful_set, ordinal = pod
+        pods = filter(None, (set_and_ordinal(member.name) for member in best.membership.members))
+        ordinals = [number for other_set, number in pods if other_set == stateful_set]
+        if ordinals and ordinal >= max(ordinals):
+            words = ("statefulset", stateful_set, f"--replicas={ordinal + 1}")
+            return f". To start it:\n{kubectl_command(namespace, 'scale', *words)}"
+    command = kubectl_command(namespace, "get", "pods", "-o", "wide")
+    return f". To see whether its pod exists and runs:\n{command}"
+
+
+def _serve_command(context: CommandContext, best: StatusAnswer, name: str) -> CommandLine:
+    """Build the `raftudp serve` command that starts the server `name` in this cluster."""
     known = context.servers.known()
-    if context.processes is not None and name in known:
-        return start_command([name])
-    if is_kubernetes(next(iter(known.values()), "")):
-        stateful_set, number, _ = numbers_in_order(name)  # pods are numbered from 0
-        words = ("statefulset", stateful_set.rstrip("-"), f"--replicas={number + 1}")
-        return kubectl_command(context.places.namespace, "scale", *words)
     members = {member.name: member.address for member in best.membership.members}
     if name in known:
         members[name] = known[name]
