@@ -81,7 +81,10 @@ class Gateway:
         """The error message, with advice, if the replicas' versions are too old for this gateway.
         Empty otherwise.
         """
-        self.readiness_changed = asyncio.Event()
+        self.readiness_checked = asyncio.Event()
+        """An event that wakes its waiters after each periodic check of the replicas, so that they
+        can read `is_ready` and `is_log_stalled` again.
+        """
         self.statuses: dict[str, StatusAnswer] = {}
         """The status of each replica that has answered the latest check, by address."""
         self.cluster: Cluster | None = None
@@ -196,10 +199,9 @@ class Gateway:
         if problem and problem != self.version_problem:
             self.log.warning("replicas_too_old", message=problem)
         self.version_problem = problem
-        if self.is_ready != (is_ready := bool(answers) and not problem):
-            self.is_ready = is_ready
-            self.readiness_changed.set()
-            self.readiness_changed.clear()
+        self.is_ready = bool(answers) and not problem
+        self.readiness_checked.set()
+        self.readiness_checked.clear()
         found = {answer.cluster.cluster_id for answer in answers if answer.cluster}
         if found and self.client.cluster_id not in {None, *found}:
             self.log.warning(

@@ -9,6 +9,7 @@ from functools import partial
 from ipaddress import ip_address
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 from cryptography import x509
@@ -164,5 +165,10 @@ def test_health_follows_readiness_without_a_token(served: Served, client: RawCli
     assert statuses(begin("Check"), 1) == [known.SERVING]
     (listed,) = client.response(begin("List")).messages(pb.HealthListResponse)
     assert [(one.key, one.value.status) for one in listed.statuses] == [("", known.SERVING)]
+    with mock.patch.object(type(served.gateway.log), "is_stalled", return_value=True):
+        client.world.skip(1)
+        assert statuses(watch, 3)[2] == known.NOT_SERVING
+    client.world.skip(1)
+    assert statuses(watch, 4)[3] == known.SERVING
     served.gateway.stopping.set()
     assert client.response(watch).status == 14

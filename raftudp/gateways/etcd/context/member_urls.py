@@ -131,8 +131,8 @@ class MemberUrls:
             self._has_begun.set()
             return
         announced_in, renewal_s = None, 0.0
-        if not self._gateway.is_ready:
-            await self._gateway.readiness_changed.wait()
+        while not self._gateway.is_ready:
+            await self._gateway.readiness_checked.wait()
         while True:
             statuses = [one for one in self._gateway.statuses.values() if one.cluster]
             led = next((one.cluster for one in statuses if one.role == "leader"), None)

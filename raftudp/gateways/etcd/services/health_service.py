@@ -32,7 +32,7 @@ async def watch(caller: EtcdCaller, stream: MessageStream) -> None:
         while True:
             status = _status(caller) if is_known else pb.ServingStatus.SERVICE_UNKNOWN
             if status == sent:
-                await caller.gateway.readiness_changed.wait()
+                await caller.gateway.readiness_checked.wait()
             else:
                 await stream.send(pb.HealthCheckResponse(status=(sent := status)))
 
