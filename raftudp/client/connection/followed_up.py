@@ -1,4 +1,6 @@
-"""Moves a client to the new cluster when the `raftudp up` that it uses is restarted."""
+"""Moves a client to the new cluster when the `raftudp up` that the client has found is restarted
+without its old data.
+"""
 
 from __future__ import annotations
 

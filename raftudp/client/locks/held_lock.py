@@ -320,8 +320,8 @@ class AcquireCall:
         self.pool_job = _pool_job()
         self.is_poll = False
         """Whether this `acquire` has returned True or False instead of raising an error. In a
-        thread pool, a False blocks `release` only within the same pool job. The flag is reset when
-        a `release` by the same caller is refused.
+        thread pool, an `acquire` that has returned False prevents a `release` only within the same
+        pool job. The flag is reset when a `release` by the same caller is refused.
         """
         self.holder = ref(holder) if holder else None
         """A weak reference to the `LockJob` that held this lock object when this `acquire` ended,

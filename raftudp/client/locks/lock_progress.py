@@ -46,8 +46,8 @@ SPREAD_US_MINIMUM: Final = 20_000
 that has waited long thus tends to try before those that have just arrived.
 """
 SPREAD_SHARE: Final = 10
-"""Controls how fast a waiting client's random delay before it tries a released lock shrinks. The
-delay's limit is `SPREAD_US_MAXIMUM` minus the time waited so far divided by this number.
+"""A waiting client tries a released lock after a random delay. The limit of that delay is
+`SPREAD_US_MAXIMUM - waited_us // SPREAD_SHARE`, but at least `SPREAD_US_MINIMUM`.
 """
 KNOWS_QUEUES: Final = 1
 """The value that tells the leader that this client supports the queue of lock waiters. It is sent

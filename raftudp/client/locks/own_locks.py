@@ -89,7 +89,7 @@ class OwnLocks:
 
     @property
     def are_ending(self) -> bool:
-        """Whether closing the client must wait for the job of any lock, lease or key to end. See
+        """Whether closing the client must wait for the job of any lock or lease to end. See
         `KeeperJob.is_ending`.
         """
         return any(job.is_ending for job in self._jobs.copy())

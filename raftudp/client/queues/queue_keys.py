@@ -310,9 +310,9 @@ class QueueKeys(Generic[T]):
     async def remove(
         self, claim: JobClaim, offer: JobOffer | None, idle_lease: int | None
     ) -> tuple[bool, JobClaim | None]:
-        """Remove a claimed job. If possible, the same transaction claims the job of `offer`, or
-        else registers the worker as idle under `idle_lease`. Returns whether the job was removed,
-        and the new claim or None.
+        """Remove a claimed job. If possible, the same transaction claims the job of `offer`.
+        Without an offer, it tries to register the worker as idle under `idle_lease`. Returns
+        whether the job was removed, and the new claim or None.
         """
         is_valid, deletions = self._is_valid(claim), self._deletions(claim)
         with suppress(StoreFull, LeaseNotFound):  # the removal alone needs no room and no lease

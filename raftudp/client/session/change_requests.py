@@ -142,8 +142,8 @@ class WatchedServers:
         requests. 0 if never.
         """
         self.searching: dict[PendingChanges, KnownServer] = {}
-        """Maps each watch request that was sent to a server that may be gone (see `is_confirmed`)
-        to that server. Such a request may move to a server that answers the search for the leader.
+        """The watch requests whose server may be gone (see `is_confirmed`), each mapped to its
+        server. Such a request may move to a server that answers the search for the leader.
         """
         self.leaving: dict[tuple[ReadChanges, int], PendingChanges] = {}
         """The unsent requests whose result an identical request can share, by query and rounded

@@ -233,8 +233,8 @@ class Session:
             PendingChanges(submission, wanted, self._watched, self._deadlines)
 
     def _spare_writes(self) -> Writes:
-        """Return the `Writes` of a second replicated session that carries only renewals of locks
-        and leases, creating it on first use.
+        """Return the `Writes` of a second replicated session, creating it on first use. That
+        session carries only writes that renew the time to live of a lock, lease or key.
 
         Reserving a few sequence numbers for renewals would not be enough, because the store limits
         how far a sequence number may be ahead of the oldest unfinished write.

@@ -105,8 +105,8 @@ class PendingQuestion(PendingRequest):
     def _rejects(self, server: KnownServer | None, revision: int) -> bool:
         """Whether an answer is too old for a stale read. If so, the read is sent to another server.
 
-        The read keeps its request number, so a late answer from an earlier server is still
-        accepted.
+        The read keeps its request number, so a late answer from an earlier server can still
+        complete it.
         """
         timer = self.response_timer
         server = server or (timer.server if timer else None)

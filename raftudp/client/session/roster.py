@@ -55,8 +55,8 @@ class KnownServer:
     def __init__(self, address: str, configured: bool) -> None:
         self.address = address
         self.member_address = address
-        """The server's address as the other replicas name it, which may differ from the one that
-        the user gave. It equals `address` until a replica has named the server.
+        """The server's address as the replicas name it, as far as is known. It differs from
+        `address` only after a replica has named the same host with a shorter or longer domain name.
         """
         self.configured = configured
         """Whether the server is one of those with which the client was created. Others are added

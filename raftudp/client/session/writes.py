@@ -369,8 +369,8 @@ class Writes:
         self._attempt_numbers: Iterator[int] = count(1)
         self._answered_up_to_us = 0
         """The latest send time (`progress_us`) of any `Write` message that has got a result. The
-        leader answers in order, so an unanswered message that was sent before this time is no
-        longer in the leader's queue.
+        leader answers in order, so an unanswered message that was sent before this time is not
+        merely waiting in the leader's queue.
         """
         self._quiet_since_us = 0
         """When the latest write result arrived, or when a `Write` of several datagrams was last
@@ -651,8 +651,8 @@ class Writes:
         self._queue_again(writes, is_late=is_late)
 
     def _queue_again(self, writes: list[PendingWrite], *, is_late: bool = False) -> None:
-        """Queue writes to be resent. `is_late` means that they timed out. The leader may then be
-        busy, so the send windows limit how fast they are resent.
+        """Queue writes to be resent. `is_late` means that they timed out, or have paused after a
+        refusal. The leader may then be busy, so the send windows limit how fast they are resent.
         """
         for write in writes:
             if write.is_ended or write.session is None:

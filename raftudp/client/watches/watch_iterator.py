@@ -71,7 +71,9 @@ class WatchState(NotCopied, ABC):
 
     @property
     def is_starting(self) -> bool:
-        """Whether the watch is still reading the initial contents of its prefix."""
+        """Whether the watch is still reading the initial contents of its prefix, or validating its
+        start revision.
+        """
         return self._progress.is_starting
 
     @property

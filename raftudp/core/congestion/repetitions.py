@@ -24,8 +24,8 @@ alone would earn more and more retransmissions.
 """
 CREDIT_US: Final = 15_000_000
 """The interval at which a sender earns one credit even without answers. A credit allows one
-retransmission before the timeout. These retransmissions add at most 3% to the requests of an idle
-watch.
+retransmission before the timeout. That rate is about 3% of the datagrams of an idle watch, counting
+both requests and answers.
 """
 FEW_CREDITS: Final = 5
 """The number of credits in a `RepetitionBudget` below which the wait before a retransmission grows.

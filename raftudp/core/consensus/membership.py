@@ -58,7 +58,7 @@ def added(membership: Membership, identity: ServerId, address: str) -> Membershi
 
 def removed(membership: Membership, name: str, *, is_dismissed: bool) -> Membership:
     """Return the membership without the member `name`. With `is_dismissed`, that name can't join
-    again until an administrator allows it.
+    again by itself. Only the latest `DISMISSED_MAXIMUM` such names are remembered.
     """
     members = tuple(member for member in membership.members if member.name != name)
     assert len(members) == len(membership.members) - 1 >= 1
