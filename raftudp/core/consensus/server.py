@@ -1102,7 +1102,8 @@ class Server:
         discovery.update_quorum_lost(state, now_us)
 
     def _request_own_removal(self, now_us: int) -> None:
-        """Ask the leader to remove this server. The request is repeated at each heartbeat interval.
+        """Ask the leader to remove this server. The request is repeated at each heartbeat interval
+        until the server is removed.
 
         A leader sends nothing; its runtime requests a leadership transfer instead. A learner does
         send the request, because the membership may have a vacant member with its name.

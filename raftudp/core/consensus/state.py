@@ -202,9 +202,9 @@ class State:
         """Whether this leader can count on a member for a quorum.
 
         A follower must have answered a recent round of messages, and hold all entries that were
-        committed when that round was sent. A round is recent if it was sent no earlier than both
-        `asked_us` and `since_us` minus the follower's usual delay. A follower with permission to
-        stop never counts.
+        committed when that round was sent. A round is recent if it was sent at or after `asked_us`,
+        and at or after `since_us` minus the follower's usual delay. A follower does not count while
+        its permission to stop is in effect (`is_released`).
 
         The leader itself counts if its disk has the entries that were committed before `asked_us`,
         and is not far behind. Otherwise writes would wait for that disk once a follower is gone.

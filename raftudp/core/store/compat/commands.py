@@ -43,8 +43,10 @@ _LEVELS: Final[dict[type[Operation], int]] = {
 
 
 def first_level_of(operation: Operation) -> int:
-    """The lowest feature level at which this operation is valid, ignoring its size.
-    `exceeds_old_limits` checks the size.
+    """The feature level, up to 6, that this operation needs, ignoring its size.
+
+    `exceeds_old_limits` checks the size, and `core.store.commands.level_of` covers the levels above
+    6.
     """
     if (type(operation) is Txn or type(operation) is RevokeLease) and operation.within is not None:
         return ONE_REVISION

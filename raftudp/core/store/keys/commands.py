@@ -294,9 +294,9 @@ class AdvanceEpoch(NamedTuple):
     minimum: int
     epoch: int
     confirmed: int | None = None
-    """The commit index that the surviving replica knew before the recovery. Keys written after this
-    index get the revision of this command, because lost writes may have used their old revisions.
-    If None, all keys keep their revisions.
+    """The log index that the surviving replica had applied when the recovery began, and so knew to
+    be committed. Keys written after this index get the revision of this command, because lost
+    writes may have used their old revisions. If None, all keys keep their revisions.
     """
 
 

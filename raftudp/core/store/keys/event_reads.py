@@ -1,7 +1,8 @@
 """Reads the changes to ranges of keys, for all kinds of watches.
 
-The changes come from the history. A watch that is older than the history can still continue, if the
-keys' modification revisions and the log of deleted keys prove that it has missed nothing.
+The changes are looked up in the history, which is indexed by key. A watch that is older than the
+history can still continue, if the keys' modification revisions and the log of deleted keys prove
+that it has missed nothing.
 """
 
 from __future__ import annotations

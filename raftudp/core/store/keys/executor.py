@@ -101,8 +101,8 @@ data limit.
 
 
 class KeyWrites(NamedTuple):
-    """A batch of unconditional puts and deletes of single keys. No key is written or
-    deleted twice.
+    """A batch of puts and deletes of single keys, which has no conditions and can't fail. No key is
+    written or deleted twice.
     """
 
     puts: Sequence[tuple[bytes, bytes]] = ()

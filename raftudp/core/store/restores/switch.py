@@ -75,8 +75,8 @@ def beyond_lost_switch(
     """Adjust the recovery command `advance` for a pending restore: raise its minimum revision above
     the revisions that the restore may have produced.
 
-    The log entries lost in the recovery may have included the `SwitchRestore`, which can raise
-    revisions further than a recovery normally does.
+    A recovery normally derives its minimum from the time of day. But the lost log entries may have
+    included the `SwitchRestore`, which can raise revisions beyond that minimum.
     """
     clock_revision = advance.minimum - STEP * advance.epoch
     by_clock = index + revisions_after(present, restore, clock_revision, index).offset
@@ -183,8 +183,9 @@ class Switch:
             self._new.revisions = self._new.revisions._replace(restored=0)
 
     def _with_unchanged(self, keys: Sequence[bytes], written: list[bytes]) -> list[bytes]:
-        """Return `written`, but with the current store's record for each key whose value and lease
-        the restore does not change.
+        """Return `written`, but with the current store's record for each key that the restore
+        leaves unchanged. Such a key keeps its value and lease, and neither gains nor loses a time
+        to live.
         """
         # A key that does not change keeps its record, because clients may hold its revision.
         present, new = self._present, self._new

@@ -34,10 +34,10 @@ MEMBER_ID: Final = 1
 _OWN_TOKEN: Final = re.compile(r"raftudp_|raftudp-login\.")
 """The pattern that recognises raftudp's access tokens and login tokens, even damaged ones.
 
-If anonymous callers get default rights, the gateway ignores invalid credentials that don't match,
-as etcd does. They may come from a proxy, or from before a migration from etcd. Invalid credentials
-that match are refused, because otherwise a program whose token was removed could gain rights by
-falling back to the default.
+If callers without rights of their own get default rights, the gateway ignores invalid credentials
+that don't match the pattern, as etcd does. They may come from a proxy, or from before a migration
+from etcd. Invalid credentials that match are refused, because otherwise a program whose token was
+removed could gain rights by falling back to the default.
 """
 
 

@@ -58,8 +58,8 @@ class LatestRevision:
         """Read the cluster's current revision. Afterwards, `revision` includes every write that any
         gateway has acknowledged before this call.
 
-        Without a quorum, this raises ClientError if `requires_leader` is set or no revision is
-        known. Otherwise it returns, and `revision` may be stale.
+        Without a quorum, this may return with a stale `revision`. It raises ClientError instead if
+        `requires_leader` is set or no revision is known.
         """
         wanted = self._begun + 1
         while self._ended < wanted:

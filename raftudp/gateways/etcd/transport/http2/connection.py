@@ -174,7 +174,7 @@ class Http2Connection:
             self.sender.add(frames.WINDOW_UPDATE, 0, stream.id, more.to_bytes(4))
 
     def send_headers(self, stream: Stream, block: bytes) -> None:
-        """Begin a stream's response with `block`, its HPACK-encoded headers."""
+        """Begin a stream's response with the headers `block`, from `compression.encode`."""
         if not stream.is_closed:
             self.sender.add_headers(stream.id, block, 0)
 
@@ -184,8 +184,8 @@ class Http2Connection:
             self.sender.add_data(stream, parts, size_bytes)
 
     def end(self, stream: Stream, block: bytes | None = None) -> None:
-        """End a stream's response, with the encoded headers `block` as trailers if given. Data that
-        is still queued for the stream is discarded.
+        """End a stream's response, and discard the data that is still queued for the stream. The
+        optional `block` holds the encoded trailers, or all headers if none were sent yet.
         """
         if stream.is_closed:
             return
