@@ -78,8 +78,8 @@ FAULTS: Final = (
   or is cut off, or their path changes. The other pieces arrive much later. Commands are large too.
 - jobs: a service uses a job queue and a counter. Its workers are killed, stopped and paused.
 - large-commands: many values need several datagrams. Most of them have the same size.
-- late-upgrade: the log begins below this release's minimum feature level, with the entries and
-  snapshots of that old level. A leader raises the level while the other faults occur.
+- late-upgrade: the log begins at a feature level below `FLOOR`, with the entries and snapshots of
+  that old level. A leader raises the level while the other faults occur.
 - long-round-trips: for some seconds, round trips to some servers or to all take up to 1 s.
 - loss: messages are lost.
 - partitions: links are cut in both directions or one. This isolates one server, or splits the

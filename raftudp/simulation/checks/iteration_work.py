@@ -10,7 +10,7 @@ from raftudp.simulation.checks.violations import Violation
 
 SHARES: Final = 6
 """The work budget of one event-loop iteration, as a multiple of `WorkBudget.share`. Five kinds of
-work get one share each, and the sixth share is for small requests.
+work, including requests, get one share each. Small requests may also use the sixth share.
 """
 COMMAND_STEP_WORK: Final = STEP_WORK // 2
 OTHER_STEP_WORK: Final = 2 * STEP_WORK

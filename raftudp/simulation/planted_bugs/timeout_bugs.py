@@ -78,7 +78,7 @@ def _never_late(state: State, voter: ServerId, message: RequestVoteResponse) -> 
 @replaces(election, "count_pre_vote")
 def _count_only_the_latest(state: State, voter: ServerId, message: RequestPreVoteResponse) -> bool:
     """A server counts only the responses to its latest pre-vote round, so responses that take
-    longer than the election timeout never count.
+    longer than the configured election timeout never count.
     """
     return message.ballot == state.election.ballot and _count_pre_vote(state, voter, message)
 
@@ -95,8 +95,8 @@ def _keep_the_long_timeout(state: State, leader: ServerId, now_us: int) -> None:
 @bug("delay-not-allowed-for", [STUCK], script=slow_schedules.round_trips_become_long)
 @replaces(Progress, "answered_after")
 def _expect_quick_answers(*_: object) -> None:
-    """A leader does not measure its followers' response times, so it treats a follower that needs
-    more than an election timeout to answer as unavailable.
+    """A leader makes no allowance for its followers' response times, so it treats a follower that
+    needs more than an election timeout to answer as unavailable.
     """
 
 

@@ -244,7 +244,7 @@ class Operator(SimulatedCaller):
         return {server: self._answers.pop(each) for server, each in asked.items()}
 
     def raise_to_floor(self, *, timeout: float) -> Administered:
-        """Raise the log's feature level to this release's minimum, which the previous release also
+        """Raise the log's feature level to `FLOOR`, the highest level that the previous release
         supports.
         """
         return self._administer(admin_calls.RAISE_TO_FLOOR, timeout)

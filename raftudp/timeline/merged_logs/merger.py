@@ -72,8 +72,8 @@ class LogMerger:
             heapq.heappush(self._held, (line.at, next(self._numbers), due_s, line))
 
     def expect_past(self, now_s: float) -> None:
-        """Delay all output by `PAST_WAIT_S`, because older log lines are about to arrive and must
-        be sorted in.
+        """Hold back the output for the next `PAST_WAIT_S` seconds, because older log lines are
+        about to arrive and must be printed first.
         """
         self._past_ends_s = now_s + PAST_WAIT_S
 

@@ -101,8 +101,9 @@ def pod_of(item: Mapping[str, Any]) -> Pod | None:
 
 
 def chosen_stateful_set(pods: Sequence[Pod], release: str | None) -> str:
-    """Return the name of the one StatefulSet of `pods` whose name or Helm release is `release`. If
-    `release` is None, every StatefulSet matches. Raises KubectlError unless exactly one matches.
+    """Return the name of the StatefulSet of `pods` that is named `release`, or else of the one
+    whose Helm release is `release`. If `release` is None, every StatefulSet matches. Raises
+    KubectlError unless exactly one is selected.
     """
     if not pods:
         raise KubectlError(

@@ -86,9 +86,9 @@ class Repetitions:
             yield line
 
     def _fold_other(self, line: MergedLine) -> Iterator[MergedLine]:
-        """Yield or hide a line that has no timestamp. An indented continuation line of a text log
-        is hidden together with the repeated line that it belongs to. If the continuation's text is
-        new, both are shown instead.
+        """Yield or hide a line that has no timestamp. If the line has a log level, it is an
+        indented continuation line of a text log, and is hidden together with the repeated line that
+        it belongs to. If the continuation's text is new, both are shown instead.
         """
         if self._run and line.level:
             text = DURATION.sub("", line.texts[0])

@@ -16,8 +16,8 @@ def is_hidden(key: bytes, prefix: bytes) -> bool:
 
 
 def check_printable(prefix: bytes) -> None:
-    """Raise NotDone if a key or prefix begins with `SYSTEM_PREFIX`, because the values of raftudp's
-    internal keys are never printed.
+    """Raise NotDone if a key or prefix begins with `SYSTEM_PREFIX`, because the values of system
+    keys, such as the records of tokens, are never printed.
     """
     if prefix.startswith(SYSTEM_PREFIX):
         raise NotDone(

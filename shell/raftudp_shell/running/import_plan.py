@@ -1,8 +1,9 @@
 """Compares the keys of an import with the cluster, and finds those that must be written.
 
 Imported keys never expire, so a key with a lease or a time to live is written even if its value is
-unchanged. Locks and system keys, such as the records of sign-ins, are an exception. If their values
-are unchanged, they keep their time to live, because they must expire.
+unchanged. There are two exceptions. Locks and system keys, such as the records of sign-ins, keep
+their own time to live if their values are unchanged, because they must expire. A worker's claim on
+a running job is never overwritten.
 """
 
 from __future__ import annotations

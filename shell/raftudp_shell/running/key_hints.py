@@ -21,9 +21,9 @@ def looks_like_folder(key: bytes) -> bool:
 
 
 def prefix_hint(context: CommandContext, absent: bytes, purpose: str, command: str) -> str | None:
-    """Return a hint to run `command` on a prefix, if the missing key `absent` is a prefix of
-    existing keys; otherwise None. For example, `app`, `app/` and `app/*` all suggest `app/`.
-    `purpose` is what the command does, such as "delete".
+    """Return a hint to run `command` on a prefix, if there are keys below the missing key `absent`;
+    otherwise None. For example, `app`, `app/` and `app/*` all suggest `app/` if a key begins with
+    `app/`. `purpose` is what the command does, such as "delete".
     """
     prefix = absent.rstrip(b"*") if looks_like_folder(absent) else absent + b"/"
     try:

@@ -16,8 +16,8 @@ _SPACE = re.compile(r"[ \t\n]*")
 _BETWEEN_DOCUMENTS = re.compile(r"[\s\ufeff]*")  # joined files can each have a byte-order mark
 _COMMA = re.compile(r'[ \t\n]*,[ \t\n]*(?=["{])')
 _PLAIN_NAME = re.compile(r'"([^"\\\x00-\x1f]*)": ?(?=\S)')
-"""Matches a JSON field name without escape sequences, and its colon. This is the fast path for
-reading the usual names.
+"""Matches a JSON field name without escape sequences, and its colon. This pattern and `_COMMA` are
+the fast path for the usual text between two values.
 """
 _TOKEN_CHARACTERS: Final = len(r"\ud83d\ude00")
 """The distance from the end of the buffered text within which a JSON error may only mean that the
