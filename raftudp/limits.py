@@ -628,8 +628,8 @@ they don't use a connection that is closing.
 TOKEN_RECORD_PREFIX = SYSTEM_PREFIX + b"tokens/"
 """The prefix of the keys that hold the records of tokens."""
 ACCESS_PREFIX = SYSTEM_PREFIX + b"access/"
-"""The prefix of the keys that record former users and tokens, and invalidated logins. A restore can
-add to this information, but never removes any.
+"""The prefix of the keys that record which names have belonged to a user or token, and which logins
+were invalidated. A restore can add to this information, but never removes any.
 """
 TOKEN_MARK_PREFIX = ACCESS_PREFIX + b"tokens/"
 USER_MARK_PREFIX = ACCESS_PREFIX + b"users/"

@@ -23,11 +23,11 @@ from raftudp.gateways.shared.turns import PIECE_WORK, Share, pieces
 
 LATE_BATCHES_MAXIMUM: Final = 64
 READERS_PER_LATE_BATCH: Final = 4
-"""Number of readers that extend a feed's limit for lagging by one batch.
+"""The number of readers for which a change feed may lag for one more batch.
 
 A feed removes its readers after too many consecutive batches without catching up with the cluster.
 The limit is `LATE_BATCHES_MAXIMUM + reader_count // READERS_PER_LATE_BATCH`. It grows with the
-readers because each removed reader needs its own request to catch up.
+readers because each removed reader needs its own request to skip the changes of other keys.
 """
 FAR_REVISIONS: Final = STEP // 2
 """Number of revisions by which a reader must be ahead of its feed to be kept out of it. Such a gap

@@ -82,7 +82,9 @@ class LimitedNames:
         self._unsaved |= self._marks
 
     async def save(self) -> None:
-        """Write the unsaved marks (keys that record former users and tokens) to the cluster."""
+        """Write the unsaved marks to the cluster. Marks are the keys that record which users and
+        tokens have ever existed.
+        """
         for mark in [*self._unsaved]:
             await self._client.update(mark, lambda value: value or b"")
             self._unsaved.discard(mark)

@@ -73,7 +73,8 @@ class _Section(NamedTuple):
         """Split the section into two dictionaries, both by key.
 
         The first has the records that a restore replaces. The second has the values of the keys
-        below `ACCESS_PREFIX`, which record former users and tokens, and invalidated logins.
+        below `ACCESS_PREFIX`, which record the names that have belonged to a user or token, and
+        invalidated logins.
         """
         keys = self.keys
         data, access = dict(zip(keys, self.records, strict=True)), {}

@@ -115,9 +115,10 @@ def _require_own_repository(backup: OwnBackup, upload: UploadSettings) -> None:
     """Raise BackupError if the restic repository belongs to another cluster, and this cluster may
     not take it over yet.
 
-    A cluster that replaces a lost one may upload only after the lost data was restored into it.
-    Otherwise restic's `latest` would be a backup without that data. Merely having keys does not
-    prove a restore, because applications may already be writing to the new cluster.
+    A cluster that replaces a lost one may upload only after a restore, unless the lost cluster's
+    latest backup is empty. Otherwise restic's `latest` would be a backup without the lost data.
+    Merely having keys does not prove a restore, because applications may already be writing to the
+    new cluster.
     """
     cluster_id = backup.facts.cluster.cluster_id.hex()
     found = restic.backups(upload.open_timeout_s)

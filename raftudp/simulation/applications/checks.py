@@ -1,5 +1,5 @@
-"""Checks the results that the simulated job queue and counter programs have recorded against the
-committed logs.
+"""Compares the committed logs with the results that the programs of the simulated job queue and
+counter have recorded.
 """
 
 from __future__ import annotations

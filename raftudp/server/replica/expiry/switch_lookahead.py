@@ -109,7 +109,8 @@ class SwitchLookahead:
 
         The revisions that clients see must never decrease. An earlier leader may have applied the
         `SwitchRestore` and a later write, and reported that write's revision, which `copies` lacks.
-        So the result is False if an entry up to `index` may be such a write.
+        So the result is False if an entry from an earlier leader may be such a write. Only the
+        entries up to `index` are considered.
         """
         return not 0 < self._unknown_at <= self.inherited_index
 

@@ -124,9 +124,9 @@ class Availability:
         """Return the reason to refuse watches that have no changes to report, or None if they may
         wait.
 
-        Such watches are refused if this replica might not learn of new changes: it knows no leader,
-        does not support the cluster's feature level, has a stopped state machine, or lags
-        (`is_behind`).
+        Such watches are refused if this replica might not learn of new changes: it knows no leader
+        (and so may be cut off), does not support the cluster's feature level, has a stopped state
+        machine, or lags (`is_behind`).
         """
         is_cut_off = self.status.leader is None or self.status.is_left_behind or self.is_stopped
         return self.loss or (RefusalReason.NOT_READY if is_cut_off or self.is_behind else None)

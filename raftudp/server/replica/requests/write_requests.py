@@ -228,9 +228,11 @@ class WriteRequests:
     def accept_small_writes(
         self, requests: Sequence[ReceivedRequest], cluster: Cluster, allowance: int, now_us: int
     ) -> tuple[Sequence[ReceivedRequest], int]:
-        """The fast path of `receive`: accept each Write whose commands are all new and small,
-        without checking them one by one. It is not used near a limit, such as the data limit.
-        Returns the remaining requests, and the units of work used.
+        """The fast path of `receive`: accept Writes whose commands are all new and small, without a
+        decision for each command. Returns the remaining requests, and the units of work used.
+
+        This path is not used near a limit such as the data limit, during a restore, or for old
+        clients and clients with an application key.
         """
         is_restoring = self._state_machine.restore is not None
         if is_restoring or self.data_limit.is_near or self._keyspace.refusal_of_all():
