@@ -79,8 +79,8 @@ def _keep_the_transfer(
 @bug("pages-in-order-of-arrival", ["list"], script=transfer_schedules.pages_of_two_series)
 @replaces(PendingRange, "receive")
 def _append_each_page(self: PendingRange, _: AnswerSource, page: RangePage, now_us: int) -> None:
-    """A client appends each page of a key listing to its result, without checking that the page
-    begins where the previous page ended.
+    """A client that reads a key range appends each page to its result, without checking that the
+    page begins where the previous page ended.
     """
     self._add(page, now_us)
 
