@@ -221,6 +221,16 @@ def test_adding_a_server_never_advises_a_smaller_stateful_set(
     assert out.endswith("kubectl get -n raft pods -o wide\n")
 
 
+def test_the_advised_size_follows_the_ordinal_if_the_members_have_gaps(
+    capsys: Captured, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A size that is based on the number of members would delete the pod of ss-10."""
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
+    members = (*MEMBERSHIP.members, MEMBERSHIP.members[2]._replace(name="ss-10"))
+    cluster = FakeCluster(membership=Membership(members, ("ss-11",)))
+    assert printed(capsys, cluster, "member add ss-11").endswith("ss --replicas=12\n")
+
+
 def test_a_member_with_a_disk_is_started_with_its_data(capsys: Captured) -> None:
     """Without its data directory, the command would start it empty."""
     out = printed(capsys, FakeCluster(durability="disk", silent={"ss-2"}), "member add ss-2")

@@ -21,7 +21,9 @@ from raftudp.core.store.commands import Put
 from raftudp.core.store.keys.commands import Page
 from raftudp.gateways.etcd.context import key_hashes, member_urls
 from raftudp.gateways.etcd.context.member_urls import Announcement, certified_host, own_ip
+from raftudp.gateways.etcd.etcd_settings import EtcdSettings
 from raftudp.gateways.etcd.protocol.messages import pb
+from raftudp.system.network.addresses import HostPort
 from tests.gateways.etcd.raw_http2 import RawClient, grpc_fields, message
 from tests.gateways.http.world import Served, World
 
@@ -108,6 +110,18 @@ def test_a_gateway_on_all_addresses_announces_the_one_that_reaches_the_replicas(
     assert own_ip("0.0.0.0", ["unknown.test:6000", "127.0.0.1:6000"]) == "127.0.0.1"
     assert own_ip("0.0.0.0", []) is None
     assert own_ip("two.test", ["127.0.0.1:6000"]) == "10.0.0.2"
+
+
+def test_a_ready_gateway_announces_itself(world: World, served: Served) -> None:
+    """Without the announcement, the member lists of other gateways would lack this one."""
+    served.client.status = partial(AsyncClient.status, served.client)
+    world.skip(1)
+    world.until(lambda: served.gateway.is_ready)
+    settings = EtcdSettings(listen=HostPort("127.0.0.1", 2380))
+    urls = member_urls.MemberUrls(served.gateway, settings)
+    world.loop.call_soon(served.gateway.keep_running, urls.follow)
+    world.until(lambda: urls._announced)
+    assert [one.url for one in urls._announced] == [LOCAL]
 
 
 def test_a_hash_depends_on_the_keys_and_not_on_the_pages() -> None:
