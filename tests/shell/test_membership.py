@@ -208,7 +208,7 @@ def test_adding_a_stopped_server_shows_how_to_start_it(
 
 
 @pytest.mark.parametrize("name", ["ss-0", "ss-1", "ss", "ss1", "other-3"])
-def test_adding_a_server_never_advises_a_smaller_stateful_set(
+def test_adding_a_server_does_not_advise_to_delete_members(
     capsys: Captured, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     """Scaling to this name's number would delete the pods of members, or of another StatefulSet."""
@@ -219,6 +219,20 @@ def test_adding_a_server_never_advises_a_smaller_stateful_set(
     out = capsys.readouterr().out
     assert "scale" not in out
     assert out.endswith("kubectl get -n raft pods -o wide\n")
+
+
+@pytest.mark.parametrize("answers", [True, False])
+def test_adding_a_server_does_not_advise_to_delete_a_learner(
+    capsys: Captured, monkeypatch: pytest.MonkeyPatch, answers: bool
+) -> None:
+    """ss-2 does not vote. Either it answers the shell, or only the leader knows it."""
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
+    cluster = FakeCluster(
+        membership=Membership(MEMBERSHIP.members[:1], ("ss-1",)),
+        silent={"ss-1"} if answers else {"ss-1", "ss-2"},
+        answers={"ss-0": {"followers": [] if answers else [Follower("ss-2", 4, 0, 250, 12_500)]}},
+    )
+    assert printed(capsys, cluster, "member add ss-1").endswith("kubectl get pods -o wide\n")
 
 
 def test_the_advised_size_follows_the_ordinal_if_the_members_have_gaps(

@@ -171,8 +171,9 @@ def add(context: CommandContext, name: str) -> CommandResult:
     reports = require_answers(context.servers.ask())
     name = member_name(name, reports)
     best = _best_informed(reports)
-    runs = any(report.answer is not None and report.answer.name == name for report in reports)
-    start = "" if runs else _start_advice(context, best, name)
+    running = {report.answer.name for report in reports if report.answer is not None}
+    runs = name in running
+    start = "" if runs else _start_advice(context, best, name, running)
     try:
         context.client.add_member(name, **_timeout(context))
     except NotDone as error:
@@ -186,7 +187,7 @@ def add(context: CommandContext, name: str) -> CommandResult:
     return server_action("member add", name, text + start)
 
 
-def _start_advice(context: CommandContext, best: StatusAnswer, name: str) -> str:
+def _start_advice(context: CommandContext, best: StatusAnswer, name: str, running: set[str]) -> str:
     """Return advice on how to start the stopped server `name`, to append to a message."""
     known = context.servers.known()
     if context.processes is None and name in known:
@@ -194,7 +195,9 @@ def _start_advice(context: CommandContext, best: StatusAnswer, name: str) -> str
             return f". {START_BESIDE_UP.found(servers=[name], line=start_command([name]))}"
     is_own_process = context.processes is not None and name in known
     if not is_own_process and is_kubernetes(next(iter(known.values()), "")):
-        return _pod_advice(context.places.namespace, best, name)
+        members = {member.name for member in best.membership.members}
+        followers = {follower.name for follower in best.followers}
+        return _pod_advice(context.places.namespace, name, running | members | followers)
     command = start_command([name]) if is_own_process else _serve_command(context, best, name)
     has_directory = best.durability == "disk" and command.program == "raftudp"
     if has_directory and best.membership.member(name) is not None:
@@ -205,14 +208,15 @@ def _start_advice(context: CommandContext, best: StatusAnswer, name: str) -> str
     return f". To start it{where}{disk if has_directory else ''}:\n{command}"
 
 
-def _pod_advice(namespace: str | None, best: StatusAnswer, name: str) -> str:
+def _pod_advice(namespace: str | None, name: str, servers: set[str]) -> str:
     """Return advice on the pod of the stopped server `name`, to append to a message.
 
-    Scaling is advised only if no member has a higher ordinal, because it would delete their pods.
+    Scaling is advised only if none of `servers` has a higher ordinal, because it would delete
+    their pods.
     """
     if pod := set_and_ordinal(name):
         stateful_set, ordinal = pod
-        pods = filter(None, (set_and_ordinal(member.name) for member in best.membership.members))
+        pods = filter(None, map(set_and_ordinal, servers))
         ordinals = [number for other_set, number in pods if other_set == stateful_set]
         if ordinals and ordinal >= max(ordinals):
             words = ("statefulset", stateful_set, f"--replicas={ordinal + 1}")
