@@ -200,8 +200,8 @@ class DrawnFaults(NamedTuple):
     link: Uplink | None = None
     processor: Processor = Processor()
     large_share: float = LARGE_SHARE
-    """The fraction of the clients' values that are made large. Most such values need several
-    datagrams.
+    """The fraction of the clients' `Put` and `CompareAndSet` values that are made large. Most such
+    values need several datagrams.
     """
     burst: float = 0.0
     """The probability that a datagram gets the same delay as the previous one, if both were sent on

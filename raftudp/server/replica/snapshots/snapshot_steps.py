@@ -359,7 +359,7 @@ class IncomingSnapshots:
 
     @property
     def has_retired(self) -> bool:
-        """Whether `free_some` has something to do."""
+        """Whether a state machine that is no longer used still has to be freed by `free_some`."""
         return bool(self._retired)
 
     def is_overtaken(self, last_applied: Index) -> bool:

@@ -84,7 +84,9 @@ class TextWindow:
         return self.position - line_end + (self._dropped_columns if line_end < 0 else 0)
 
     def too_long(self) -> ValueError:
-        """The error for an entry at `position` that does not end in `text`."""
+        """Return the error for an entry that starts at `position` and is too long to fit into the
+        window.
+        """
         return ValueError(
             f"line {self.line()}: this entry has more than {IMPORT_ENTRY_CHARACTERS_MAXIMUM:,}"
             " characters, which is too much for one key. Remove it, or add its missing end"

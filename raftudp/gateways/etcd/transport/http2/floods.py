@@ -42,7 +42,9 @@ class Credit:
 
     def __init__(self) -> None:
         self.maximum = CREDIT_MAXIMUM
-        """The upper limit of the credit. It must cover a reset of each stream that may be open."""
+        """The largest flood allowance that the connection can save up. It must be at least
+        `RESET_COST` times the limit of open streams, so that a client can reset them all at once.
+        """
         self.earned = 0
         """The credit that sent frames have earned since the last `spend`."""
         self._left: float = CREDIT_MAXIMUM
