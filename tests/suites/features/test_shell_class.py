@@ -19,6 +19,7 @@ from raftudp_shell.running.signals import Ended
 from raftudp_shell.shell import Shell
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment
 from tests.suites.manual import block
+from tests.suites.terminal_process import TerminalProcess
 
 pytestmark = pytest.mark.every_python
 
@@ -156,7 +157,7 @@ def test_the_example_of_the_guide_at_a_terminal(
         "HOME": str(tmp_path),
         "TERM": "xterm",
     }
-    with pexpect.spawn(
+    with TerminalProcess(
         sys.executable, ["-c", program], env=settings, encoding="utf-8", timeout=4 * TIMEOUT_S
     ) as terminal:
         for prompt, keys, answer in (

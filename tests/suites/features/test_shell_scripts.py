@@ -11,6 +11,7 @@ import pytest
 from raftudp import Client
 from tests.marks import thorough
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment
+from tests.suites.terminal_process import TerminalProcess
 
 OWN_SHELL = """
 import sys
@@ -63,7 +64,7 @@ def test_typed_commands_ask_without_a_screen(
 ) -> None:
     other.put("app/a", "1")
     command = ["-c", 'exec "$@" >/dev/null', "sh", sys.executable, *arguments]
-    with pexpect.spawn("sh", command, env=settings, timeout=4 * TIMEOUT_S) as terminal:
+    with TerminalProcess("sh", command, env=settings, timeout=4 * TIMEOUT_S) as terminal:
         terminal.sendline("del --prefix app/")
         terminal.expect_exact("type yes")
         assert other.get("app/a")
@@ -75,7 +76,7 @@ def test_typed_commands_ask_without_a_screen(
 def test_json_asks_nothing_at_a_terminal(other: Client, settings: dict[str, str]) -> None:
     other.put("app/a", "1")
     command = ["-m", "raftudp", "shell", "--json"]
-    with pexpect.spawn(sys.executable, command, env=settings, timeout=4 * TIMEOUT_S) as terminal:
+    with TerminalProcess(sys.executable, command, env=settings, timeout=4 * TIMEOUT_S) as terminal:
         terminal.sendline("del --prefix app/\nexit")
         terminal.expect(pexpect.EOF)
         assert terminal.wait() == 0 and other.get("app/a") is None

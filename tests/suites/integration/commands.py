@@ -6,13 +6,12 @@ import os
 import subprocess
 import sys
 
-import pexpect
-
 from raftudp.cli.dispatch import is_for_shell
 from raftudp.cli.main import main
 from raftudp_shell.program.program_arguments import separate
 from tests.command_runner import CommandRunner
 from tests.suites.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment
+from tests.suites.terminal_process import TerminalProcess
 
 COMMAND_TIMEOUT_S = 2 * TIMEOUT_S
 
@@ -52,9 +51,9 @@ def shell(cluster: RealCluster, *commands: str) -> subprocess.CompletedProcess[s
     return call("shell", "--servers", servers, "--key-file", cluster.key_file, *options)
 
 
-def at_a_terminal(cluster: RealCluster, command: str, *words: str) -> pexpect.spawn[str]:
+def at_a_terminal(cluster: RealCluster, command: str, *words: str) -> TerminalProcess:
     """Run `raftudp COMMAND` at a terminal."""
-    return pexpect.spawn(
+    return TerminalProcess(
         sys.executable,
         ["-m", "raftudp", command, *places(cluster), *words],
         cwd=ROOT,

@@ -8,10 +8,10 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-import pexpect
 import pyte
 
 from tests.suites.integration.up_process import DEADLINE_S
+from tests.suites.terminal_process import TerminalProcess
 
 PROMPT = "raftudp> "
 _TOTAL_DEADLINE_S = 4 * DEADLINE_S
@@ -28,7 +28,7 @@ class Emulator:
         size: tuple[int, int] = (24, 80),
         **options: Any,
     ) -> None:
-        self.process = pexpect.spawn(
+        self.process = TerminalProcess(
             command[0], [*command[1:]], env=environment, dimensions=size, **options
         )
         os.set_blocking(self.process.child_fd, False)

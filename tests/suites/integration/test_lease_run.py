@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-import pexpect
 import pytest
 
 from raftudp import Client
@@ -25,6 +24,7 @@ from tests.suites.integration.replicas import (
 from tests.suites.integration.test_shell_revisions import Shell
 from tests.suites.integration.up_process import replicas_of, wait_until_gone
 from tests.suites.manual import block
+from tests.suites.terminal_process import TerminalProcess
 
 pytestmark = pytest.mark.timeout(120)
 cluster = test_shell_revisions.cluster
@@ -44,14 +44,16 @@ PATH = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
 
 
 @contextmanager
-def started(cluster: RealCluster, name: str, ttl: int) -> Iterator[tuple[pexpect.spawn, list[int]]]:
+def started(
+    cluster: RealCluster, name: str, ttl: int
+) -> Iterator[tuple[TerminalProcess, list[int]]]:
     """The script at a terminal, with the shell's name in its key, and the worker's processes."""
     Path("worker").write_text(WORKER)
     Path("worker").chmod(0o700)
     text = SCRIPT.replace("--ttl 10", f"--ttl {ttl}").replace("workers/7", f"workers/{name}")
     Path(name).write_text(text.replace(" sh ", f" {name} "))
     settings = {"RAFTUDP_SERVERS": cluster.servers, "RAFTUDP_KEY_FILE": str(cluster.key_file)}
-    with pexpect.spawn(
+    with TerminalProcess(
         name,
         [f"./{name}"],
         env={**clean_environment(), **settings, "PATH": PATH},

@@ -23,6 +23,7 @@ from raftudp.cli import command_processes
 from raftudp.cli.command_processes import _all_processes
 from tests.suites.integration.replicas import ROOT, TIMEOUT_S, clean_environment, until_timeout
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
+from tests.suites.terminal_process import TerminalProcess
 
 pytestmark = pytest.mark.timeout(120)
 SHORT_TTL = "5"
@@ -329,7 +330,7 @@ def test_a_slow_supervisor_repeats_no_ctrl_c(locker: Locker) -> None:
     """The kernel merges its pending signals, but the holder reports each of them."""
     script = f"echo parent $PPID.{COUNT_INTERRUPTS}"
     program, *words = locker.words("nightly", "--", "sh", "-c", script)
-    with pexpect.spawn(
+    with TerminalProcess(
         program, words, cwd=str(ROOT), env=clean_environment(), encoding="utf-8", timeout=TIMEOUT_S
     ) as holder:
         holder.expect(r"parent (\d+)\.\s+ready")
@@ -351,7 +352,7 @@ def test_a_slow_supervisor_repeats_no_ctrl_c(locker: Locker) -> None:
 def test_keys_of_a_terminal_reach_the_command_once(locker: Locker, input_from: str) -> None:
     """The terminal sends their signals to all processes, whatever the standard input is."""
     words = shlex.join(locker.words("nightly", "--", "sh", "-c", COUNT_INTERRUPTS))
-    shell = pexpect.spawn(
+    shell = TerminalProcess(
         "/bin/sh",
         ["-c", f"trap : INT QUIT; {words} {input_from}; echo status $?"],
         cwd=str(ROOT),

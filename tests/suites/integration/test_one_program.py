@@ -10,11 +10,11 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-import pexpect
 import pytest
 
 from raftudp import LocalCluster
 from raftudp.common.connection import recorded
+from tests.suites.terminal_process import TerminalProcess
 
 DEADLINE_S = 50
 ODD_KEY = "user:1 it's $(echo x),*=é!"
@@ -127,7 +127,7 @@ def test_the_tab_key(up: None, name: str, options: list[str], setup: str) -> Non
     path = shutil.which(name)
     if path is None:
         pytest.skip(f"{name} is not installed")
-    child = pexpect.spawn(path, options, env=environment(), encoding="utf-8", timeout=DEADLINE_S)
+    child = TerminalProcess(path, options, env=environment(), encoding="utf-8", timeout=DEADLINE_S)
     try:
         child.sendline(f"{setup}; printf 'is-%s\\n' loaded")
         child.expect("is-loaded")

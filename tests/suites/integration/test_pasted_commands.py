@@ -20,6 +20,7 @@ from tests.suites.integration.test_backups import on
 from tests.suites.integration.test_interrupted_restores import id_of
 from tests.suites.integration.test_own_machines import BANK
 from tests.suites.integration.test_stuck_restores import LARGE, blocked, client, cluster, file
+from tests.suites.terminal_process import TerminalProcess
 
 __all__ = ["client", "cluster", "file"]  # fixtures
 pytestmark = pytest.mark.timeout(300)
@@ -42,7 +43,7 @@ def paste(cluster: RealCluster, command: str) -> tuple[int, str]:
     environment = clean_environment()
     environment["PATH"] = f"{Path(sys.executable).parent}:{environment['PATH']}"
     options = {"cwd": cluster.directory, "env": environment, "timeout": COMMAND_TIMEOUT_S}
-    with pexpect.spawn("sh", ["-c", script], encoding="utf-8", **options) as terminal:
+    with TerminalProcess("sh", ["-c", script], encoding="utf-8", **options) as terminal:
         if terminal.expect([pexpect.EOF, "type the cluster ID"]):
             assert "--resume" not in command, "it was confirmed before"
             terminal.sendline(id_of(cluster))

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import stat
 from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
 
 import pexpect
@@ -19,6 +18,7 @@ from tests.suites.integration.up_process import (
     replicas_of,
     wait_until_gone,
 )
+from tests.suites.terminal_process import TerminalProcess
 
 PROMPT = "raftudp> "
 MORE = "...> "
@@ -38,7 +38,7 @@ class Terminal:
 
     def __init__(self, directory: Path, replicas: int = 3) -> None:
         program, *arguments = command(f"--replicas={replicas}")
-        self.process = pexpect.spawn(
+        self.process = TerminalProcess(
             program,
             arguments,
             env={**environment(directory), **EXPORTED},
@@ -243,7 +243,6 @@ def test_a_long_dump_is_paged(terminal: Terminal) -> None:
 
 def test_a_closed_terminal_leaves_nothing(terminal: Terminal, tmp_path: Path) -> None:
     """The kernel sends SIGHUP, which ends everything."""
-    with suppress(pexpect.ExceptionPexpect):  # the end may take more than a tenth of a second
-        terminal.process.close(force=False)
+    terminal.process.close(force=False)
     assert wait_until_gone([terminal.process.pid, *terminal.replicas]) == []
     assert files_left(tmp_path) == []

@@ -29,6 +29,7 @@ from tests.suites.integration.replicas import (
 from tests.suites.integration.test_backups import on
 from tests.suites.integration.test_interrupted_restores import id_of
 from tests.suites.released.sources import PREVIOUS
+from tests.suites.terminal_process import TerminalProcess
 
 pytestmark = pytest.mark.timeout(300)
 SOONER = """
@@ -131,7 +132,7 @@ def test_a_late_answer_counts_only_if_no_other_command_has_run(
     """An open question keeps no other restore out."""
     words = ["-c", SOONER, "restore", file, *places(cluster)]
     settings = {"cwd": ROOT, "env": clean_environment(), "timeout": COMMAND_TIMEOUT_S}
-    with pexpect.spawn(sys.executable, words, **settings) as terminal:
+    with TerminalProcess(sys.executable, words, **settings) as terminal:
         terminal.expect("type the cluster ID")
         if meanwhile == "nothing":
             wait_until(lambda: not client.list("raftudp/lock/"))

@@ -7,7 +7,6 @@ import re
 import sys
 from pathlib import Path
 
-import pexpect
 import pytest
 
 from raftudp import AsyncClient, Client, Explanation, LocalCluster
@@ -17,6 +16,7 @@ from raftudp.server.runtime.key_files.key_creation import create_key_file
 from tests.suites.integration.failing_disk import FailingCalls, why_no_library
 from tests.suites.integration.replicas import until_timeout
 from tests.suites.integration.up_process import DEADLINE_S, environment
+from tests.suites.terminal_process import TerminalProcess
 
 pytestmark = pytest.mark.timeout(240)
 
@@ -166,7 +166,7 @@ def _another_key(cluster: LocalCluster, client: Client, name: str) -> None:
 
 def _waiting_command(cluster: LocalCluster, directory: Path) -> None:
     """At a terminal, a command that waits shows why."""
-    shell = pexpect.spawn(
+    shell = TerminalProcess(
         sys.executable,
         [
             *("-m", "raftudp_shell", "--servers", ",".join(cluster.addresses.values())),

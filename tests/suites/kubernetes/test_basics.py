@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 
-import pexpect
 import pytest
 
 from tests.suites.kubernetes.cluster import REGISTRY, TAG, THREE, TIMEOUT_S, Cluster, run
@@ -13,6 +12,7 @@ from tests.suites.kubernetes.conftest import namespace
 from tests.suites.kubernetes.gateway import forwarded
 from tests.suites.kubernetes.user import changed
 from tests.suites.manual import block
+from tests.suites.terminal_process import TerminalProcess
 
 pytestmark = [pytest.mark.release, pytest.mark.timeout(1200)]
 BASE = "python:3.15-slim"
@@ -46,7 +46,7 @@ def test_curl_works_through_a_forwarded_port(cluster: Cluster) -> None:
         assert json.loads(gateway.curl("locks/web?ttl=1", "-X", "POST"))["token"] > token
         # This is last: some versions of kubectl stop forwarding when a connection is reset.
         program, *words = gateway.command("watch?prefix=web/", "--no-buffer", "--include")
-        with pexpect.spawn(program, words, encoding="utf-8", timeout=TIMEOUT_S) as watch:
+        with TerminalProcess(program, words, encoding="utf-8", timeout=TIMEOUT_S) as watch:
             watch.expect("id: ")
             cluster.shell("put web/colour blue")
             watch.expect("blue")

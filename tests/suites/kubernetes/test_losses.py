@@ -16,6 +16,7 @@ from tests.suites.kubernetes.cluster import SILENCE, THREE, TIMEOUT_S, Cluster, 
 from tests.suites.kubernetes.gateway import forwarded
 from tests.suites.kubernetes.user import changed
 from tests.suites.manual import CodeBlock, block
+from tests.suites.terminal_process import TerminalProcess
 
 pytestmark = [pytest.mark.release, pytest.mark.timeout(1200)]
 FIVE = (*THREE, "ss-3", "ss-4")
@@ -61,7 +62,9 @@ def give(cluster: Cluster, words: list[str], cluster_id: str, pod: str = "c1") -
     at_terminal = ["-n", cluster.namespace, "exec", pod, "-ti", "--", *words]
 
     def attempt() -> tuple[int | None, bool, str]:
-        with pexpect.spawn("kubectl", at_terminal, encoding="utf-8", timeout=TIMEOUT_S) as terminal:
+        with TerminalProcess(
+            "kubectl", at_terminal, encoding="utf-8", timeout=TIMEOUT_S
+        ) as terminal:
             has_asked = terminal.expect(["type the cluster ID to continue: ", pexpect.EOF]) == 0
             if has_asked:
                 terminal.sendline(cluster_id)

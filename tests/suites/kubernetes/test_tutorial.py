@@ -23,6 +23,7 @@ from tests.suites.kubernetes.gateway import forwarded
 from tests.suites.kubernetes.load import Load
 from tests.suites.kubernetes.user import changed
 from tests.suites.manual import block
+from tests.suites.terminal_process import TerminalProcess
 
 pytestmark = pytest.mark.timeout(1200)
 PROMPT = "raftudp> "
@@ -58,7 +59,7 @@ def test_the_key_survives_a_deleted_pod(cluster: Cluster) -> None:
 def test_a_session_at_a_terminal(cluster: Cluster, program: str) -> None:
     """With the released name of the shell: sh, cd /usr/local/bin, ./cliente."""
     words = ["-n", cluster.namespace, "exec", "c1", "-ti", "--", program]
-    with pexpect.spawn("kubectl", words, encoding="utf-8", timeout=TIMEOUT_S) as terminal:
+    with TerminalProcess("kubectl", words, encoding="utf-8", timeout=TIMEOUT_S) as terminal:
 
         def type_until(keys: str, pattern: str) -> None:
             """Completion and `leader` wait only a second for the servers."""

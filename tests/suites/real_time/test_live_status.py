@@ -11,6 +11,7 @@ import pytest
 
 from tests.marks import thorough
 from tests.suites.integration.up_process import DEADLINE_S, environment
+from tests.suites.terminal_process import TerminalProcess
 
 PROGRAM = """
 import sys, termios
@@ -41,7 +42,7 @@ BEGIN, END = "\x1b[?1049h\x1b[?25l", "\x1b[?25h\x1b[?1049l"
 )
 def test_the_terminal_is_restored(tmp_path: Path, end: str, status: int) -> None:
     """After a key, Ctrl-C, Ctrl-D, an error and SIGTERM. Until then it is redrawn in place."""
-    terminal = pexpect.spawn(
+    terminal = TerminalProcess(
         sys.executable,
         ["-c", PROGRAM, end],
         env=environment(tmp_path),

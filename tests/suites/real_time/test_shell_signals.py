@@ -10,6 +10,7 @@ import pytest
 
 from raftudp_shell.running.signals import Ended, ending_by_signals, postponed
 from tests.suites.integration.up_process import DEADLINE_S
+from tests.suites.terminal_process import TerminalProcess
 
 PROGRAM = """
 import _thread, select, signal, sys, time
@@ -31,7 +32,7 @@ with ending_by_signals():
 @pytest.mark.parametrize(("name", "error"), [("SIGINT", "KeyboardInterrupt"), ("SIGTERM", "Ended")])
 def test_a_signal_for_another_thread_ends_the_prompt(name: str, error: str) -> None:
     """It has the same effect as a signal that comes just before the prompt waits for a key."""
-    with pexpect.spawn(sys.executable, ["-c", PROGRAM, name], timeout=DEADLINE_S) as terminal:
+    with TerminalProcess(sys.executable, ["-c", PROGRAM, name], timeout=DEADLINE_S) as terminal:
         terminal.expect_exact(f"got {error}")
         terminal.expect(pexpect.EOF)
         terminal.wait()
