@@ -5,7 +5,7 @@ from __future__ import annotations
 import pexpect
 
 
-class TerminalProcess(pexpect.spawn):  # noqa: TID251 - this class is the replacement
+class TerminalProcess(pexpect.spawn):  # noqa: TID251  # this class is the replacement
     """A `pexpect.spawn` that can be closed reliably on a busy machine."""
 
     def close(self, force: bool = True) -> None:

@@ -36,8 +36,8 @@ from tests.suites.performance.comparison import (
 )
 from tests.suites.performance.comparison.group import Group, alternate
 from tests.suites.performance.ethernet import HOST, enter_ethernet, replica_host
-from tests.suites.performance.figures import table
-from tests.suites.performance.measuring import AbsentError, parser_for, tell
+from tests.suites.performance.figures import ROOT, table
+from tests.suites.performance.measuring import AbsentError, parser_for, tell, write_bytecode
 from tests.suites.performance.release import RELEASE
 from tests.suites.performance.report import data
 from tests.suites.performance.report.data import Measured, Rounds, spread_text
@@ -221,6 +221,7 @@ def main() -> None:
         sys.exit("--save needs Ethernet's packet size: unset BENCHMARK_HOST")
     for number in (signal.SIGTERM, signal.SIGHUP):  # asyncio swallows most other exceptions
         signal.signal(number, signal.default_int_handler)
+    write_bytecode(ROOT / "raftudp", ROOT / "shell")
     if missing := run(options):
         tell(f"not measured: {' '.join(missing)}")
     if options.save:

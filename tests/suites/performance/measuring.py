@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import compileall
 import os
 import re
 import resource
@@ -67,3 +68,12 @@ def program_options(text: str | None) -> argparse.Namespace:
     parser.add_argument("--seconds", type=float, default=1)
     parser.add_argument("processes", type=int, nargs="*", help="the servers' process IDs")
     return parser.parse_args()
+
+
+def write_bytecode(*folders: Path) -> None:
+    """Compile the modules in `folders`, so that no measured process has to compile them.
+
+    A warm-up round is not enough: with PYTHONDONTWRITEBYTECODE, every process compiles them again.
+    """
+    for folder in folders:
+        compileall.compile_dir(folder, quiet=1)

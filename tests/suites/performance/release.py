@@ -10,7 +10,7 @@ from pathlib import Path
 
 from raftudp import native
 from tests.suites.performance.comparison.group import Pair, pair_of
-from tests.suites.performance.measuring import AbsentError
+from tests.suites.performance.measuring import AbsentError, write_bytecode
 from tests.suites.performance.sides import Raftudp
 from tests.suites.released.sources import LATEST, build_native_module, unpack_package
 
@@ -30,6 +30,7 @@ def build_release(directory: Path) -> Path:
             build_native_module(source, "-O2")
     except (OSError, subprocess.CalledProcessError) as error:
         raise AbsentError(f"the release needs git, the whole history, and cc: {error}") from None
+    write_bytecode(source)
     return source
 
 

@@ -7,7 +7,6 @@ from a backup of that data.
 from __future__ import annotations
 
 import asyncio
-import compileall
 import os
 import shutil
 import subprocess
@@ -358,7 +357,6 @@ def start(scale: float) -> Iterator[Pair]:
 @contextmanager
 def start_with_release(scale: float) -> Iterator[Pair]:
     with released_source() as release, etcd_snapshot(scale) as prepared:
-        compileall.compile_dir(release, quiet=1)  # otherwise the first restore would include that
         yield Pair(*(partial(release_round, source, *prepared) for source in (ROOT, release)))
 
 
