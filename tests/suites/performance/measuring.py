@@ -71,7 +71,7 @@ def program_options(text: str | None) -> argparse.Namespace:
 
 
 def write_bytecode(*folders: Path) -> None:
-    """Compile the modules in `folders`, so that no measured process has to compile them.
+    """Compile the modules in `folders`, so that measured processes load these from bytecode.
 
     A warm-up round is not enough: with PYTHONDONTWRITEBYTECODE, every process compiles them again.
     """

@@ -20,6 +20,7 @@ from tests.suites.performance.sides import Etcd, Raftudp, output_of
 RAFTUDP = str(Path(sys.executable).with_name("raftudp"))
 KEY = "benchmark-000000"
 CACHED = {"PYTHONDONTWRITEBYTECODE": ""}
+"""This setting lets the first run save the bytecode of libraries, which tox does not compile."""
 
 
 def _command_ms(words: Sequence[str], source: Path = ROOT, /, **settings: str) -> float:
