@@ -205,7 +205,7 @@ def test_hostile_datagrams_cost_a_counter_each(
     """
     with RealCluster(tmp_path, 3, options=PATIENT) as cluster, cluster.client(timeout=60) as client:
         name = cluster.leader(client)
-        before = status(client.status(), name)
+        before = status(client.status(timeout=TIMEOUT_S), name)
         others = [
             ServerId(member.name, member.instance_id)
             for member in before.membership.members
@@ -231,7 +231,7 @@ def test_hostile_datagrams_cost_a_counter_each(
             settled(cluster, name, lambda now: (now - refused_before).total() >= total)
             - refused_before
         )
-        after = status(client.status(), name)
+        after = status(client.status(timeout=TIMEOUT_S), name)
     with capsys.disabled():
         megabytes = attacker.sent_bytes / 1e6
         print(

@@ -19,7 +19,7 @@ from raftudp.client.results import Written
 from raftudp.core.store.keys.items import Item
 from raftudp.core.store.keys.revisions import STEP
 from raftudp.formats.wire.client_messages import StatusAnswer
-from tests.suites.integration.cluster_status import answers, wait_for, wait_for_voters
+from tests.suites.integration.cluster_status import wait_for, wait_for_voters
 from tests.suites.integration.commands import at_a_terminal, raftudp, shell
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
 
@@ -225,7 +225,7 @@ def test_total_loss(tmp_path: Path) -> None:
         assert f"raftudp init --servers {cluster.servers} --marker" in refused.stderr
         assert command in refused.stderr
         assert raftudp(cluster, "init", *command.split()).returncode == 2
-        assert states(answers(client)) == lost
+        assert states(wait_for(client, "all answers", lambda seen: len(seen) == 3)) == lost
         done = raftudp(cluster, "init", *command.split(), "--yes", lost_id)
         assert done.returncode == 0, done.stderr
         assert cluster_id(cluster) != lost_id

@@ -15,7 +15,7 @@ import pytest
 from raftudp.client.steps import AdminSteps
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.quorum_recovery import recover
-from tests.suites.integration.cluster_status import answers, wait_for_voters
+from tests.suites.integration.cluster_status import wait_for, wait_for_voters
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, time_s, until_timeout
 from tests.suites.integration.writers import Writers, check_nothing_lost
 
@@ -105,7 +105,7 @@ def test_a_stop_without_permission_ends_after_its_timeout(tmp_path: Path) -> Non
         first, second = first_to_end(cluster, leaving)
         assert cluster.wait_until_ended(first) == 0
         assert cluster.wait_until_ended(second) == 0
-        assert answers(client).keys() == {leader}
+        assert wait_for(client, "an answer", bool).keys() == {leader}
 
 
 def test_the_last_copy_outlives_the_stop_of_its_replica(tmp_path: Path) -> None:
