@@ -195,7 +195,7 @@ def test_the_low_level_methods_for_backups() -> None:
 def test_the_low_level_methods_spare_a_working_cluster(cluster: RealCluster, other: Client) -> None:
     address, answer = cluster.addresses["ss-0"], other.status(timeout=TIMEOUT_S)[0].answer
     assert answer is not None and answer.cluster is not None and answer.membership is not None
-    foreign = answer.cluster._replace(cluster_id=bytes(16))
+    foreign = answer.cluster._replace(cluster_id=b"x" * 16)
     ignored = (raftudp.OutcomeUnknown, raftudp.NotDone)  # the server does not answer
     with pytest.raises(ignored):
         other.create_cluster(address, foreign, answer.membership, timeout=0.2)

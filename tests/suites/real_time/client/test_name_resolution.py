@@ -187,7 +187,7 @@ def test_a_reported_address_that_leads_to_another_cluster_is_not_used(
     name_the_leader(servers)
     let_dns_give(monkeypatch, silent_port)
     other = servers.replicas["ss-2"]
-    other.cluster = other.cluster._replace(cluster_id=bytes(16))
+    other.cluster = other.cluster._replace(cluster_id=b"x" * 16)
     with Client(servers.addresses, key=KEY) as client, pytest.raises(NoAnswer):
         client.get("a", timeout=2)
     assert set(other.received) == {link.SPARE_HELLO}
