@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from raftudp import AsyncLock
 from raftudp.common.system import IS_LINUX
 from raftudp.core.store.commands import Delete
 from raftudp.core.store.keys.commands import GrantLease
@@ -48,7 +49,9 @@ class Reader:
             self.text += os.read(self._descriptor, MIB)
 
     def catch_up(self) -> None:
-        while self._world.log._backlog.size_bytes:
+        """Read until the writing thread has ended, and so has woken the requests that wait."""
+        writer = self._world.log._backlog._writer
+        while writer is not None and writer.is_alive():
             self.read()
         self.read()
 
@@ -122,16 +125,26 @@ def test_a_stop_shortens_the_wait(
     assert reader.text.count(b'"audit"') == (2 if status == 200 else 0)
 
 
-def test_the_wait_for_the_log_is_part_of_the_wait_for_a_lock(world: World, reader: Reader) -> None:
+def test_the_wait_for_the_log_is_part_of_the_wait_for_a_lock(
+    world: World, reader: Reader, monkeypatch: pytest.MonkeyPatch
+) -> None:
     http = world.gateway()
     http("POST /v1/locks/job?ttl=600")
+    new_lock, deadlines_s = http.client.lock, []
+
+    def lock_without_waiting(name: str, *, timeout: float, **options: Any) -> AsyncLock:
+        """Record the deadline on the simulated clock. The client would wait on the real one."""
+        deadlines_s.append(world.loop.time() + timeout)
+        return new_lock(name, timeout=0, **options)
+
+    monkeypatch.setattr(http.client, "lock", lock_without_waiting)
     reader.pause()
     began_s = world.loop.time()
-    lock = http.begin("POST /v1/locks/job?wait=30")
+    lock = http.begin("POST /v1/locks/job?wait=50")
     let_pass(world, 20)
     reader.catch_up()
     assert lock.answer().status == 409
-    assert 29 < world.loop.time() - began_s < 40  # the clock is simulated
+    assert deadlines_s == [pytest.approx(began_s + 50, abs=5)]
 
 
 def test_the_waits_of_one_call_share_its_timeout(world: World, reader: Reader) -> None:
