@@ -144,7 +144,8 @@ def test_the_wait_for_the_log_is_part_of_the_wait_for_a_lock(
     let_pass(world, 20)
     reader.catch_up()
     assert lock.answer().status == 409
-    assert deadlines_s == [pytest.approx(began_s + 50, abs=5)]
+    (deadline_s,) = deadlines_s
+    assert 50 <= deadline_s - began_s < 55  # the request takes some simulated time to arrive
 
 
 def test_the_waits_of_one_call_share_its_timeout(world: World, reader: Reader) -> None:

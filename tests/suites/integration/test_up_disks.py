@@ -89,8 +89,8 @@ def test_clients_are_led_to_where_the_leader_is_now(tmp_path: Path) -> None:
         with Client(addresses, key_file=tmp_path / "data" / "key") as client:
             while told != addresses:
                 (answer,) = [r.answer for r in client.status() if r.server == addresses[0]]
-                if answer is not None:
-                    told = [member.address for member in answer.membership.members]
+                assert answer is not None
+                told = [member.address for member in answer.membership.members]
 
 
 def test_stop_keeps_and_forget_forgets(tmp_path: Path) -> None:

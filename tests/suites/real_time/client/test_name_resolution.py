@@ -113,7 +113,7 @@ def test_a_server_that_reports_no_address_is_no_help(
     servers.state.ip_addresses.clear()
     told = r"ss-2 leads according to ss-0.* Can't resolve ss-2.service.example \(DNS does not know"
     with Client(known, key=KEY) as client, pytest.raises(NoAnswer, match=told):
-        client.get("a", timeout=2)
+        client.get("a", timeout=0.5)
 
 
 def let_dns_give(monkeypatch: pytest.MonkeyPatch, port: int) -> None:
@@ -189,5 +189,5 @@ def test_a_reported_address_that_leads_to_another_cluster_is_not_used(
     other = servers.replicas["ss-2"]
     other.cluster = other.cluster._replace(cluster_id=b"x" * 16)
     with Client(servers.addresses, key=KEY) as client, pytest.raises(NoAnswer):
-        client.get("a", timeout=2)
+        client.get("a", timeout=0.6)
     assert set(other.received) == {link.SPARE_HELLO}
