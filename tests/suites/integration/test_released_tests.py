@@ -54,6 +54,12 @@ LATER_FILES = {
         "suites/real_time": "repeated_signals",
         "suites/integration": "django signals_at_exit",
     },
+    "0.11.3": {
+        "client": "claims counting",
+        "suites/features": "durations shell_class shell_scripts",
+        "suites/real_time": "repeated_signals",
+        "suites/integration": "django signals_at_exit",
+    },
 }
 """By release: its files that the previous release lacks."""
 _SINCE_0_11_1 = {

@@ -20,6 +20,7 @@ COMMITS = {
     "0.11.0": "ec826568",
     "0.11.1": "135dedaa",
     "0.11.2": "40c6b808",
+    "0.11.3": "4b936215",
 }
 RELEASES = tuple(COMMITS)
 PREVIOUS = "0.10.0"
