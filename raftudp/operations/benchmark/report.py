@@ -73,7 +73,7 @@ def print_table(levels: Sequence[Level], console: Console) -> None:
             str(tally.errors.total()),
         )
     console.print(table)
-    console.print(f"native module of the load generator: {native.describe()}", soft_wrap=True)
+    console.print(f"native module of the load generator: {native.describe()}", markup=False)
 
 
 def print_level(level: Level, console: Console) -> None:
