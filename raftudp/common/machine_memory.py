@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from raftudp.common.control_groups import control_groups
 from raftudp.limits import MIB
 
 RESERVED_BYTES: Final = 160 * MIB
@@ -55,24 +56,8 @@ def free_in_container(root: Path = Path("/")) -> int | None:
 
 def _cgroup_limits(root: Path) -> Iterator[tuple[Path, int]]:
     """The folders and memory limits of this process's control groups and all groups above them."""
-    try:
-        groups = (root / "proc/self/cgroup").read_text().splitlines()
-    except OSError:
-        return
-    mounted = root / "sys/fs/cgroup"
-    for group in groups:
-        _, controllers, path = group.split(":", 2)
-        if controllers == "":
-            top, file = mounted, "memory.max"
-        elif "memory" in controllers.split(","):
-            top, file = mounted / "memory", "memory.limit_in_bytes"
-        else:
-            continue
-        # In a container, the path may be that of the host. The container's own group is then at
-        # the top.
-        names = [name for name in path.split("/") if name not in ("", "..")]
-        for depth in range(len(names) + 1):
-            folder = top.joinpath(*names[:depth])
+    for folder in control_groups("memory", root):
+        for file in ("memory.max", "memory.limit_in_bytes"):  # versions 2 and 1 of control groups
             limit = _number_in(folder / file)
             if limit is not None:
                 yield folder, limit

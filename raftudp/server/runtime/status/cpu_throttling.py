@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import logging
 from collections import deque
-from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from raftudp.common.control_groups import control_groups
 from raftudp.diagnosis.advice import THROTTLED
 from raftudp.diagnosis.evidence import THROTTLED_PERCENT
 from raftudp.server.runtime.log.telemetry import Telemetry
@@ -33,7 +33,8 @@ class CpuThrottling:
         self._telemetry = telemetry
         self._samples: dict[Path, deque[tuple[int, int]]] = {}
         with suppress(OSError):
-            self._samples = {file: deque(maxlen=SAMPLES) for file in _files(root) if file.exists()}
+            files = (group / "cpu.stat" for group in control_groups("cpu", root))
+            self._samples = {file: deque(maxlen=SAMPLES) for file in files if file.exists()}
         self._next_sample_us = self._next_log_us = 0
         self.figures: dict[str, int] = {}
         """The percentage of recent CPU scheduler periods with throttling, under the key
@@ -61,13 +62,3 @@ class CpuThrottling:
             return 0
         periods, throttled = (new - old for old, new in zip(samples[0], samples[-1], strict=True))
         return 100 * throttled // max(periods, throttled) if throttled >= PERIODS_MINIMUM else 0
-
-
-def _files(root: Path) -> Iterator[Path]:
-    for group in (root / "proc/self/cgroup").read_text().splitlines():
-        _, controllers, path = group.split(":", 2)
-        if not controllers or "cpu" in controllers.split(","):
-            top = root / "sys/fs/cgroup" / ("cpu" if controllers else "")
-            # In a container, the path may be that of the host. Its own group is then at the top.
-            names = [name for name in path.split("/") if name not in ("", "..")]
-            yield from (top.joinpath(*names[:depth], "cpu.stat") for depth in range(len(names) + 1))
