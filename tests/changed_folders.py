@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import shutil
 import subprocess
 from collections.abc import Iterable, Iterator
 from pathlib import Path
@@ -17,6 +18,8 @@ QUICK_SUITES = ("calls", "features", "fuzz", "performance", "real_time", "releas
 
 def changed_files(root: Path) -> list[str]:
     """The files that differ from the upstream branch or from `main`, with the new ones."""
+    if shutil.which("git") is None:
+        return []
 
     def git(*words: str) -> str:
         done = subprocess.run(

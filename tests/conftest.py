@@ -7,13 +7,14 @@ marked `thorough` or `release`. tests/README.md says what runs when.
 from __future__ import annotations
 
 import signal
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 
 import pytest
 import structlog
 from hypothesis import HealthCheck, settings
 
 from tests import fast_collection, skip_check
+from tests.machine import workers_maximum
 from tests.sleep_check import recorded_sleeps
 
 # A shell lets its background jobs ignore Ctrl-C, and all their processes inherit that. Tests that
@@ -42,13 +43,17 @@ def pytest_configure(config: pytest.Config) -> None:
         config.option.markexpr = "not release"
 
 
+@pytest.hookimpl(wrapper=True, optionalhook=True)
+def pytest_xdist_auto_num_workers() -> Generator[None, int, int]:
+    """In a container, `--numprocesses auto` alone would count the processors of the host."""
+    return min((yield), workers_maximum())
+
+
 @pytest.fixture(scope="module", autouse=True)
 def own_state_directory(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """No test finds the developer's cluster, or the `raftudp up` of a test that runs beside it."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("state")))
-        for variable in ("RAFTUDP_SERVERS", "RAFTUDP_KEY_FILE", "RAFTUDP_MARKER"):
-            patch.delenv(variable, raising=False)
         yield
 
 

@@ -16,6 +16,7 @@ VARIABLE = "RAFTUDP_TEST_REQUIRE_INSTALLED"
 IS_REQUIRED = os.environ.get(VARIABLE) == "1"
 MISSING = re.compile(
     "is not installed|could not import|no live lab|the whole history|fewer than three nodes"
+    "|not a git checkout"
 )
 Report = pytest.TestReport | pytest.CollectReport
 

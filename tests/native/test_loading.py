@@ -40,7 +40,7 @@ def test_the_module_is_active_where_it_can_be_built() -> None:
     if native.VARIABLE in os.environ:
         pytest.skip(f"{native.VARIABLE} is set")
     if not (shutil.which("cc") and Path(sysconfig.get_path("include"), "Python.h").exists()):
-        pytest.skip("there is no C compiler, or no headers of Python")
+        pytest.skip("a C compiler with Python's headers is not installed")
     assert native.describe() == "active"
 
 

@@ -19,6 +19,7 @@ from raftudp.server.runtime.status.health import (
 )
 from raftudp.server.runtime.status.health_server import REQUESTS_AT_A_TIME_MAXIMUM, serve_health
 from raftudp.system.network.addresses import HostPort
+from tests.machine import has_ipv6
 
 PICTURE = StatusSnapshot(
     iteration_us=1_000,
@@ -80,7 +81,8 @@ def test_serving_needs_no_reverse_look_up(monkeypatch: pytest.MonkeyPatch, host:
     for function in ("getfqdn", "gethostbyaddr", "gethostbyname", "gethostname"):
         monkeypatch.setattr(socket, function, refuse)
     with closing(Served(host)) as served:
-        here = "::1" if served.server.address_family == socket.AF_INET6 else "127.0.0.1"
+        is_ipv6 = served.server.address_family == socket.AF_INET6 and has_ipv6()
+        here = "::1" if is_ipv6 else "127.0.0.1"
         socket.create_connection((here, served.port), timeout=60).close()
 
 

@@ -116,7 +116,7 @@ class Cluster:
             *self.names().items(),
             (r" --namespace default", ""),
             (r"\b(kubectl|helm|deploy/\w+\.sh)(?=\s)", rf"\1 --namespace {self.namespace}"),
-            (r"raftudp logs --kubernetes", rf"{sys.executable} -m \g<0> -n {self.namespace}"),
+            (r"raftudp logs --kubernetes", rf"'{sys.executable}' -m \g<0> -n {self.namespace}"),
             (r"deployCluster\.sh(?!.* --client)", rf"\g<0> --registry {REGISTRY} --tag {TAG}"),
             (r"(install|template) \S+ deploy/chart", rf"\g<0> --set '{self.values}'"),
             (r"deploy/chart", self.chart),

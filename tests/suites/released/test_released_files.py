@@ -104,10 +104,16 @@ def test_marker_and_backup() -> None:
     assert list(backup_file.items(FILES / "backup")) == ITEMS
 
 
+def extract(file: Path, directory: Path) -> None:
+    with tarfile.open(file) as archive:
+        # Python has filters only from 3.11.4 on, and some later versions warn without one.
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)
+        archive.extractall(directory)
+
+
 def test_data_directory(tmp_path: Path) -> None:
     """A replica finds its instance, membership, snapshot and log, and all data, without damage."""
-    with tarfile.open(FILES / "data.tar.xz") as archive:
-        archive.extractall(tmp_path, filter="data")
+    extract(FILES / "data.tar.xz", tmp_path)
     directory = DataDirectory(tmp_path)
     try:
         recovery = recover(directory.files, "ss-1", lambda: ReplicatedState(decode_command))
@@ -167,7 +173,6 @@ def test_backups_of_each_format(number: int) -> None:
 
 def test_a_log_of_version_0_5_has_the_same_digest(tmp_path: Path) -> None:
     """It has a transaction, a lock, times to live, a lease, an offset and a restored key."""
-    with tarfile.open(FILES / "formats" / "data-0.5.0.tar.xz") as archive:
-        archive.extractall(tmp_path, filter="data")
+    extract(FILES / "formats" / "data-0.5.0.tar.xz", tmp_path)
     digest = (FILES / "formats" / "data-0.5.0.digest").read_text().strip()
     assert replayed(tmp_path, "ss-0").digest().hex() == digest

@@ -9,7 +9,6 @@ must exist too.
 from __future__ import annotations
 
 import re
-import subprocess
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
@@ -17,8 +16,7 @@ from pathlib import Path
 import pytest
 
 from tests.suites.manual import DOCS, GUIDES, blocks
-
-ROOT = Path(__file__).resolve().parents[3]
+from tests.suites.repository.files import ROOT, text_files
 
 REFERENCE = re.compile(r"(?<![\w./-])(?<!\]\()((?:[\w-]+/)*[\w-]+\.md)(#[\w-]*)?")
 """A page in code, with its heading. A link in code is checked on the page that it generates."""
@@ -28,21 +26,6 @@ FILE = re.compile(r"`((?:[\w.-]+/)*[\w-]+\.(?:ini|py|sh|toml|txt|yaml))`")
 """A file of the repository on a page."""
 NUMBERED = re.compile(r"\bsection \d+ of the design|\bdesign, section|\bschedule \d", re.IGNORECASE)
 """Section numbers, which no page has."""
-
-
-def text_files() -> list[Path]:
-    """All text files of the repository."""
-    listed = subprocess.run(
-        ["git", "ls-files", "--cached", "--others", "--exclude-standard"],
-        cwd=ROOT,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    if listed.returncode:
-        pytest.skip("not a git checkout")
-    paths = [ROOT / name for name in listed.stdout.splitlines()]
-    return sorted(path for path in paths if path.is_file() and b"\0" not in path.read_bytes())
 
 
 def without_code(text: str) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import gc
 import re
+import shutil
 import subprocess
 from collections.abc import Iterable, Iterator
 from functools import cache
@@ -14,25 +15,15 @@ import pytest
 
 import raftudp
 from tests.suites.released.names import COMMANDS
+from tests.suites.repository.files import ROOT, TOP_LEVEL
 from tests.suites.repository.generated import api_reference
 
-ROOT = Path(__file__).resolve().parents[3]
 SOURCES = sorted([*ROOT.glob("raftudp/**/*.py"), *ROOT.glob("shell/**/*.py")])
 TESTS = sorted(ROOT.glob("tests/**/*.py"))
 
 
 FUNCTION_LINES_MAXIMUM = 70
 Function = ast.FunctionDef | ast.AsyncFunctionDef
-TOP_LEVEL = {
-    "raftudp",
-    "shell",
-    "deploy",
-    "tests",
-    "Dockerfile",
-    "tox.ini",
-    "README.md",
-    "pyproject.toml",
-}
 
 
 @cache
@@ -142,12 +133,14 @@ def test_feature_levels_have_names() -> None:
     assert not [path for path in SOURCES if re.search(r"level [<>=!]=? [1-9]\b", path.read_text())]
 
 
+@pytest.mark.skipif(shutil.which("git") is None, reason="git is not installed")
 def test_the_top_level_holds_what_was_asked_for() -> None:
-    """The top folder of the repository has no other files."""
+    """The top folder of the repository has no other files. Only git can tell them from a user's."""
     listed = subprocess.run(
         ["git", "ls-files"], cwd=ROOT, capture_output=True, text=True, check=False
     )
     if listed.returncode:
         pytest.skip("not a git checkout")
     top = {name.split("/")[0] for name in listed.stdout.splitlines()}
-    assert {name for name in top if not name.startswith(".")} <= TOP_LEVEL
+    also_allowed = (".", "LICENSE", "LICENCE", "COPYING", "NOTICE", "UNLICENSE")
+    assert {name for name in top if not name.upper().startswith(also_allowed)} <= TOP_LEVEL

@@ -11,20 +11,11 @@ import pytest
 
 from raftudp.system.network import binding
 from raftudp.system.network.binding import BindAddress, bind
+from tests.machine import has_ipv6
 
 ELSEWHERE = IPv4Address("192.0.2.7")
 ELSEWHERE_IPV6 = IPv6Address("2001:db8::7")
 LOCAL = [IPv4Address("127.0.0.1"), IPv6Address("::1"), IPv6Address("fe80::1")]
-
-
-def has_ipv6() -> bool:
-    try:
-        with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as one:
-            one.bind(("::1", 0))
-    except OSError:
-        return False
-    return True
-
 
 needs_ipv6 = pytest.mark.skipif(not has_ipv6(), reason="this machine has no IPv6")
 

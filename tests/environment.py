@@ -1,0 +1,50 @@
+"""A pytest plugin that hides the user's settings from the tests and their subprocesses.
+
+Some libraries read their variables when they are imported. So pyproject.toml loads this plugin
+before any `conftest.py`, and it imports nothing of raftudp. A test that needs a variable sets it.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+
+import pytest
+
+REMOVED = re.compile(
+    r"""
+    # raftudp's settings, and those of other systems that it reads.
+    RAFTUDP_(?!TEST_|NATIVE$).* | ETCD_(?!SEEDS$).* | ETCDCTL_.* | KUBERNETES_.* | RESTIC_.*
+    | HOSTNAME | INVOCATION_ID | JOURNAL_STREAM
+    # The terminal.
+    | (FORCE|NO)_COLOR | CLICOLOR.* | COLORTERM | TERM | TTY_.* | COLUMNS | LINES | UNICODE_VERSION
+    # The language and the time zone.
+    | LANGUAGE | LC_.* | TZ
+    # Python, except for where it finds and caches modules, and the hash seed that tox chooses.
+    | PYTHON(?!(PATH|HOME|USERBASE|PYCACHEPREFIX|HASHSEED)$).*
+    # Libraries, and the programs that tests start.
+    | PROMETHEUS_.* | PROMPT_TOOLKIT_.* | PROTOCOL_BUFFERS_.* | SENTRY_.* | SSLKEYLOGFILE
+    | BASH_ENV | CDPATH | POSIXLY_CORRECT | SHELLCHECK_OPTS | HELM_NAMESPACE
+    # A proxy can't reach the servers that tests start.
+    | (?i:(http|https|all|grpc)_proxy)
+    """,
+    re.VERBOSE,
+)
+FIXED = {
+    "LANG": "C.UTF-8",
+    # Without these, the prompt would read the user's key bindings from the home directory.
+    "EDITRC": os.devnull,
+    "INPUTRC": os.devnull,
+}
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_load_initial_conftests(args: list[str]) -> None:
+    # pytest's own report still has the colours that the user has asked for.
+    if os.environ.get("NO_COLOR") or os.environ.get("TERM") == "dumb":
+        args.insert(0, "--color=no")
+    elif os.environ.get("FORCE_COLOR"):
+        args.insert(0, "--color=yes")
+    for name in [*filter(REMOVED.fullmatch, os.environ)]:
+        del os.environ[name]
+    os.environ.update(FIXED)
