@@ -30,6 +30,7 @@ from raftudp.simulation.runner import (
     Failed,
     Report,
     RunFailure,
+    WorkerStartError,
     run_planted_bugs,
     run_seeds,
     run_world,
@@ -60,7 +61,9 @@ def parse_faults(text: str) -> tuple[str, ...]:
 
 
 class _Lost(click.ClickException):
-    """The simulator itself failed: a worker process was killed, or the trace can't be written."""
+    """The simulator itself failed: a process can't start or was killed, or the trace can't be
+    written.
+    """
 
     exit_code = RunFailure.CRASH
 
@@ -219,6 +222,8 @@ def simulate(
         sys.exit(_simulate(settings, chosen, jobs, time_limit, as_json))
     except KeyboardInterrupt:
         raise _Interrupted("interrupted") from None
+    except WorkerStartError as error:
+        raise _Lost(f"{error}. Use --jobs 1.") from None
     except BrokenProcessPool:
         raise _Lost(
             "the simulation stopped: one of its processes was killed, perhaps because memory ran"
@@ -239,7 +244,10 @@ def _check_machine(name: str, others: Mapping[str, object]) -> None:
         machine = find_tested_machine(name)
     except ConfigurationError as error:
         raise click.UsageError(f"--machine: {error}") from error
-    problem = hash_order_problem(name)
+    try:
+        problem = hash_order_problem(name)
+    except OSError as error:
+        raise _Lost(f"the process that checks {name} can't be started ({error})") from None
     if problem is not None:
         click.echo(f"deterministic: {problem}", err=True)
         sys.exit(RunFailure.VIOLATION)

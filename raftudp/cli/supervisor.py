@@ -36,6 +36,7 @@ from raftudp.common.clock import boot_us
 from raftudp.common.program import option
 from raftudp.common.stop_signals import StopSignals
 from raftudp.common.system import IS_LINUX
+from raftudp.errors import RaftudpError
 from raftudp.server.runtime.stopping.parent_death_signal import kill_after
 from raftudp.system.kubernetes.config_map_names import METAVAR
 
@@ -162,7 +163,13 @@ class Supervisor:
         """One byte of shared memory, in which the supervisor reports `has_stopped_command`."""
         blocked = {*PASSED_ON, *_OF_TERMINALS}
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, blocked)
-        self._process = os.fork()
+        try:
+            self._process = os.fork()
+        except OSError as error:
+            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+            self._channel.close()
+            channel.close()
+            raise RaftudpError(f"can't run {job.command[0]!r}: {error.strerror}") from error
         if not self._process:
             self._channel.close()
             _supervise(partial(_Supervision, channel, job, mask), self._report)
@@ -376,7 +383,11 @@ class _Supervision:
 def _start(job: SupervisedCommand, held: int, mask: Iterable[int]) -> int:
     """Start the command. Returns its process ID."""
     supervisor = os.getpid()
-    process = os.fork()
+    try:
+        process = os.fork()
+    except OSError as error:
+        _cannot_run(job, error.errno)
+        raise  # the supervisor exits with FAILED
     if process:
         return process
     status = FAILED

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 import sys
 import time
@@ -51,6 +52,10 @@ WATCH_INTERVAL_S = 0.2
 _IN_MEMORY = (
     "The keys are only in memory, and are lost when this ends. To keep them, use:\n"
     "raftudp up --data-directory data"
+)
+_NO_INPUT = (
+    "The cluster stops now, because its shell has no input, as under nohup or after & in a script."
+    " To keep it running, add --no-shell."
 )
 
 
@@ -274,7 +279,7 @@ def _up(
         if no_shell:
             _watch(cluster, output)
             return ExitStatus.DONE
-        return run_shell(
+        status = run_shell(
             client,
             named=cluster.addresses,
             commands=commands,
@@ -284,6 +289,10 @@ def _up(
             controls=controls,
             places=Places(str(cluster.marker_file), str(cluster.key_file)),
         )
+        # `run_guarded` has replaced a closed input with /dev/null too.
+        if not commands and os.path.samestat(os.fstat(0), Path(os.devnull).stat()):
+            output.note(_NO_INPUT)
+        return status
 
 
 def _content_before(

@@ -50,7 +50,10 @@ def start_again(is_told_to_stop: Callable[[], bool]) -> None:
     """
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
     if not is_told_to_stop():
-        os.execv(sys.executable, sys.orig_argv)  # noqa: S606  # its own command line, and no shell
+        try:
+            os.execv(sys.executable, sys.orig_argv)  # noqa: S606  # its own command line; no shell
+        except OSError as error:
+            sys.exit(f"Error: raftudp can't restart itself ({error.strerror}: {sys.executable})")
     signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
 
 

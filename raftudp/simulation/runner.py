@@ -33,6 +33,10 @@ one is slow.
 """
 
 
+class WorkerStartError(Exception):
+    """The system refuses a worker process, or the pipes and semaphores that it needs."""
+
+
 class RunFailure(IntEnum):
     """The kinds of failures. The values are the exit statuses of `raftudp simulate`."""
 
@@ -119,13 +123,16 @@ def _pool(jobs: int) -> Iterator[ProcessPoolExecutor]:
     path of this process.
     """
     os.environ["PYTHONSAFEPATH"] = "1"
-    with ProcessPoolExecutor(jobs, get_context("spawn"), _start_worker, (os.getpid(),)) as pool:
-        try:
-            yield pool
-        except BaseException:
-            for process in active_children():
-                process.terminate()
-            raise
+    try:
+        with ProcessPoolExecutor(jobs, get_context("spawn"), _start_worker, (os.getpid(),)) as pool:
+            try:
+                yield pool
+            except BaseException:
+                for process in active_children():
+                    process.terminate()
+                raise
+    except OSError as error:
+        raise WorkerStartError(f"the worker processes can't be started ({error})") from error
 
 
 @contextmanager

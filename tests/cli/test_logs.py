@@ -6,6 +6,7 @@ import gzip
 import json
 import os
 import pty
+import shlex
 import signal
 import sys
 import termios
@@ -165,7 +166,8 @@ def test_a_login_plugin_can_ask_and_say_why_it_fails(kubectl: Path) -> None:
 
 
 def test_under_nohup_kubectl_leaves_the_session_of_the_terminal(kubectl: Path) -> None:
-    kubectl.write_text(f"#!{sys.executable}\nimport os; exit(str(os.getsid(0) == os.getpid()))")
+    command = [sys.executable, "-c", "import os; exit(str(os.getsid(0) == os.getpid()))"]
+    kubectl.write_text(f"#!/bin/sh\nexec {shlex.join(command)}")
     before = signal.signal(signal.SIGHUP, signal.SIG_IGN)
     try:
         assert "failed: True" in CommandRunner().invoke(main, ["logs", "--kubernetes"]).stderr
@@ -189,6 +191,13 @@ def test_pending_pods_are_named_with_a_service_account(kubectl: Path) -> None:
     shown = CommandRunner().invoke(main, ["logs", "--kubernetes", "--level=warning"]).stdout
     assert "ss-0  Kubernetes: The pod is Pending: Insufficient cpu." in shown
     assert "ss-1  Kubernetes: The pod is Pending, and has no log yet." in shown
+
+
+@pytest.mark.parametrize("content", ["#!/missing/interpreter\n", "<html>Not found</html>"])
+def test_a_kubectl_that_cannot_start_is_named(kubectl: Path, content: str) -> None:
+    kubectl.write_text(content)
+    done = CommandRunner().invoke(main, ["logs", "--kubernetes"])
+    assert done.exit_code == 1 and f"{kubectl} can't be started (" in done.stderr
 
 
 def test_kubernetes_needs_kubectl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -109,7 +109,7 @@ class ReplicaProcesses:
             self.start(replica.name)
 
     def start(self, name: str) -> None:
-        """Start the process of a replica. Raises RaftudpError if it is already running."""
+        """Start the process of a replica. Raises RaftudpError if it is running or can't start."""
         self._call(lambda: self._start(self.find(name)))
 
     def find(self, name: str) -> LocalReplica:
@@ -131,7 +131,10 @@ class ReplicaProcesses:
         if self.is_running(name):
             raise RaftudpError(f"{name} is already running, as process {self._processes[name].pid}")
         with replica.log_file.open("ab") as log:
-            self._processes[name] = start_process(self._command(replica), log, _environment())
+            try:
+                self._processes[name] = start_process(self._command(replica), log, _environment())
+            except OSError as error:
+                raise RaftudpError(f"{name} can't be started ({error})") from error
         self._killed.discard(name)
         self._partition.include(name, self._processes[name])
 

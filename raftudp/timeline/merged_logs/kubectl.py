@@ -55,14 +55,21 @@ class Kubectl:
             with self._lock:
                 if self._is_closed:
                     raise KubectlError("interrupted")
-                # kubectl inherits standard input, from which a login plugin may read.
-                process = subprocess.Popen(  # noqa: S603  # no shell
-                    [*self._command, *words],
-                    stdout=subprocess.PIPE,
-                    stderr=errors,
-                    # kubectl ends at the terminal's SIGHUP even under `nohup`.
-                    start_new_session=signal.getsignal(signal.SIGHUP) is signal.SIG_IGN,
-                )
+                try:
+                    # kubectl inherits standard input, from which a login plugin may read.
+                    process = subprocess.Popen(  # noqa: S603  # no shell
+                        [*self._command, *words],
+                        stdout=subprocess.PIPE,
+                        stderr=errors,
+                        # kubectl ends at the terminal's SIGHUP even under `nohup`.
+                        start_new_session=signal.getsignal(signal.SIGHUP) is signal.SIG_IGN,
+                    )
+                except OSError as error:
+                    raise KubectlError(
+                        f"{shutil.which('kubectl') or 'kubectl'} can't be started"
+                        f" ({error.strerror}). Check that it is built for this machine or, if it is"
+                        " a script, that the program in its #! line exists"
+                    ) from error
                 self._processes.add(process)
             assert process.stdout
             relay = _ErrorRelay(errors.fileno())

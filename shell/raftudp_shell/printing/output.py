@@ -217,8 +217,11 @@ class Output:
             if sum(text.count("\n") for text in first) >= self._out.console.height:
                 self.end_progress()
                 with release_terminal():
-                    _show_in_pager(chain(first, texts))
-                return
+                    problem = _show_in_pager(chain(first, texts))
+                if problem is None:
+                    return
+                self.note(f"The pager can't be started ({problem}). Check the variable PAGER.")
+                break
         for text in filter(None, chain(first, texts)):
             self.end_progress()
             if result.is_raw and not self.is_terminal:
@@ -314,18 +317,29 @@ class _Spinner:
             self._status.stop()
 
 
-def _show_in_pager(texts: Iterable[str]) -> None:
-    """Show texts in the user's pager, which may end before it has read them all."""
+def _show_in_pager(texts: Iterable[str]) -> str | None:
+    """Show texts in the user's pager, which may end before it has read them all. If the pager can't
+    be started, return the reason and leave `texts` unread.
+    """
     import click
 
     failures: list[Exception] = []
+    has_started = False
 
     def readable() -> Iterator[str]:
+        nonlocal has_started
+        has_started = True
         try:
             yield from texts
         except RaftudpError as error:  # some versions of click would leave the pager open
             failures.append(error)
 
-    click.echo_via_pager(readable())
+    try:
+        click.echo_via_pager(readable())
+    except (OSError, ValueError) as error:  # ValueError: PAGER has an unclosed quote
+        if has_started:
+            raise
+        return str(error)
     if failures:
         raise failures[0]
+    return None

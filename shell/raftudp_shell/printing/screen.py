@@ -13,6 +13,7 @@ from typing import Final
 
 from raftudp_shell.printing.live_view import COLOURS, Line
 from raftudp_shell.printing.rendering import console
+from raftudp_shell.printing.terminal_settings import foreground_settings
 
 _BEGIN: Final = "\x1b[?1049h\x1b[?25l"
 """The escape sequences that hide the cursor and switch to the alternate screen, so that the earlier
@@ -65,7 +66,7 @@ def whole_screen() -> Iterator[Screen]:
     restored afterwards, also after an error.
     """
     descriptor = sys.stdin.fileno()
-    before = termios.tcgetattr(descriptor)
+    before = foreground_settings(descriptor)
     try:
         tty.setcbreak(descriptor)
         settings = termios.tcgetattr(descriptor)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import io
 import sys
 from collections.abc import Mapping, Sequence
@@ -127,6 +128,7 @@ def run_shell(
         output.error(f"standard input can't be read ({error}); {ENCODING_ADVICE}")
         return max(shell.exit_status, ExitStatus.WRONG_USAGE)
     except OSError as error:
-        output.error(f"standard input can't be read ({error.strerror})")
+        why = "it is write-only, as under nohup" if error.errno == errno.EBADF else error.strerror
+        output.error(f"standard input can't be read ({why})")
         return max(shell.exit_status, ExitStatus.FAILED)
     return shell.exit_status

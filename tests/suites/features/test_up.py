@@ -2,12 +2,20 @@
 
 from __future__ import annotations
 
+import subprocess
 from pathlib import Path
 
 import pytest
 
 from tests.suites.integration.http_gateway.callers import Http
-from tests.suites.integration.up_process import DEADLINE_S, files_left, run_up, started_up
+from tests.suites.integration.up_process import (
+    DEADLINE_S,
+    command,
+    environment,
+    files_left,
+    run_up,
+    started_up,
+)
 
 pytestmark = pytest.mark.usefixtures("real_commands")
 
@@ -48,3 +56,23 @@ def test_a_pipeline(tmp_path: Path) -> None:
     assert sorted(line.split()[1] for line in lines[3:]) == ["follower", "follower", "leader"]
     assert "was created" in done.stderr
     assert files_left(tmp_path) == []
+    assert "--no-shell" not in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("ending", "status"),
+    [("& wait $!", 0), ("<&-", 0), ("0>/dev/null", 1)],
+    ids=["script", "closed", "nohup"],
+)
+def test_without_input_it_says_why_it_ends(ending: str, status: int, tmp_path: Path) -> None:
+    done = subprocess.run(
+        ["/bin/sh", "-c", f'"$@" {ending}', "sh", *command("--replicas=1", "--gateway-port=0")],
+        env=environment(tmp_path),
+        capture_output=True,
+        text=True,
+        timeout=DEADLINE_S,
+        check=False,
+    )
+    assert (done.returncode, done.stdout) == (status, "")
+    assert "no input" in done.stderr and "--no-shell" in done.stderr.splitlines()[-1]
+    assert "Bad file descriptor" not in done.stderr

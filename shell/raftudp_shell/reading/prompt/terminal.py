@@ -17,6 +17,7 @@ from contextlib import contextmanager, suppress
 from types import FrameType
 from typing import Final
 
+from raftudp_shell.printing.terminal_settings import foreground_settings
 from raftudp_shell.running.signals import Ended
 
 _BRACKETED_PASTE_ON, _BRACKETED_PASTE_OFF = "\x1b[?2004h", "\x1b[?2004l"
@@ -30,7 +31,7 @@ class PromptTerminal:
         self.descriptor = sys.stdin.fileno()
         self.is_dumb = os.environ.get("TERM", "").lower() in ("", "dumb", "unknown")
         """Whether the terminal supports no escape sequences."""
-        self._original = termios.tcgetattr(self.descriptor)
+        self._original = foreground_settings(self.descriptor)
         self.has_echo = bool(self._original[tty.LFLAG] & termios.ECHO)
         """Whether the terminal's echo was on when the session began. If not, as under Emacs and
         some scripts, the shell does not show typed text either.

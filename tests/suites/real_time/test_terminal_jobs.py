@@ -1,0 +1,55 @@
+"""The shell shares its terminal with the user's own shell, and with a pager."""
+
+from __future__ import annotations
+
+import shlex
+import shutil
+import sys
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from tests.suites.integration.up_process import DEADLINE_S, environment
+from tests.suites.terminal_process import TerminalProcess
+
+PROGRAMS = {
+    "prompt": "from raftudp_shell.reading.prompt.terminal import PromptTerminal\n"
+    "with PromptTerminal().taken(): pass",
+    "screen": "from raftudp_shell.printing.screen import whole_screen\nwith whole_screen(): pass",
+}
+PAGED = r"""
+from contextlib import nullcontext
+from raftudp_shell.printing.command_results import LongResult
+from raftudp_shell.printing.output import Output
+
+output = Output()
+with output.with_pager(nullcontext):
+    output.show(LongResult(lambda _: (f"{number}\n" for number in range(500)), []))
+"""
+
+
+@pytest.mark.skipif(not shutil.which("bash"), reason="bash is not installed")
+@pytest.mark.parametrize("name", PROGRAMS)
+def test_a_background_job_reads_the_settings_after_fg(name: str, tmp_path: Path) -> None:
+    """Until then, the line editor of the user's shell has turned the echo off."""
+    stop_at_wait = "import signal, time; time.sleep = lambda _: signal.raise_signal(signal.SIGSTOP)"
+    report = "import termios; print('echo:', bool(termios.tcgetattr(0)[3] & termios.ECHO))"
+    job = shlex.join([sys.executable, "-c", f"{stop_at_wait}\n{PROGRAMS[name]}\n{report}"])
+    # `wait` returns when the job stops, and its status names the signal.
+    script = f"set -m; stty -echo; {job} & wait $!; echo by $(kill -l $?); stty echo; fg"
+    bash = TerminalProcess("bash", ["-c", script], env=environment(tmp_path), timeout=DEADLINE_S)
+    with closing(bash):
+        shown = bash.read()
+    assert b"echo: True" in shown
+    assert b"by STOP" in shown, "the terminal has stopped the job, and with it any gateway"
+
+
+@pytest.mark.parametrize("pager", ["broken", "'unclosed"])
+def test_a_result_is_printed_if_the_pager_cannot_start(pager: str, tmp_path: Path) -> None:
+    (tmp_path / "broken").touch(0o700)
+    variables = environment(tmp_path) | {"PATH": str(tmp_path), "PAGER": pager}
+    process = TerminalProcess(sys.executable, ["-c", PAGED], env=variables, timeout=DEADLINE_S)
+    with closing(process):
+        lines = process.read().decode().splitlines()
+    assert lines[-500:] == [str(number) for number in range(500)]
