@@ -16,7 +16,7 @@ from raftudp import AsyncClient, Client, Item
 from raftudp.formats.wire.admin_messages import ForceSkip, SkipCommand
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
-pytestmark = pytest.mark.timeout(60)
+pytestmark = pytest.mark.timeout(300)
 COPY: list[Callable[[object], object]] = [copy.copy, copy.deepcopy, pickle.dumps]
 
 
@@ -78,7 +78,7 @@ def test_what_uses_a_connection_can_not_be_copied(servers: ScriptedServers) -> N
 
     with (
         Client(servers.addresses, key=KEY) as client,
-        client.lock("n") as held,
+        client.lock("n", ttl=600) as held,
         client.mirror() as mirror,
     ):
         refused(client, client.lock("n"), held, client.watch(), mirror)

@@ -52,14 +52,14 @@ def test_what_a_server_reports(client: Any, cluster: RealCluster, done: Any) -> 
     Client="explain compare feature_level raise_feature_level",
 )
 def test_what_the_cluster_reports(client: Any, done: Any) -> None:
-    explanation = done(client.explain())
+    explanation = done(client.explain(timeout=TIMEOUT_S))
     assert isinstance(explanation, raftudp.Explanation) and "leads" in explanation.servers[0].text
     assert [type(server) for server in explanation.servers] == [raftudp.ServerExplanation]
     comparison = done(client.compare())
     assert isinstance(comparison, raftudp.Comparison) and comparison.equal
     assert [type(server) for server in comparison.servers] == [raftudp.ServerDigest]
     assert isinstance(done(client.raise_feature_level()), raftudp.Administered)
-    level = done(client.feature_level())
+    level = done(client.feature_level(timeout=TIMEOUT_S))
     assert isinstance(level, raftudp.FeatureLevel) and level.level == level.newest
 
 

@@ -12,6 +12,8 @@ from unittest import mock
 
 import raftudp
 from raftudp import AsyncClient, Client, LocalCluster
+from tests.suites.features.both_clients import LONG_S
+from tests.suites.integration.replicas import TIMEOUT_S
 
 
 def inspect_all(objects: list[Any]) -> None:
@@ -46,17 +48,21 @@ def test_the_exported_classes() -> None:
 
 
 def test_the_objects_in_each_state() -> None:
-    """Before they are used, in use, in a forked process, and after the client was closed."""
+    """Before they are used, in use, in a forked process, and after the client was closed.
+
+    The inspection blocks the event loop for seconds, so the lock must last without a renewal.
+    """
     seen: list[Any] = []
 
     def use(client: Client) -> None:
         seen.extend(unused_objects(client))
         seen.extend([client.put("a", "1"), client.get("a"), client.list(), client.delete("b")])
         seen.extend([client.compare_and_set("a", "0", "1"), client.transact(put={"b": "1"})])
-        seen.extend([*client.status(), client.explain(), client.compare(), client.store("ss-0")])
-        (jobs := client.queue("jobs/", int)).put(1)
+        seen.extend([*client.status(timeout=TIMEOUT_S), client.explain(timeout=TIMEOUT_S)])
+        seen.extend([client.compare(), client.store("ss-0")])
+        (jobs := client.queue("jobs/", int, ttl=LONG_S)).put(1)
         jobs.work(seen.append, until_empty=True)
-        with client.lock("n") as held, client.lease(60) as lease:
+        with client.lock("n", ttl=LONG_S) as held, client.lease(LONG_S) as lease:
             seen.extend([held, lease, client.holder("n"), client.lease_info(lease), jobs.counts()])
             inspect_all(seen)
             assert works_in_a_child(seen)
@@ -66,15 +72,16 @@ def test_the_objects_in_each_state() -> None:
             own.append(job)
 
         own = [*unused_objects(client), await client.view("numbers/", int).mirror()]
-        await (jobs := client.queue("jobs/", int)).put(1)
+        await (jobs := client.queue("jobs/", int, ttl=LONG_S)).put(1)
         await jobs.work(note, until_empty=True)
-        async with client, client.lock("n") as held, client.lease(60) as lease:
+        async with client, client.lock("n", ttl=LONG_S) as held, client.lease(LONG_S) as lease:
             own.extend([held, lease])
             inspect_all(own)
             assert works_in_a_child(own)
         seen.extend(own)
 
-    with LocalCluster(1) as cluster, cluster.client() as client:
+    with LocalCluster(1) as cluster, cluster.client(timeout=TIMEOUT_S) as client:
         use(client)
-        asyncio.run(use_async(AsyncClient(cluster.addresses, key_file=cluster.key_file)))
+        second = AsyncClient(cluster.addresses, key_file=cluster.key_file, timeout=TIMEOUT_S)
+        asyncio.run(use_async(second))
     inspect_all([*seen, cluster])

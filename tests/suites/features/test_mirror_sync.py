@@ -66,7 +66,9 @@ def test_sync_fails_in_on_change_and_while_it_blocks(cluster: RealCluster) -> No
 
 def test_sync_with_asyncio(cluster: RealCluster) -> None:
     async def main() -> None:
-        async with AsyncClient(cluster.servers, key_file=cluster.key_file) as client:
+        async with AsyncClient(
+            cluster.servers, key_file=cluster.key_file, timeout=TIMEOUT_S
+        ) as client:
             mirror = client.view("async/", int).mirror()
             for number in range(5):
                 await client.put("async/a", str(number))

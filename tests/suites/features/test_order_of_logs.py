@@ -6,7 +6,13 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, time_s, wait_until
+from tests.suites.integration.replicas import (
+    STABLE_LEADER,
+    TIMEOUT_S,
+    RealCluster,
+    time_s,
+    wait_until,
+)
 
 ELECTIONS = 30
 EVENTS = ("grant_vote", "become_leader", "follow", "state")
@@ -14,7 +20,10 @@ EVENTS = ("grant_vote", "become_leader", "follow", "state")
 
 def test_elections_on_one_processor(tmp_path: Path) -> None:
     """There, the receiver of a datagram often runs before its sender continues."""
-    with RealCluster(tmp_path, 3) as cluster, cluster.client(timeout=TIMEOUT_S) as client:
+    with (
+        RealCluster(tmp_path, 3, options=STABLE_LEADER) as cluster,
+        cluster.client(timeout=TIMEOUT_S) as client,
+    ):
         for name in cluster.names:
             for thread in Path(f"/proc/{cluster.process(name).pid}/task").iterdir():
                 with suppress(ProcessLookupError):

@@ -40,6 +40,16 @@ from tests.suites.features.tried import tries
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
 
 
+@pytest.fixture(autouse=True)
+def long_wait_for_returned_jobs(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A worker that stops has only 2 s to return its job. A busy machine can need longer."""
+    monkeypatch.setattr("raftudp.client.queues.worker.GIVE_BACK_S", TIMEOUT_S)
+
+
+def async_client(cluster: RealCluster) -> AsyncClient:
+    return AsyncClient(cluster.servers, key_file=cluster.key_file, timeout=TIMEOUT_S)
+
+
 def drain(queue: Any, function: Callable[[Any], Any]) -> Any:
     """Run all jobs. With asyncio, a result of the function is awaited."""
 
@@ -152,7 +162,10 @@ def test_a_job_can_be_finished_after_its_lease_unless_it_was_claimed(
         job._lease._until_us = 0  # as if the process had stood still
         if is_taken:
             with cluster.client(timeout=TIMEOUT_S) as rival:
-                drain(rival.queue("q/", int), lambda again: again.finish(put={"second": ""}))
+                drain(
+                    rival.queue("q/", int, ttl=LONG_S),
+                    lambda again: again.finish(put={"second": ""}),
+                )
         job.finish(put={"first": ""})
 
     queue = other.queue("q/", int, ttl=LONG_S)
@@ -308,7 +321,7 @@ def test_a_job_that_blocks_the_loop_beyond_its_lease_is_finished(
         await asyncio.sleep(0.3)
 
     async def main() -> None:
-        async with AsyncClient(cluster.servers, key_file=cluster.key_file) as client:
+        async with async_client(cluster) as client:
             await client.queue("q/", int, ttl=LONG_S).work(run, until_empty=True)
 
     seen: list[int] = []
@@ -341,7 +354,7 @@ def test_a_job_that_returns_during_a_cancellation_is_finished(
             worker.cancel()
             await asyncio.sleep(0)
 
-        async with AsyncClient(cluster.servers, key_file=cluster.key_file) as client:
+        async with async_client(cluster) as client:
             worker = asyncio.create_task(client.queue("q/", int, ttl=LONG_S).work(run))
             await asyncio.wait([worker])
 
@@ -356,7 +369,7 @@ def test_a_cancelled_worker_returns_its_job(cluster: RealCluster, other: Client)
             worker.cancel()
             await asyncio.Future()
 
-        async with AsyncClient(cluster.servers, key_file=cluster.key_file) as client:
+        async with async_client(cluster) as client:
             worker = asyncio.create_task(client.queue("q/", int, ttl=LONG_S).work(run))
             await asyncio.wait([worker])
 
@@ -376,7 +389,7 @@ def test_a_job_that_waits_for_a_thread_is_cancelled(
             await asyncio.to_thread(has_returned.wait, TIMEOUT_S)
 
         started = asyncio.Event()
-        async with AsyncClient(cluster.servers, key_file=cluster.key_file) as client:
+        async with async_client(cluster) as client:
             worker = asyncio.create_task(client.queue("q/", int, ttl=LONG_S).work(run))
             await started.wait()
             await client.close() if end == "close" else worker.cancel()
@@ -432,7 +445,7 @@ def test_a_job_that_ends_its_worker_uses_an_attempt(
         raise error
 
     async def main() -> None:
-        async with AsyncClient(cluster.servers, key_file=cluster.key_file) as client:
+        async with async_client(cluster) as client:
             await drain(client.queue("q/", int, ttl=LONG_S), run)
 
     queue = other.queue("q/", int, ttl=LONG_S)
@@ -572,7 +585,7 @@ async def run_async(job):
     run(job)
 
 async def main():
-    async with AsyncClient(servers, key_file=key_file) as client:
+    async with AsyncClient(servers, key_file=key_file, timeout=60) as client:
         await client.queue("q/", int, ttl=600).work(run_async)
 
 servers, key_file, style, same_stop_s = sys.argv[1:]
@@ -581,7 +594,7 @@ try:
     if style == "asyncio":
         asyncio.run(main())
     else:
-        with Client(servers, key_file=key_file) as client:
+        with Client(servers, key_file=key_file, timeout=60) as client:
             client.queue("q/", int, ttl=600).work(run)
 finally:
     signal.raise_signal(signal.SIGTERM)

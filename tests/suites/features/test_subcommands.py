@@ -129,7 +129,7 @@ def test_the_shell_and_single_commands(run: Program) -> None:
 
 @runs("lock", "locks", "unlock")
 def test_locks(run: Program) -> None:
-    token = int(run("lock job -- printenv RAFTUDP_LOCK_TOKEN"))
+    token = int(run("lock job --ttl 600 -- printenv RAFTUDP_LOCK_TOKEN"))
     with suppress(raftudp.LockLost), run.client.lock("job", ttl=LONG_S) as held:
         assert held.token > token
         run("lock job --wait 0 -- true", status=124)

@@ -248,14 +248,14 @@ def test_a_subclass_keeps_its_names_and_its_encryption(cluster: RealCluster, oth
 
 def test_count_agrees_with_list(client: Any, other: Client, done: Any) -> None:
     other.transact(put=dict.fromkeys(["a", "a/1", "a/2", "rb", b"\xff\xff"], ""))
-    with other.lock("a"):
+    with other.lock("a", ttl=600):
         for prefix in ("", "a/", "b", "r", "raftudp/lock/", "raftudp/lock/b", b"\xff"):
             assert done(client.count(prefix)) == len(other.list(prefix))
 
 
 def test_a_transaction_gives_its_keys_a_lease(client: Any, other: Client, done: Any) -> None:
     revision = other.put("old", "1").revision
-    with other.lease(600) as lease, other.lock("a") as held:
+    with other.lease(600) as lease, other.lock("a", ttl=600) as held:
         assert not done(client.transact({"old": "2"}, {"a": "1"}, lease=lease))
         made = done(client.transact({"old": revision, "a": None}, {"a": "1"}, ["old"], lease=lease))
         assert other.get("a").revision == made.revision

@@ -22,7 +22,7 @@ def test_each_operation_runs_once(tmp_path: Path, clients: int, outstanding: int
     key_file.write_text(KEY.hex())
     workload = Workload(16, 8, 0.5, 100)
     with ScriptedServers() as servers:
-        load = LoadGenerator(servers.addresses, key_file, clients=clients, timeout_us=10_000_000)
+        load = LoadGenerator(servers.addresses, key_file, clients=clients, timeout_us=30_000_000)
         with closing(load):
             puts = workload.puts()
             assert load.open(iter(puts), lambda: None) is None

@@ -53,5 +53,5 @@ def test_a_failed_job_does_not_end_the_worker(capsys: pytest.CaptureFixture[str]
     worker, later = FileWorker("test", 2), Mock()
     worker.run(Mock(side_effect=MemoryError))
     worker.run(later)
-    worker.wait(10)
+    worker.wait(WAIT_S)
     assert later.called and "MemoryError" in capsys.readouterr().err

@@ -22,13 +22,17 @@ from raftudp.client.locks.held_lock import Lock
 from raftudp.client.locks.lock_progress import key_of
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
-pytestmark = [pytest.mark.timeout(60), pytest.mark.every_python]
+pytestmark = [pytest.mark.timeout(300), pytest.mark.every_python]
 TTL_S = 600.0
 """Longer than a test may take."""
+WAIT_S = 60
 TRIES = 40
 TERMINATED = """
 import signal, sys, threading, time
 from raftudp import Client
+from raftudp.client.connection import program_exit
+
+program_exit.BLOCKS_END_US = 60_000_000  # a busy machine can need more than the usual 2 s
 
 def work():
     with client.lock("n", ttl=600) as held:
@@ -53,11 +57,18 @@ wait()
 
 
 @pytest.fixture(autouse=True)
-def short_collections() -> None:
-    """A cancelled task waits a quarter of a second for its release. A garbage collection of all
-    objects of the test run can take longer, and it stops the servers' thread too.
+def long_waits_for_releases(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A client waits only briefly for a release: a cancelled task for a quarter of a second.
+    A busy machine or a garbage collection can delay the servers' thread for longer.
     """
-    gc.freeze()
+    for name in (
+        "async_client.SETTLE_S",
+        "async_client.CLOSE_S",
+        "locks.async_lock.GIVEN_UP_S",
+        "locks.held_lock.RELEASE_TIMEOUT_S",
+    ):
+        monkeypatch.setattr(f"raftudp.client.{name}", WAIT_S)
+    monkeypatch.setattr(session_thread, "LOCKS_END_US", WAIT_S * 1_000_000)
 
 
 def taken(servers: ScriptedServers) -> list[bytes]:

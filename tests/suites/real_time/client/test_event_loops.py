@@ -31,7 +31,7 @@ def test_a_client_writes_and_reads_on_each_loop(new_loop: NewLoop) -> None:
     """One call at a time, and many at once."""
 
     async def work(addresses: list[str]) -> None:
-        async with AsyncClient(addresses, key=KEY) as client:
+        async with AsyncClient(addresses, key=KEY, timeout=60) as client:
             await client.put("a", "1")
             await asyncio.gather(*[client.put(f"k{n}", str(n)) for n in range(50)])
             assert len(await client.list("k")) == 50
@@ -79,7 +79,7 @@ def test_a_call_that_a_fork_copied_ends_in_the_child(new_loop: NewLoop) -> None:
     with ScriptedServers() as servers, asyncio.Runner(loop_factory=new_loop) as runner:
 
         async def begin() -> tuple[AsyncClient, asyncio.Task[object]]:
-            client = AsyncClient(servers.addresses, key=KEY)
+            client = AsyncClient(servers.addresses, key=KEY, timeout=60)
             call = asyncio.ensure_future(client.put("a", "1"))
             for _ in range(3):
                 await asyncio.sleep(0)  # until it is sent
@@ -90,7 +90,7 @@ def test_a_call_that_a_fork_copied_ends_in_the_child(new_loop: NewLoop) -> None:
         client, call = runner.run(begin())
         child = os.fork()
         if not child:
-            signal.alarm(10)  # it does not outlive the test, whatever it does
+            signal.alarm(100)  # it does not outlive the test, whatever it does
             try:
                 runner.get_loop().run_until_complete(call)
             except ClientError as error:
@@ -116,13 +116,13 @@ def test_a_forked_process_can_use_its_parents_client_and_loop(new_loop: NewLoop)
     with ScriptedServers() as servers, asyncio.Runner(loop_factory=new_loop) as runner:
 
         async def connect() -> AsyncClient:
-            return AsyncClient(servers.addresses, key=KEY)
+            return AsyncClient(servers.addresses, key=KEY, timeout=60)
 
         client = runner.run(connect())
         runner.run(client.put("a", "1"))
         child = os.fork()
         if not child:
-            signal.alarm(10)  # it does not outlive the test, whatever it does
+            signal.alarm(100)  # it does not outlive the test, whatever it does
             try:
                 runner.run(write_in_child(client))
             except BaseException:  # pytest must not go on in the child

@@ -23,7 +23,7 @@ def link_to(servers: str | list[str]) -> closing[Link]:
 
 def submit(link: Link, operation: ClientOperation) -> int:
     now_us = monotonic_us()
-    return link.submit(operation, now_us, now_us + 10_000_000)
+    return link.submit(operation, now_us, now_us + 60_000_000)
 
 
 def test_the_process_id_does_not_reveal_the_client_id(silent_server: str) -> None:

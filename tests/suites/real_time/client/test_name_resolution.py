@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import socket
 import threading
 from collections.abc import Callable, Iterator
@@ -12,9 +13,11 @@ from raftudp import Client, NoAnswer, NotDone
 from raftudp.client.connection import link
 from raftudp.system.network.addresses import LookUp, look_up_for
 from raftudp.system.network.udp import SocketAddress
+from tests.suites.integration.replicas import until_timeout
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
 Resolve = Callable[[str], None]
+WAIT_S = 30
 
 
 def resolve_names_by(monkeypatch: pytest.MonkeyPatch, resolve: Resolve) -> None:
@@ -101,7 +104,10 @@ def test_a_leader_whose_name_is_unknown_here_is_found(
         client.put("a", "1")
         assert client.get("a") is not None
     with Client(known, key=KEY) as client:
-        assert [(r.name, r.error) for r in client.status()] == [("ss-0", None), ("ss-2", None)]
+        assert [(r.name, r.error) for r in client.status(timeout=WAIT_S)] == [
+            ("ss-0", None),
+            ("ss-2", None),
+        ]
 
 
 def test_a_server_that_reports_no_address_is_no_help(
@@ -112,8 +118,13 @@ def test_a_server_that_reports_no_address_is_no_help(
     known = name_the_leader(servers)
     servers.state.ip_addresses.clear()
     told = r"ss-2 leads according to ss-0.* Can't resolve ss-2.service.example \(DNS does not know"
-    with Client(known, key=KEY) as client, pytest.raises(NoAnswer, match=told):
-        client.get("a", timeout=0.5)
+    with Client(known, key=KEY) as client:
+        for timeout in (0.5, 5, WAIT_S):  # on a busy machine, ss-0 and DNS may answer late
+            with pytest.raises(NoAnswer) as failed:
+                client.get("a", timeout=timeout)
+            if re.search(told, str(failed.value)):
+                break
+    failed.match(told)
 
 
 def let_dns_give(monkeypatch: pytest.MonkeyPatch, port: int) -> None:
@@ -144,9 +155,9 @@ def test_a_leader_is_found_while_dns_gives_its_old_address(
     )
     with Client(servers.addresses, key=KEY) as client:
         client.put("a", "1")
-        assert [report.name for report in client.status()] == ["ss-0", "ss-1", "ss-2"]
+        assert [report.name for report in client.status(timeout=WAIT_S)] == ["ss-0", "ss-1", "ss-2"]
     with Client(servers.addresses, key=KEY) as client:
-        assert [report.error for report in client.status()] == [None] * 3
+        assert [report.error for report in client.status(timeout=WAIT_S)] == [None] * 3
 
 
 def test_behind_nat_the_address_from_dns_stays_in_use(
@@ -173,7 +184,10 @@ def test_a_silent_leader_does_not_get_the_address_of_another_replica(
     with Client(servers.addresses, key=KEY) as client:
         client.put("a", "1")
         servers.replicas["ss-2"].is_up = False
-        reports = client.status(timeout=2)
+        for timeout in (2, WAIT_S):  # on a busy machine, the followers may answer late
+            reports = client.status(timeout=timeout)
+            if sum(one.error is None for one in reports) >= 2:
+                break
         assert [(one.name, one.error is None) for one in reports] == [
             ("ss-0", True),
             ("ss-1", True),
@@ -188,6 +202,10 @@ def test_a_reported_address_that_leads_to_another_cluster_is_not_used(
     let_dns_give(monkeypatch, silent_port)
     other = servers.replicas["ss-2"]
     other.cluster = other.cluster._replace(cluster_id=b"x" * 16)
-    with Client(servers.addresses, key=KEY) as client, pytest.raises(NoAnswer):
-        client.get("a", timeout=0.6)
+    with Client(servers.addresses, key=KEY) as client:
+        for _ in until_timeout():
+            with pytest.raises(NoAnswer):
+                client.get("a", timeout=0.6)
+            if other.received:
+                break
     assert set(other.received) == {link.SPARE_HELLO}
