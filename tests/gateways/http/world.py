@@ -30,6 +30,7 @@ from raftudp.gateways.shared.gateway import Gateway
 from raftudp.gateways.shared.gateway_log import GatewayLog
 from raftudp.gateways.shared.running import Api
 from raftudp.gateways.shared.settings import GatewaySettings
+from tests.gateways.simulated_time import simulated_time
 from tests.in_memory_async_client import InMemoryAsyncClient
 from tests.in_memory_cluster import one_replica
 
@@ -63,7 +64,8 @@ class World:
     """One store, and any number of gateways.
 
     The clock of the event loop stands still while code runs, so slow code fires none of its timers.
-    Other clocks, such as that of the client's deadlines, are real.
+    The other clocks of the gateways and their clients follow it, except for the time of day.
+    While two worlds exist, only the newer one may run.
     """
 
     def __init__(self, directory: Path, stack: ExitStack) -> None:
@@ -71,6 +73,7 @@ class World:
         self.stack = stack
         selector = TimedSelector()
         runner = asyncio.Runner(loop_factory=lambda: asyncio.SelectorEventLoop(selector))
+        stack.enter_context(simulated_time(self._now_s))  # it ends after the loop's last task
         self.loop = stack.enter_context(runner).get_loop()
         self.skipped_s = 0.0
         self.loop.time = lambda: START_S + selector.waited_s + self.skipped_s
@@ -78,6 +81,10 @@ class World:
         self.log_file = directory / "log"
         self.log = GatewayLog("json", "info", stack.enter_context(self.log_file.open("a")).fileno())
         self.loop.set_exception_handler(lambda _, told: self.log.error("http_failed", told=told))
+
+    def _now_s(self) -> float:
+        """A test may replace the clock of the loop, so it is looked up each time."""
+        return self.loop.time()
 
     def run(self, work: Coroutine[Any, Any, Any]) -> Any:
         return self.loop.run_until_complete(work)
@@ -88,7 +95,7 @@ class World:
                 return
             if step < STEPS_WITH_TIME.stop:
                 self.pause(0.001 if step in STEPS_WITH_TIME else 0)
-            else:  # threads and the client's deadlines need real time
+            else:  # threads need real time
                 self.run(asyncio.sleep(0.001))
         raise AssertionError("the condition was never met")
 

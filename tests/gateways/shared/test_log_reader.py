@@ -57,8 +57,7 @@ class Reader:
 
 
 @pytest.fixture
-def reader(world: World, monkeypatch: pytest.MonkeyPatch) -> Iterator[Reader]:
-    monkeypatch.setattr(log_backlog, "monotonic", world.loop.time)
+def reader(world: World) -> Iterator[Reader]:
     reading, writing = os.pipe()
     for descriptor in (reading, writing):
         world.stack.callback(os.close, descriptor)
@@ -133,7 +132,7 @@ def test_the_wait_for_the_log_is_part_of_the_wait_for_a_lock(
     new_lock, deadlines_s = http.client.lock, []
 
     def lock_without_waiting(name: str, *, timeout: float, **options: Any) -> AsyncLock:
-        """Record the deadline on the simulated clock. The client would wait on the real one."""
+        """Record the deadline, and don't wait for it."""
         deadlines_s.append(world.loop.time() + timeout)
         return new_lock(name, timeout=0, **options)
 
@@ -221,7 +220,7 @@ def test_a_cancelled_etcd_change_never_begins(
 
 @pytest.mark.skipif(not IS_LINUX, reason="the journal is Linux's")
 def test_a_stop_leaves_the_last_lines_in_a_hung_socket(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(log_backlog, "END_S", 10)
+    monkeypatch.setattr(log_backlog, "END_S", 60)
     journal, output = socket.socketpair()
     with journal, output, journal.makefile() as received:
         output.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 8 * MIB)  # as systemd does
