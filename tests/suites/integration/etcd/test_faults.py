@@ -172,6 +172,19 @@ class Watcher:
             time.sleep(0.05)
 
 
+def first_revision(client: Grpc) -> int:
+    """Write a key until the server does it within its short timeout, and return the revision."""
+    revisions: list[int] = []
+
+    def is_written() -> bool:
+        with suppress(grpc.RpcError):
+            revisions.append(client("Put", key=b"start").header.revision)
+        return bool(revisions)
+
+    until(is_written)
+    return revisions[0]
+
+
 def assert_revisions_never_fall(answered: list[tuple[int, int, int]]) -> None:
     """An operation that began after another one ended has no lower revision."""
     moments = [(began, False, revision) for began, _, revision in answered]
@@ -189,8 +202,7 @@ def test_histories_are_linearizable(faults: Faults) -> None:
     """Also, revisions never fall, and a watch gets each acknowledged put once and in order."""
     with ExitStack() as stack:
         clients = [stack.enter_context(Grpc(port)) for port in faults.ports]
-        until(lambda: clients[0].error("Put", key=b"start") is None)
-        watcher = Watcher(clients, clients[0]("Range", key=b"start").header.revision)
+        watcher = Watcher(clients, first_revision(clients[0]))
         (watching := threading.Thread(target=watcher.run, daemon=True)).start()
         processes = [Process(number, clients) for number in range(6)]
         with repeating(*(process.step for process in processes)):

@@ -79,7 +79,9 @@ def test_after_a_recovery(cluster: LocalCluster, http: Http) -> None:
     )
     while (status := http("PUT /v1/keys/a", b"2", {"If-Match": etag}).status) != 412:
         assert status in (503, 504)
-    assert http("GET /v1/keys/a").body == b"1"
+    while (answer := http("GET /v1/keys/a")).status != 200:  # the gateway's timeout is short
+        assert answer.status in (503, 504)
+    assert answer.body == b"1"
     with http.watch("", etag.strip('"')) as events:
         assert next(events).name == "lost"
 
