@@ -105,7 +105,7 @@ def run_seeds(
     with _pool(jobs) as pool:
         running: deque[Future[RunResult | Failed]] = deque()
         for seed in numbers:
-            with _unheard_by_children():
+            with _starting_workers():
                 running.append(pool.submit(run_seed, settings, seed))
             if len(running) > SEEDS_AHEAD * jobs:
                 yield running.popleft().result()
@@ -123,24 +123,27 @@ def _pool(jobs: int) -> Iterator[ProcessPoolExecutor]:
     path of this process.
     """
     os.environ["PYTHONSAFEPATH"] = "1"
-    try:
-        with ProcessPoolExecutor(jobs, get_context("spawn"), _start_worker, (os.getpid(),)) as pool:
-            try:
-                yield pool
-            except BaseException:
-                for process in active_children():
-                    process.terminate()
-                raise
-    except OSError as error:
-        raise WorkerStartError(f"the worker processes can't be started ({error})") from error
+    with _starting_workers():
+        pool = ProcessPoolExecutor(jobs, get_context("spawn"), _start_worker, (os.getpid(),))
+    with pool:
+        try:
+            yield pool
+        except BaseException:
+            for process in active_children():
+                process.terminate()
+            raise
 
 
 @contextmanager
-def _unheard_by_children() -> Iterator[None]:
-    """Processes started within this block ignore Ctrl-C. This process handles it for them."""
+def _starting_workers() -> Iterator[None]:
+    """Processes started within this block ignore Ctrl-C. This process handles it for them.
+    Raises WorkerStartError if they can't start.
+    """
     before = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
     try:
         yield
+    except OSError as error:
+        raise WorkerStartError(f"the worker processes can't be started ({error})") from error
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
@@ -165,7 +168,7 @@ def run_planted_bugs(
             yield planted_bug, run_planted_bug(planted_bug, first_seed)
         return
     with _pool(jobs) as pool:
-        with _unheard_by_children():
+        with _starting_workers():
             running = [
                 pool.submit(_run_named_bug, first_seed, planted_bug.name)
                 for planted_bug in planted_bugs

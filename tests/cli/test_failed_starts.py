@@ -49,8 +49,9 @@ def test_a_replica(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("raftudp.operations.local.replica_processes.start_process", failing_start())
     processes = ReplicaProcesses(tmp_path, [0], has_disks=False)
     try:
-        with pytest.raises(RaftudpError, match=f"ss-0 can't be started .*{NO_PROCESSES}"):
+        with pytest.raises(RaftudpError, match=f"ss-0 can't be started .*{NO_PROCESSES}") as raised:
             processes.start("ss-0")
+        assert isinstance(raised.value, OSError)
     finally:
         processes.end()
 

@@ -57,6 +57,10 @@ class LocalReplica(NamedTuple):
         return f"{HOST}:{self.port}"
 
 
+class _StartError(RaftudpError, OSError):
+    """The system can't start a replica. Programs that use `LocalCluster` may catch OSError."""
+
+
 class ReplicaProcesses:
     """The replicas `ss-0`, `ss-1`, ..., and their files in `directory`.
 
@@ -134,7 +138,7 @@ class ReplicaProcesses:
             try:
                 self._processes[name] = start_process(self._command(replica), log, _environment())
             except OSError as error:
-                raise RaftudpError(f"{name} can't be started ({error})") from error
+                raise _StartError(f"{name} can't be started ({error})") from error
         self._killed.discard(name)
         self._partition.include(name, self._processes[name])
 
