@@ -8,6 +8,10 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
+import tempfile
+from contextlib import suppress
+from pathlib import Path
 
 import pytest
 
@@ -48,3 +52,24 @@ def pytest_load_initial_conftests(args: list[str]) -> None:
     for name in [*filter(REMOVED.fullmatch, os.environ)]:
         del os.environ[name]
     os.environ.update(FIXED)
+    os.environ["TMPDIR"] = tempfile.tempdir = _temporary_folder()
+
+
+def _temporary_folder() -> str:
+    """The first usual folder in which scripts can run, and whose path needs no quotes.
+
+    Tests put temporary paths into command lines. A test of quoting creates its own folder.
+    """
+    in_clone = Path(__file__).parents[1] / "build" / "tmp"
+    for name in (tempfile.gettempdir(), "/tmp", "/var/tmp", in_clone):
+        folder = os.path.realpath(name)
+        with suppress(OSError):
+            Path(folder).mkdir(parents=True, exist_ok=True)
+            with tempfile.NamedTemporaryFile(dir=folder) as script:
+                os.fchmod(script.fileno(), 0o700)
+                if shlex.quote(folder) == folder and os.access(script.name, os.X_OK):
+                    return folder
+    raise pytest.UsageError(
+        "the tests need a temporary folder that is not mounted with noexec, and has no spaces or"
+        " special characters in its path. Set TMPDIR to such a folder."
+    )

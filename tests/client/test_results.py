@@ -16,7 +16,6 @@ from raftudp import AsyncClient, Client, Item
 from raftudp.formats.wire.admin_messages import ForceSkip, SkipCommand
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
-pytestmark = pytest.mark.timeout(300)
 COPY: list[Callable[[object], object]] = [copy.copy, copy.deepcopy, pickle.dumps]
 
 

@@ -30,9 +30,9 @@ from raftudp.gateways.shared.gateway import Gateway
 from raftudp.gateways.shared.gateway_log import GatewayLog
 from raftudp.gateways.shared.running import Api
 from raftudp.gateways.shared.settings import GatewaySettings
-from tests.gateways.simulated_time import simulated_time
 from tests.in_memory_async_client import InMemoryAsyncClient
 from tests.in_memory_cluster import one_replica
+from tests.simulated_time import simulated_time
 
 ADMINISTRATOR_TOKEN = "a" * 16
 STEPS_MAXIMUM = 30_000

@@ -38,7 +38,7 @@ class Machine:
         self.outcome: object = reported(cluster=None)
         (directory / "calls").touch()
         self.program("systemctl")
-        self.program("useradd", f": > {directory}/user; : > {directory}/group")
+        self.program("useradd", f": > '{directory}'/user; : > '{directory}'/group")
         patch.setenv("PATH", str(directory))
         patch.setattr(installation, "require_suitable_machine", lambda _: None)
         patch.setattr(installation, "pwd", SimpleNamespace(getpwnam=lambda _: self._find("user")))
@@ -54,7 +54,7 @@ class Machine:
 
     def program(self, name: str, script: str = "") -> None:
         path = self.directory / name
-        path.write_text(f'#!/bin/sh\necho "{name} $*" >> {self.directory}/calls\n{script}')
+        path.write_text(f'#!/bin/sh\necho "{name} $*" >> "{self.directory}/calls"\n{script}')
         path.chmod(0o755)
 
     def ask_status(self, addresses: Sequence[str], *, timeout: float) -> dict[str, object]:

@@ -227,7 +227,7 @@ def test_commands_get_the_settings_of_the_cluster(tmp_path: Path) -> None:
 def test_services_are_enabled_and_started(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A stand-in records the calls of `systemctl`. Its error is shown."""
     systemctl = tmp_path / "systemctl"
-    systemctl.write_text(f'#!/bin/sh\necho "$*" >> {tmp_path}/calls')
+    systemctl.write_text(f'#!/bin/sh\necho "$*" >> "{tmp_path}/calls"')
     systemctl.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
     wanted = WANTED._replace(has_backups=True)

@@ -76,3 +76,14 @@ def test_without_input_it_says_why_it_ends(ending: str, status: int, tmp_path: P
     assert (done.returncode, done.stdout) == (status, "")
     assert "no input" in done.stderr and "--no-shell" in done.stderr.splitlines()[-1]
     assert "Bad file descriptor" not in done.stderr
+
+
+def test_given_commands_need_no_input(tmp_path: Path) -> None:
+    output = subprocess.check_output(
+        command("--replicas=1", "-c", "put a 1"),
+        env=environment(tmp_path),
+        stdin=subprocess.DEVNULL,
+        stderr=subprocess.STDOUT,
+        text=True,
+    )
+    assert "done: a = 1" in output and "--no-shell" not in output

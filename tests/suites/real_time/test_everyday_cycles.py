@@ -264,10 +264,7 @@ def test_cycles_leave_nothing_behind(
     """The smallest leak is one reference for each cycle."""
     for name, limit in SMALL_LIMITS.items():
         monkeypatch.setattr(f"raftudp.{name}", limit)
-    time_of_day, clock_ns = time.time, time.clock_gettime_ns
-    monkeypatch.setattr(
-        time, "clock_gettime_ns", lambda one: clock_ns(one) + int(world.skipped_s * 1e9)
-    )
+    time_of_day = time.time
     monkeypatch.setattr(time, "time", lambda: time_of_day() + world.skipped_s)
     deployment, more = Deployment(world), range(count, 10 * count)
     before, after = deployment.run(range(count)), deployment.run(more)

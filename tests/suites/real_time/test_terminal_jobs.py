@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 import shutil
 import sys
+import termios
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from raftudp_shell.printing.terminal_settings import foreground_settings
 from tests.suites.integration.up_process import DEADLINE_S, environment
 from tests.suites.terminal_process import TerminalProcess
 
@@ -45,11 +48,28 @@ def test_a_background_job_reads_the_settings_after_fg(name: str, tmp_path: Path)
     assert b"by STOP" in shown, "the terminal has stopped the job, and with it any gateway"
 
 
+def paged_lines(pager: str, directory: Path) -> list[str]:
+    variables = environment(directory) | {
+        "PATH": f"{directory}:{os.environ['PATH']}",
+        "PAGER": pager,
+    }
+    process = TerminalProcess(sys.executable, ["-c", PAGED], env=variables, timeout=DEADLINE_S)
+    with closing(process):
+        return process.read().decode().splitlines()
+
+
+def test_a_result_is_printed_once_by_a_working_pager(tmp_path: Path) -> None:
+    assert [*filter(None, paged_lines("cat", tmp_path))] == [str(number) for number in range(500)]
+
+
 @pytest.mark.parametrize("pager", ["broken", "'unclosed"])
 def test_a_result_is_printed_if_the_pager_cannot_start(pager: str, tmp_path: Path) -> None:
     (tmp_path / "broken").touch(0o700)
-    variables = environment(tmp_path) | {"PATH": str(tmp_path), "PAGER": pager}
-    process = TerminalProcess(sys.executable, ["-c", PAGED], env=variables, timeout=DEADLINE_S)
-    with closing(process):
-        lines = process.read().decode().splitlines()
+    lines = paged_lines(pager, tmp_path)
     assert lines[-500:] == [str(number) for number in range(500)]
+
+
+def test_a_terminal_that_controls_no_job_is_read_at_once() -> None:
+    outer, inner = os.openpty()
+    with os.fdopen(outer), os.fdopen(inner):
+        assert foreground_settings(inner) == termios.tcgetattr(inner)

@@ -19,15 +19,19 @@ GIB = 2**30
 def test_the_user_s_variables_are_gone_before_the_first_import(tmp_path: Path) -> None:
     removed = ["FORCE_COLOR", "COLUMNS", "RAFTUDP_TIMEOUT", "KUBERNETES_SERVICE_HOST", "http_proxy"]
     kept = ["RAFTUDP_NATIVE", "RAFTUDP_TEST_SEED", "ETCD_SEEDS"]
-    (tmp_path / "conftest.py").write_text("import os, sys; print(*os.environ, *sys.modules)")
+    (tmp_path / "a b").mkdir()
+    (tmp_path / "conftest.py").write_text(
+        "import os, sys; print(*os.environ, *sys.modules); print(os.environ['TMPDIR'])"
+    )
     done = subprocess.run(
         [sys.executable, "-m", "pytest", "-s", "-c", ROOT / "pyproject.toml", "--help", tmp_path],
-        env=os.environ | dict.fromkeys(removed + kept, "1"),
+        env=os.environ | dict.fromkeys(removed + kept, "1") | {"TMPDIR": str(tmp_path / "a b")},
         capture_output=True,
         text=True,
         check=True,
     )
-    seen = done.stdout.splitlines()[0].split()
+    seen, temporary, *_ = map(str.split, done.stdout.splitlines())
+    assert len(temporary) == 1
     assert [name for name in (*removed, *kept, "raftudp", "structlog") if name in seen] == kept
 
 

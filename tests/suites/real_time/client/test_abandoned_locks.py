@@ -22,7 +22,7 @@ from raftudp.client.locks.held_lock import Lock
 from raftudp.client.locks.lock_progress import key_of
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
-pytestmark = [pytest.mark.timeout(300), pytest.mark.every_python]
+pytestmark = pytest.mark.every_python
 TTL_S = 600.0
 """Longer than a test may take."""
 WAIT_S = 60

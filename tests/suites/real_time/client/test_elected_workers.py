@@ -18,7 +18,6 @@ from raftudp.client.results import Renewed, Written
 from tests.marks import thorough
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
-pytestmark = pytest.mark.timeout(300)
 PROGRAM = """
 import asyncio, os, signal, threading
 from raftudp import AsyncClient, Client

@@ -22,7 +22,6 @@ from raftudp.client.locks import held_lock
 from raftudp.errors import RaftudpError
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
-pytestmark = pytest.mark.timeout(300)
 LONG_S = 600.0
 """Longer than a test may take."""
 

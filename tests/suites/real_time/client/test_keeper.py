@@ -29,7 +29,6 @@ from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 from tests.suites.real_time.client.test_hanging_calls import thread_paused
 from tests.suites.real_time.client.test_kept_leases import TTL_S, Holder, with_holder
 
-pytestmark = pytest.mark.timeout(120)
 BLOCKING = """
 import sys
 from raftudp import Client, Held, Lease, Lock

@@ -28,7 +28,6 @@ from raftudp.formats.wire.client_messages import RENEWALS_MAXIMUM
 from tests.in_memory_async_client import InMemoryAsyncClient, failing, no_fault
 from tests.in_memory_cluster import InMemoryCluster, one_replica
 
-pytestmark = pytest.mark.timeout(120)
 TTL_S = 300
 
 

@@ -10,7 +10,6 @@ from raftudp import AsyncClient, Client, InvalidRequest, LockHeld, LockLost
 from raftudp.client.locks.lock_progress import key_of
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
-pytestmark = pytest.mark.timeout(300)
 LONG_S = 600.0
 """Longer than a test may take."""
 

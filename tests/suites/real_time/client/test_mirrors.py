@@ -21,7 +21,6 @@ from raftudp.formats.wire.client_messages import RefusalReason, Watch
 from tests.client.world import RECOVERED, once, refuses
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
-pytestmark = pytest.mark.timeout(300)
 Contents = dict[bytes, bytes]
 BEFORE, AFTER = {b"a": b"1", b"b": b"2"}, {b"b": b"3", b"c": b"4"}
 

@@ -118,12 +118,11 @@ def test_a_server_that_reports_no_address_is_no_help(
     known = name_the_leader(servers)
     servers.state.ip_addresses.clear()
     told = r"ss-2 leads according to ss-0.* Can't resolve ss-2.service.example \(DNS does not know"
-    with Client(known, key=KEY) as client:
-        for timeout in (0.5, 5, WAIT_S):  # on a busy machine, ss-0 and DNS may answer late
-            with pytest.raises(NoAnswer) as failed:
-                client.get("a", timeout=timeout)
-            if re.search(told, str(failed.value)):
-                break
+    for timeout in (0.5, 5, WAIT_S):  # on a busy machine, ss-0 and DNS may answer late
+        with Client(known, key=KEY) as client, pytest.raises(NoAnswer) as failed:
+            client.get("a", timeout=timeout)
+        if re.search(told, str(failed.value)):
+            break
     failed.match(told)
 
 
@@ -181,18 +180,19 @@ def test_a_silent_leader_does_not_get_the_address_of_another_replica(
     """DNS gives the leader's old address, which belongs to a follower now."""
     name_the_leader(servers)
     let_dns_give(monkeypatch, servers.sockets["ss-1"].local_address[1])
-    with Client(servers.addresses, key=KEY) as client:
-        client.put("a", "1")
-        servers.replicas["ss-2"].is_up = False
-        for timeout in (2, WAIT_S):  # on a busy machine, the followers may answer late
+    for timeout in (2, WAIT_S):  # on a busy machine, the followers may answer late
+        with Client(servers.addresses, key=KEY) as client:
+            servers.replicas["ss-2"].is_up = True
+            client.put("a", "1")
+            servers.replicas["ss-2"].is_up = False
             reports = client.status(timeout=timeout)
-            if sum(one.error is None for one in reports) >= 2:
-                break
-        assert [(one.name, one.error is None) for one in reports] == [
-            ("ss-0", True),
-            ("ss-1", True),
-            ("ss-2", False),
-        ]
+        if sum(one.error is None for one in reports) >= 2:
+            break
+    assert [(one.name, one.error is None) for one in reports] == [
+        ("ss-0", True),
+        ("ss-1", True),
+        ("ss-2", False),
+    ]
 
 
 def test_a_reported_address_that_leads_to_another_cluster_is_not_used(

@@ -19,7 +19,7 @@ from raftudp import AsyncClient, AsyncLock, Client, InvalidRequest, Lock, LockHe
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 from tests.suites.real_time.client.test_abandoned_locks import TTL_S, taken, wait_until_free
 
-pytestmark = [pytest.mark.timeout(300), pytest.mark.every_python]
+pytestmark = pytest.mark.every_python
 
 
 def fail_and_release(lock: Lock, *arguments: object) -> None:

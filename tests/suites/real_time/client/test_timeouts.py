@@ -12,7 +12,6 @@ import pytest
 
 from raftudp import AsyncClient, Client, InvalidRequest, NoAnswer, NotDone
 
-pytestmark = pytest.mark.timeout(300)
 SERVER = "HOST:PORT"
 CALLS: dict[str, tuple[str, ...]] = {
     "put": ("a", "1"),
