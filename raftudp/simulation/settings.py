@@ -52,6 +52,7 @@ FAULTS: Final = (
 - amnesia: a process crashes between any two lines of a step's outputs, and restarts empty. Every
   active membership keeps a running quorum.
 - bad-leader-disk: for 12 to 18 s, the leader's disk hangs, or each of its syncs takes 3 or 6 s.
+  In half of the runs, a follower's disk then hangs too.
 - bursts: datagrams that leave together often arrive together. So a server receives consecutive
   pieces of an entry or snapshot in batches of random length.
 - clocks: each clock has its own rate and jumps ahead.

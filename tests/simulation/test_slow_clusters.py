@@ -13,7 +13,9 @@ from raftudp.simulation.schedules.slow_schedules import (
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.users.operators import creation
 from raftudp.simulation.world import World
+from tests.marks import thorough
 
+HUNG_US = 100_000_000
 SLOW = pytest.mark.parametrize(("sync_us", "round_trip_us"), [(SYNC_US, 0), (0, ROUND_TRIP_US)])
 
 
@@ -53,6 +55,17 @@ def test_a_leader_is_elected_with_syncs_of_five_seconds() -> None:
             world.slow_down_disks(5_000_000, *world.names)
             world.run_s(11)
         world.fail_over(31_000_000, terms_maximum=2)
+
+
+@pytest.mark.parametrize("sync_us", [HUNG_US, *thorough(SYNC_US)])
+def test_a_leader_with_a_hung_disk_stays_if_a_second_disk_fails(sync_us: int) -> None:
+    with running_cluster(3, 1) as world, world.steady_leader.required():
+        leader = world.leader
+        world.slow_down_disks(HUNG_US, leader.name)
+        world.await_commit(SYNC_US)
+        world.slow_down_disks(sync_us, next(name for name in world.names if name != leader.name))
+        world.run_s(14)
+        assert world.leader is leader
 
 
 def test_a_bad_disk_makes_leaders_hand_over_in_random_runs() -> None:

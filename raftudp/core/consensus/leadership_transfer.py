@@ -11,13 +11,15 @@ from typing import Final
 from raftudp.core.consensus.messages import TimeoutNow
 from raftudp.core.consensus.outputs import Refusal
 from raftudp.core.consensus.quorum import quorum_size
-from raftudp.core.consensus.role_state import LeadershipTransfer
+from raftudp.core.consensus.role_state import DiskProbe, LeadershipTransfer
 from raftudp.core.consensus.state import State
 from raftudp.core.consensus.trace import DISK_BEHIND, Action
-from raftudp.core.consensus.vocabulary import Role, ServerId
+from raftudp.core.consensus.vocabulary import Entry, EntryKind, Index, Role, ServerId
 
 DISK_LAG_US_MAXIMUM: Final = 10_000_000
-"""How long a leader's disk may lack a committed entry before the leader hands over."""
+"""How long a leader's disk may lack a committed entry before the leader tries to hand over, and
+the shortest time between two attempts.
+"""
 
 
 def begin(state: State, target: str | None, now_us: int, detail: str = "") -> Refusal | None:
@@ -44,23 +46,43 @@ def begin(state: State, target: str | None, now_us: int, detail: str = "") -> Re
     return None
 
 
-def begin_if_disk_is_behind(state: State, now_us: int) -> None:
-    """Hand over if the followers have long been committing without the leader's disk.
+def watch_own_disk(state: State, now_us: int) -> Entry | None:
+    """Hand over if the followers have long been committing without the leader's disk, and have just
+    shown that they can save quickly. Returns a NOOP to append if they have yet to show that.
 
     Such a leader keeps ever more unwritten entries in memory. As a follower, it gets entries only
-    as fast as it acknowledges them.
+    as fast as it acknowledges them. But it serves reads, which would end if no successor could be
+    elected. A follower whose disk hangs looks healthy until it has something to save.
     """
     leadership = state.as_leader
     leadership.disk_lag.update(leadership.persisted_index, state.commit_index, now_us)
+    is_behind = now_us - leadership.disk_lag.since_us >= DISK_LAG_US_MAXIMUM
+    probe = leadership.disk_probe
+    if not is_behind or leadership.transfer is not None:
+        return None
+    if not _have_others_saved(state, probe.noop_index, now_us):
+        return None
+    # A transfer lasts at least this long, so one probe never begins two of them.
+    if now_us - probe.appended_us <= state.configuration.election_timeout_us_maximum:
+        begin(state, None, now_us, DISK_BEHIND)
     # A transfer holds up writes, so one that has failed is not repeated at once.
-    waited_us = now_us - max(leadership.disk_lag.since_us, leadership.disk_transfer_us)
-    if waited_us < DISK_LAG_US_MAXIMUM:
-        return
-    # This server can't save a vote in time, so the others must be a quorum by themselves.
+    elif now_us - probe.appended_us >= DISK_LAG_US_MAXIMUM:
+        leadership.disk_probe = DiskProbe(state.log.last_index + 1, now_us)
+        return Entry(state.current_term, EntryKind.NOOP, b"")
+    return None
+
+
+def _have_others_saved(state: State, index: Index, now_us: int) -> bool:
+    """Whether the healthy followers that have saved the log up to `index` are a quorum by
+    themselves. A leader whose disk is behind can't save a vote in time.
+    """
+    progress = state.as_leader.progress
     since_us = now_us - state.configuration.election_timeout_us_minimum
-    healthy = sum(state.is_healthy(other, since_us) for other in state.others())
-    if healthy >= quorum_size(state.membership) and begin(state, None, now_us, DISK_BEHIND) is None:
-        leadership.disk_transfer_us = now_us
+    count = sum(
+        state.is_healthy(other, since_us) and progress[other].match_index >= index
+        for other in state.others()
+    )
+    return count >= quorum_size(state.membership)
 
 
 def message(state: State) -> tuple[ServerId, TimeoutNow] | None:

@@ -52,6 +52,15 @@ class Candidacy:
     """
 
 
+class DiskProbe(NamedTuple):
+    """A NOOP with which a leader tests whether its followers can save quickly, before it hands over
+    because of its own disk. The defaults mean that there was no such test.
+    """
+
+    noop_index: Index = 0
+    appended_us: int = -NEVER
+
+
 @dataclass(slots=True, kw_only=True)
 class Leadership:
     """The state of a leader in one term."""
@@ -97,8 +106,8 @@ class Leadership:
     process is added, so that it does not count as silence.
     """
     transfer: LeadershipTransfer | None = None
-    disk_transfer_us: int = -NEVER
-    """When this leader last began a leadership transfer because its own disk was behind."""
+    disk_probe: DiskProbe = field(default_factory=DiskProbe)
+    """This leader's latest test of its followers' disks."""
 
     # Reads
     unindexed_reads: list[Hashable] = field(default_factory=list)

@@ -1135,7 +1135,8 @@ class Server:
             self._skip_failed()
         heartbeat = now_us >= leadership.heartbeat_deadline_us
         if heartbeat:
-            leadership_transfer.begin_if_disk_is_behind(state, now_us)
+            if (noop := leadership_transfer.watch_own_disk(state, now_us)) is not None:
+                replication.append(state, [noop])
             self._update_membership(now_us)
         asked: Collection[ServerId] | None = None
         has_new_reads = leadership.unindexed_reads and reading.index(state, leadership)

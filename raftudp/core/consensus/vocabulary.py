@@ -71,7 +71,7 @@ class EntryKind(IntEnum):
 
     NOOP = 0
     """Appended by a new leader, so that it can commit an entry of its own term (dissertation,
-    section 6.4).
+    section 6.4). A leader also appends one to test its followers' disks.
     """
     COMMAND = 1
     """A whole command, or the last part of one."""

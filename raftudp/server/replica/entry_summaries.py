@@ -32,21 +32,23 @@ _VERBS: Final[dict[type, str]] = {Put: "put", PlainPut: "put", Txn: "transaction
 
 def summarised(entries: Sequence[Entry]) -> list[SummarisedEntry]:
     """Returns a summary of each entry. The entries must be consecutive in the log."""
-    found, is_rest = [], False
+    found, is_rest, term = [], False, 0
     for entry in entries:
         # The last part of a large command begins in the middle of a value.
-        text = "" if is_rest and entry.kind is EntryKind.COMMAND else _summary(entry)
+        text = "" if is_rest and entry.kind is EntryKind.COMMAND else _summary(entry, term)
         if len(text) > SUMMARY_CHARACTERS:
             text = f"{text[: SUMMARY_CHARACTERS - 3]}..."
         found.append(SummarisedEntry(entry.term, entry.kind.name.lower(), text))
-        is_rest = entry.kind is EntryKind.COMMAND_PART
+        is_rest, term = entry.kind is EntryKind.COMMAND_PART, entry.term
     return found
 
 
-def _summary(entry: Entry) -> str:
+def _summary(entry: Entry, previous_term: int) -> str:
     match entry.kind, entry.data:
         case EntryKind.COMMAND, bytes(data):
             return _of_command(data)
+        case EntryKind.NOOP, _ if entry.term == previous_term:
+            return "test the followers' disks"
         case EntryKind.NOOP, _:
             return f"begin term {entry.term}"
         case EntryKind.OPEN, _:

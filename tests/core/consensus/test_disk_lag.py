@@ -6,11 +6,16 @@ from collections import deque
 
 import pytest
 
-from raftudp.core.consensus.inputs import EntriesPersisted, MemberRemovalRequested
+from raftudp.core.consensus.inputs import (
+    EntriesPersisted,
+    MemberRemovalRequested,
+    TransferRequested,
+)
 from raftudp.core.consensus.lag import SAMPLES_MAXIMUM, Lag
 from raftudp.core.consensus.messages import TimeoutNow
 from raftudp.core.consensus.state import NEVER
 from raftudp.core.consensus.trace import DISK_BEHIND, Action
+from raftudp.core.consensus.vocabulary import EntryKind
 from tests.core.consensus.leading import Leading
 from tests.core.consensus.test_stop_permission import asks
 
@@ -100,6 +105,71 @@ def test_a_leader_stays_if_a_successor_would_need_its_vote() -> None:
     one.falls_silent("c")
     one.beats(12_000)
     assert not one.actions
+
+
+class HungLeader(Leading):
+    """The leader's disk hangs, one more write commits, and then no client writes."""
+
+    def __init__(self, names: str = "abc") -> None:
+        super().__init__(names)
+        self.sync_ms: dict[str, int] = {}
+        """How long the followers with these names need to save an entry."""
+        self.propose(b"x")
+        self._sent_us = {self.state.log.last_index: -NEVER}
+
+    def answer_heartbeat(self) -> None:
+        self._sent_us.setdefault(self.state.log.last_index, self.now_us)
+        for follower in sorted(self.answering):
+            before_us = self.now_us - 1_000 * self.sync_ms.get(follower.name, 0)
+            saved = max(index for index, sent_us in self._sent_us.items() if sent_us <= before_us)
+            self.acknowledge(follower, match_index=saved)
+
+    def no_ops(self) -> int:
+        return sum(entry.kind is EntryKind.NOOP for entry in self.appended)
+
+
+@pytest.mark.parametrize(
+    ("names", "sync_ms"), [("abc", {}), ("abc", {"b": 400, "c": 400}), ("abcde", {"e": HUNG_MS})]
+)
+def test_a_leader_hands_over_once_a_quorum_of_others_has_saved_quickly(
+    names: str, sync_ms: dict[str, int]
+) -> None:
+    one = HungLeader(names)
+    one.sync_ms = sync_ms
+    one.until(Action.TRANSFER, 11_000, is_answered=False)
+    assert one.sent(TimeoutNow) and one.no_ops() == 1
+
+
+@pytest.mark.parametrize(("names", "slow"), [("abc", "c"), ("abcde", "de")])
+@pytest.mark.parametrize(("sync_ms", "no_ops"), [(HUNG_MS, 1), (2_000, 3), (700, 3)])
+def test_a_leader_stays_while_an_election_would_wait_for_another_disk(
+    names: str, slow: str, sync_ms: int, no_ops: int
+) -> None:
+    one = HungLeader(names)
+    one.sync_ms = dict.fromkeys(slow, sync_ms)
+    one.beats(35_000)
+    assert not one.actions and one.no_ops() == no_ops
+    one.sync_ms.clear()
+    one.until(Action.TRANSFER, 10_000)
+    assert one.no_ops() == no_ops + 1, "a late answer shows nothing"
+
+
+def test_a_leader_stays_if_its_disk_returns_during_the_probe() -> None:
+    one = HungLeader()
+    one.sync_ms = {"c": 300}
+    one.beats(10_200)
+    assert one.no_ops() == 1
+    one.give(EntriesPersisted(one.state.log.last_index, one.state.log.last_term))
+    one.beats(11_000)
+    assert not one.actions and one.no_ops() == 1
+
+
+def test_no_probe_delays_a_requested_handover() -> None:
+    one = HungLeader()
+    one.beats(9_900)
+    one.give(TransferRequested("transfer", "b"))
+    one.beats(500)
+    assert one.no_ops() == 0
 
 
 def test_the_lag_is_the_age_of_the_oldest_missing_entry() -> None:

@@ -47,6 +47,15 @@ def test_the_rest_of_a_value_is_not_taken_for_a_command() -> None:
     assert [one.summary for one in summarised(parts)] == ["", ""]
 
 
+def test_only_the_first_no_op_of_a_term_begins_it() -> None:
+    found = summarised([Entry(term, EntryKind.NOOP, b"") for term in (2, 2, 3)])
+    assert [one.summary for one in found] == [
+        "begin term 2",
+        "test the followers' disks",
+        "begin term 3",
+    ]
+
+
 def test_only_a_client_that_asks_gets_summaries(cluster: InMemoryCluster) -> None:
     """The live page does not ask, because its users may not read every key."""
     client = cluster.connect()

@@ -71,7 +71,7 @@ ssize_t pwrite(int descriptor, const void *data, size_t length, off_t offset) {
 
 def why_no_library() -> str | None:
     """What this machine lacks for a preloaded library, or None."""
-    return None if shutil.which("gcc") else "no C compiler (gcc) for the preloaded library"
+    return None if shutil.which("gcc") else "gcc, for the preloaded library, is not installed"
 
 
 class FailingCalls:
@@ -96,6 +96,10 @@ class FailingCalls:
     def hang(self, process_id: int) -> None:
         """Let each `fdatasync` of this process wait until `mend` is called."""
         self.fail(f"hung-{process_id}")
+
+    def end_hang(self, process_id: int) -> None:
+        """Let the syncs of this process continue, while those of others still hang."""
+        (self._folder / f"hung-{process_id}").unlink()
 
     def mend(self) -> None:
         """Let all calls work again."""

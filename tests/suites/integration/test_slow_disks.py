@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from pathlib import Path
 
 import pytest
@@ -9,7 +10,9 @@ import pytest
 from raftudp import LocalCluster
 from raftudp.operations.local import replica_processes
 from tests.suites.integration.failing_disk import FailingCalls, why_no_library
-from tests.suites.integration.replicas import until_timeout
+from tests.suites.integration.released_version import NEW, cluster_of, roll
+from tests.suites.integration.replicas import until_timeout, wait_until
+from tests.suites.released.sources import LATEST, PREVIOUS
 
 pytestmark = [
     pytest.mark.timeout(240),
@@ -76,3 +79,40 @@ def test_a_leader_with_a_hung_disk_hands_over_and_a_stop_waits(
             disk.mend()
         assert follower.wait(60) == 0
         client.put("a", "4")
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("followers", [NEW, LATEST, PREVIOUS])
+def test_a_leader_with_a_hung_disk_serves_until_a_second_disk_is_back(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, followers: str
+) -> None:
+    """Followers of earlier releases accept the entry that tests their disks."""
+    disk = FailingCalls(tmp_path)
+    for name, value in disk.environment.items():
+        monkeypatch.setenv(name, value)
+
+    def leader() -> str | None:
+        answers = [one.answer for one in client.status() if one.answer]
+        return next((one.name for one in answers if one.role == "leader"), None)
+
+    with cluster_of(followers, "disk", tmp_path) as cluster, cluster.client(timeout=60) as client:
+        roll(cluster, client, NEW, "ss-0")
+        client.transfer_leadership("ss-0")
+        wait_until(lambda: leader() == "ss-0")
+        try:
+            with client.lock("held") as held:
+                disk.hang(cluster.processes["ss-0"].pid)
+                client.put("a", "1")
+                disk.hang(cluster.processes["ss-1"].pid)
+                for _ in range(25):
+                    time.sleep(1)
+                    assert client.get("a").value == b"1"
+                assert leader() == "ss-0"
+                disk.end_hang(cluster.processes["ss-1"].pid)
+                wait_until(lambda: leader() in ("ss-1", "ss-2"))
+                client.put("a", "2")
+                assert held.is_held
+        finally:
+            disk.mend()
+        roll(cluster, client, followers)  # they also read that entry from each disk
+        assert client.get("a").value == b"2"
