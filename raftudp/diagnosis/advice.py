@@ -315,6 +315,14 @@ DISK_BEHIND = Case(
     " been waiting there for {seconds:.0f} s.",
     "If that time keeps growing, check the device or volume. Otherwise move " + _FASTER_DISK + ".",
 )
+DISK_OR_PAUSE = Case(
+    "slow-disk",
+    "{servers} {servers:has a slow disk, or was|have slow disks, or were} overloaded or suspended:"
+    " a write took up to {seconds:.1f} s, and {servers:it|they} stood still for {pause:.1f} s.",
+    "If this repeats, give the replica more processor time. If writes stay slow, move "
+    + _FASTER_DISK
+    + ".",
+)
 MEMBER_BEHIND = Case(
     "slow-member",
     "{servers} {servers:is|are} behind: {servers:it has|they have} lacked committed entries for"

@@ -694,7 +694,12 @@ def _delay(evidence: Evidence) -> Finding | None:
         return behind
     slow = {name: us for name, us in evidence.figure("disk_write_us").items() if us > SLOW_DISK_US}
     if slow:
-        return advice.SLOW_DISK.found(servers=slow, seconds=max(slow.values()) / 1e6)
+        seconds, pauses = max(slow.values()) / 1e6, evidence.figure("pause_us")
+        # Overload also causes pauses that are too short to measure, and 0.11.3 subtracts none.
+        if all(pauses.get(name, 0) > LONG_PAUSE_US for name in slow):
+            pause_s = max(pauses[name] for name in slow) / 1e6
+            return advice.DISK_OR_PAUSE.found(servers=slow, seconds=seconds, pause=pause_s)
+        return advice.SLOW_DISK.found(servers=slow, seconds=seconds)
     dropping = evidence.figure("dropped_ago_us")
     for name, wait_us in evidence.figure("request_wait_us").items():
         if wait_us > LONG_WAIT_US or name in dropping:

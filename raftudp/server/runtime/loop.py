@@ -195,6 +195,8 @@ class Loop:
         if pause_us > USUAL_DELAY_US:
             replica.note_pause(pause_us - USUAL_DELAY_US)
             self._telemetry.handle_pause(pause_us, now_us)
+            # A pause during this thread's own sync is neither in an iteration nor in the sleep.
+            publisher.delay_us = max(publisher.delay_us, pause_us)
         if self._disk is not None and (is_woken or replica.unfinished_writes):
             self._report_durable(self._disk, now_us)
         if datagrams or now_us >= replica.next_deadline():

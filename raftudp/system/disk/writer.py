@@ -36,6 +36,7 @@ from raftudp.limits import (
 from raftudp.system.disk.disk_log import DiskLog
 from raftudp.system.disk.files import ASIDE_PREFIX, Files
 from raftudp.system.disk.log_records import Writing
+from raftudp.system.disk.process_pauses import ProcessPauses
 from raftudp.system.disk.snapshot_file import SnapshotWriter
 
 DiskJob: TypeAlias = Callable[[], None]
@@ -121,7 +122,7 @@ class LogWorker(Worker):
         slow.
         """
         self.latest_write_us = 0
-        """How long the latest write to the log took."""
+        """How long the latest write to the log took. For a slow one, pauses are left out."""
         self.written_us = 0
         """When the latest write to the log ended."""
         self.writing_since_us = 0
@@ -130,6 +131,7 @@ class LogWorker(Worker):
         """The end time and the duration of each recent slow write, in microseconds. This is an
         immutable tuple, because another thread reads it.
         """
+        self.pauses = ProcessPauses()
         self._lag = Lag()
         self.durations = Durations()
         """A histogram of the durations of all writes to the log."""
@@ -150,6 +152,7 @@ class LogWorker(Worker):
         """Write what is left, and end the thread."""
         self._pass_on()
         super().end()
+        self.pauses.close()
 
     def take_direct_write(self) -> DiskJob | None:
         """Return a function that writes and syncs the batch that `put` left for the event loop.
@@ -176,9 +179,11 @@ class LogWorker(Worker):
         return write
 
     def measure_wait_us(self, now_us: int) -> int:
-        """The age of the oldest unfinished job, counted from the first call that saw the job."""
+        """The age of the oldest unfinished job, counted from the first call that saw the job.
+        Pauses of the process are left out.
+        """
         self._lag.update(self._done, self._given, now_us)
-        return max(0, now_us - self._lag.since_us)
+        return self.pauses.running_us(self._lag.since_us, now_us)
 
     def _may_write_directly(self, batch: list[Writing]) -> bool:
         return (
@@ -199,11 +204,14 @@ class LogWorker(Worker):
         began_us = self.writing_since_us = monotonic_us()
         self._log.write(batch)
         self.written_us = monotonic_us()
-        self.latest_write_us, self.writing_since_us = self.written_us - began_us, 0
-        self.durations.note(self.latest_write_us)
-        if self.latest_write_us > SLOW_WRITE_US:
+        took_us = self.written_us - began_us
+        self.durations.note(took_us)
+        if took_us > SLOW_WRITE_US:
+            took_us = self.pauses.running_us(began_us, self.written_us)
+        self.latest_write_us, self.writing_since_us = took_us, 0
+        if took_us > SLOW_WRITE_US:
             recent = (each for each in self.slow_writes if began_us - each[0] < RECENT_WRITE_US)
-            self.slow_writes = (*recent, (self.written_us, self.latest_write_us))
+            self.slow_writes = (*recent, (self.written_us, took_us))
         self.durable += len(batch)
         self._done += len(batch)
 
@@ -385,7 +393,7 @@ class DiskWriter:
         """
         writer, now_us = self._writer, monotonic_us()
         if since_us := writer.writing_since_us:
-            return max(writer.latest_write_us, now_us - since_us)
+            return max(writer.latest_write_us, writer.pauses.running_us(since_us, now_us))
         return writer.latest_write_us if now_us - writer.written_us < RECENT_WRITE_US else 0
 
     @property
@@ -410,7 +418,7 @@ class DiskWriter:
         )
 
     def close(self) -> None:
-        """Write everything that is left, and end both threads."""
+        """Write everything that is left, and end the threads."""
         self._snapshots.end()
         self._writer.end()
         self._log.close()

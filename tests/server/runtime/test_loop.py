@@ -577,3 +577,14 @@ def test_a_slow_disk_is_reported_although_its_latest_write_was_fast(
     assert figures["disk_write_us"] == (slowest_us or 900)
     assert figures.get("disk_wait_us", 0) == wait_us
     assert any(line["event"] == "disk_slow" for line in lines) == bool(slowest_us or wait_us)
+
+
+def test_a_pause_during_a_sync_of_the_loop_is_reported() -> None:
+    with closing(Running()) as running:
+        running.loop.request_stop()
+        assert running.ended()
+        running.skipped_us = 3_600_000_000
+        running.loop._ended_us = running.loop._clock()  # as after a sync
+        running.loop._poll = Mock(poll=lambda _: [])
+        running.loop._run_once()
+        assert running.loop._transport.figures["pause_us"] > 3_000_000_000

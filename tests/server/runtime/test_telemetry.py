@@ -397,6 +397,14 @@ def test_a_slow_disk_is_logged_once_a_minute(telemetry: Telemetry) -> None:
     ]
 
 
+def test_a_slow_write_soon_after_a_pause_names_both_causes(telemetry: Telemetry) -> None:
+    telemetry.handle_pause(1_500_000, 0)
+    with capture_logs() as lines:
+        for now_us in (1_000_000, 100_000_000):
+            telemetry.handle_slow_disk(1_500_000, 0, now_us)
+    assert ["overload or a pause" in line["message"] for line in lines] == [True, False]
+
+
 def test_a_slow_request_names_the_address_of_its_client(telemetry: Telemetry) -> None:
     with capture_logs() as lines:
         telemetry.handle_request(WRITE, 0)

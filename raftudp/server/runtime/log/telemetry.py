@@ -35,6 +35,7 @@ from raftudp.server.runtime.log.plain_structlog import structlog
 from raftudp.server.runtime.log.recent_trouble import RecentTrouble
 from raftudp.server.runtime.log.silent_members import SILENT_US, SilentMembers
 from raftudp.server.runtime.log.text_lines import text_line, without_routine
+from raftudp.system.disk.writer import RECENT_WRITE_US
 from raftudp.system.network.paths import PathChange
 from raftudp.system.network.udp import GsoRefusal
 
@@ -293,6 +294,7 @@ class Telemetry:
         self._limit = RateLimit()
         self._last_copy_logged_us = -LAST_COPY_INTERVAL_US
         self._slow_disk_logged_us = -SLOW_DISK_INTERVAL_US
+        self._stood_still_us = -RECENT_WRITE_US
         self.is_leaving = False
         """Whether this replica is leaving the cluster for good. The end of its instance is then
         logged at the level `info`, not as a warning.
@@ -375,6 +377,7 @@ class Telemetry:
         pause_ms = pause_us // 1_000
         if pause_ms < self._election_timeout_ms:
             return
+        self._stood_still_us = now_us
         self.recent_trouble.note_pause(pause_us, now_us)
         self.log_event(
             logging.WARNING,
@@ -395,10 +398,13 @@ class Telemetry:
         self._slow_disk_logged_us = now_us
         duration_ms = max(slowest_us, wait_us) // 1_000
         how = "has been waiting for" if wait_us > slowest_us else "took"
+        message = f"The disk of {self.subject} is slow: a write {how} {duration_ms} ms."
+        if now_us - self._stood_still_us < RECENT_WRITE_US:
+            message += " The replica also stood still, so overload or a pause may be the cause."
         self.log_event(
             logging.WARNING,
             "disk_slow",
-            message=f"The disk of {self.subject} is slow: a write {how} {duration_ms} ms.",
+            message=message,
             duration_ms=duration_ms,
             what_to_do="if this repeats, move other programs off that disk, or give the replica a"
             " faster one",
