@@ -90,28 +90,23 @@ def test_a_leader_with_a_hung_disk_serves_until_a_second_disk_is_back(
     disk = FailingCalls(tmp_path)
     for name, value in disk.environment.items():
         monkeypatch.setenv(name, value)
-
-    def leader() -> str | None:
-        answers = [one.answer for one in client.status() if one.answer]
-        return next((one.name for one in answers if one.role == "leader"), None)
-
     with cluster_of(followers, "disk", tmp_path) as cluster, cluster.client(timeout=60) as client:
         roll(cluster, client, NEW, "ss-0")
-        client.transfer_leadership("ss-0")
-        wait_until(lambda: leader() == "ss-0")
+        client.transfer("ss-0")
+        wait_until(lambda: cluster.leader(client) == "ss-0")
         try:
-            with client.lock("held") as held:
-                disk.hang(cluster.processes["ss-0"].pid)
+            with client.lease(10) as held:
+                disk.hang(cluster.process("ss-0").pid)
                 client.put("a", "1")
-                disk.hang(cluster.processes["ss-1"].pid)
+                disk.hang(cluster.process("ss-1").pid)
                 for _ in range(25):
                     time.sleep(1)
                     assert client.get("a").value == b"1"
-                assert leader() == "ss-0"
-                disk.end_hang(cluster.processes["ss-1"].pid)
-                wait_until(lambda: leader() in ("ss-1", "ss-2"))
+                assert cluster.leader(client) == "ss-0"
+                disk.end_hang(cluster.process("ss-1").pid)
+                wait_until(lambda: cluster.leader(client) in ("ss-1", "ss-2"))
                 client.put("a", "2")
-                assert held.is_held
+                held.check()
         finally:
             disk.mend()
         roll(cluster, client, followers)  # they also read that entry from each disk
