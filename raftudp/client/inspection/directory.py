@@ -7,11 +7,12 @@ from collections.abc import Collection, Mapping, Sequence
 from raftudp.client.connection.server_addresses import parse_servers
 from raftudp.client.requests import Question, TimedQuestions
 from raftudp.client.results import ServerReport, Value
+from raftudp.client.same_replica import is_same_replica
+from raftudp.core.consensus.vocabulary import Member
 from raftudp.diagnosis.advice import SILENT_ADVICE
 from raftudp.diagnosis.reports import failure_report
 from raftudp.errors import ClientError, InvalidRequest, NoAnswer, NotDone
-from raftudp.formats.wire.client_messages import Status, StatusAnswer
-from raftudp.system.network.addresses import is_same_server
+from raftudp.formats.wire.client_messages import LeaderHint, Status, StatusAnswer
 
 SILENT_TIMEOUT_S = 0.3
 """The longest timeout, in seconds, of a status request to a server that did not answer the previous
@@ -29,6 +30,8 @@ class Directory:
         """The address of each server, by name. An address at which a server answered has priority
         over one from the membership.
         """
+        self._answered_as: dict[str, str] = {}
+        """The name of the replica that last answered, by configured address."""
         self._silent: set[str] = set()
         """The addresses of the servers that did not answer their latest status request, or were
         told to stop.
@@ -67,19 +70,27 @@ class Directory:
             name: address for name, address in self._addresses.items() if address != server
         }
         self._addresses[answer.name] = server
+        if server in self.servers:
+            self._answered_as[server] = answer.name
+        members = answer.membership.members
+        for member in members:
+            known = self._addresses.get(member.name, "")
+            if known in self.servers and known not in self._answered_as:
+                del self._addresses[member.name]  # a match without this list may have been wrong
         if answer.leader.name:
-            self._addresses.setdefault(answer.leader.name, self._as_given(answer.leader.address))
-        for member in answer.membership.members:
-            self._addresses.setdefault(member.name, self._as_given(member.address))
+            self._addresses.setdefault(answer.leader.name, self._as_given(answer.leader, members))
+        for member in members:
+            self._addresses.setdefault(member.name, self._as_given(member, members))
 
-    def _as_given(self, address: str) -> str:
-        """Return the configured server that this address means, if the two differ only in the
-        length of the domain name. Otherwise a silent server would be reported twice.
+    def _as_given(self, member: Member | LeaderHint, members: Sequence[Member]) -> str:
+        """Return the configured address that means this member, or else the member's own address.
+        Otherwise a silent server would be reported twice.
         """
-        for server in self.servers:
-            if is_same_server(server, address):
-                return server
-        return address
+        if member.address not in self.servers:
+            for server in self.servers:
+                if is_same_replica(server, self._answered_as.get(server), member, members):
+                    return server
+        return member.address
 
     def name_of(self, server: str) -> str | None:
         """The name of the server at this address, or None."""

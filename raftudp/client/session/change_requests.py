@@ -444,7 +444,7 @@ class PendingChanges(PendingRequest):
             return current
         possible = [s for s in roster.servers.values() if s.address not in useless]
         if not possible:
-            members = [roster.member_at(address) for address in roster.members]
+            members = roster.add_members()
             possible = [s for s in members if s.address not in useless]
         answering = [s for s in possible if s.is_answering]
         confirmed = [s for s in answering if self._watched.is_confirmed(s)]

@@ -413,6 +413,8 @@ class Session:
             self._watched.note_hello(server, now_us)
         if not answer.leader.name:
             self._member_discovery.has_no_leader(server)
+        else:
+            self._member_discovery.has_leader(server, answer.leader, now_us)
 
     def note_moved(self, address: str, now_us: int) -> None:
         """Repeat the unanswered questions to a server that has another IP address now."""

@@ -348,7 +348,7 @@ class LeaderSearch:
             return
         if server is self.leader:
             self.leader = None
-        if answer.leader.address == server.address:
+        if self._roster.is_address_of(server.address, answer.leader):
             # Another server has the leader's address now, so its name was resolved too early.
             self._roster.went_unanswered(server)
         if answer.leader.name:

@@ -2,7 +2,8 @@
 
 A client that was given only one server would know no other if that server failed. So the client
 asks the leader for the member list. It also asks for the list while there is no leader, so that its
-error messages can name the servers that have never answered and need to be started.
+error messages can name the servers that have never answered and need to be started. Finally,
+it asks if a short host name may or may not mean the leader.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from typing import Final
 from raftudp.client.session.pending import PendingRequests
 from raftudp.client.session.roster import KnownServer
 from raftudp.client.session.timers import Timer, Timers
-from raftudp.formats.wire.client_messages import Status, StatusAnswer
+from raftudp.formats.wire.client_messages import LeaderHint, Status, StatusAnswer
 
 ENOUGH_SERVERS: Final = 3
 """The smallest number of configured servers with which a client does not ask the leader for the
@@ -35,6 +36,8 @@ class MemberDiscovery:
         self._timer: Timer | None = None
         self._names_wanted_from: KnownServer | None = None
         self._name_tries = 0
+        self._hint_due_us = 0
+        """The earliest time at which a leader hint causes another request."""
 
     def leader_changed(self) -> None:
         """Make the next `flush` ask the new leader for the member list, if the client was given
@@ -52,6 +55,14 @@ class MemberDiscovery:
         is_named = all(known.name is not None for known in self._roster.servers.values())
         if not is_named and self._name_tries < TRIES_MAXIMUM:
             self._names_wanted_from = server
+
+    def has_leader(self, server: KnownServer, hint: LeaderHint, now_us: int) -> None:
+        """Handle the answer of `server` that names a leader. If the roster needs the member list to
+        match the leader's address, ask `server` for it, at most once per `ASK_AGAIN_US`.
+        """
+        if now_us >= self._hint_due_us and self._roster.needs_members_for(hint):
+            self._hint_due_us = now_us + ASK_AGAIN_US
+            self._requests.send_once(server.address, Status, now_us)
 
     def flush(self, now_us: int) -> None:
         """Send the status requests that are due."""
@@ -74,10 +85,8 @@ class MemberDiscovery:
 
     def receive(self, answer: StatusAnswer) -> None:
         """Process a server's status, no matter who requested it."""
-        members = tuple(member.address for member in answer.membership.members)
-        if members:
+        if answer.membership.members:
             self._end()
-            self._roster.members = members
             self._roster.note_names(answer.membership)
 
     def _end(self) -> None:

@@ -109,7 +109,8 @@ class StaleRead:
         """Return the next server to ask for a recent enough answer: the leader first, and silent
         servers last. Returns None when all have been asked; the next call then starts over.
         """
-        addresses = [one for one in (*roster.servers, *roster.members) if one not in self._asked]
+        members = [member.address for member in roster.add_members()]
+        addresses = [one for one in (*roster.servers, *members) if one not in self._asked]
         if not addresses:
             self._asked.clear()
             # The recovery may have lost what no replica has.

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from raftudp.client.requests import Get, Question
 from raftudp.client.results import Executed, Fetched, Found, Replied
+from raftudp.client.same_replica import is_same_replica
 from raftudp.client.session.monotonic_reads import StaleRead
 from raftudp.client.session.pending import PendingRequest, PendingRequests, Submission
 from raftudp.client.session.refusals import (
@@ -151,8 +152,10 @@ class PendingQuestion(PendingRequest):
     def _take(self, source: AnswerSource, answer: Answer, _now_us: int) -> None:
         roster, address = self.requests.roster, self.directed_to
         if isinstance(answer, StatusAnswer) and address is not None:
+            members = answer.membership.members
             if any(
-                s.address == address and s.name != answer.name for s in answer.membership.members
+                member.name != answer.name and is_same_replica(address, None, member, members)
+                for member in members
             ):
                 # Another server answers at this member's address, so DNS was out of date.
                 roster.went_unanswered(roster.server_at(address))

@@ -3,14 +3,14 @@
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from raftudp.core.consensus.vocabulary import Cluster, Membership, ServerId
+from raftudp.client.same_replica import is_same_replica
+from raftudp.core.consensus.vocabulary import Cluster, Member, Membership, ServerId
 from raftudp.diagnosis.failed_request import Condition, FailedRequest
 from raftudp.diagnosis.judgement import judge
 from raftudp.diagnosis.places import NOWHERE, Places
 from raftudp.errors import NoAnswer
 from raftudp.formats.wire.client_messages import HelloAnswer, LeaderHint, RefusalReason
 from raftudp.limits import MEMBERS_MAXIMUM
-from raftudp.system.network.addresses import is_same_server
 
 UNANSWERED_MAXIMUM: Final = 8
 """The number of unanswered requests in a row after which a server is forgotten, unless the user
@@ -161,6 +161,7 @@ class Roster:
         """Addresses of the cluster's members, as a server reported them. They are asked when all
         other servers are silent.
         """
+        self._member_list: tuple[Member, ...] = ()
         self._by_process: dict[bytes, KnownServer] = {}
         self._turn = 0
         self._newly_silent: set[str] = set()
@@ -305,29 +306,60 @@ class Roster:
             is_there = not server.unanswered_count and server.condition is not Condition.EMPTY
             if server.name == hint.name and server.configured and is_there:
                 return server
-        return self.member_at(hint.address)
+        return self._server_for(hint)
 
-    def member_at(self, address: str) -> KnownServer:
-        """Like `server_at`, for an address that a replica has named. If the user has given the same
-        host with a shorter or longer domain name, the server is not added a second time.
+    def add_members(self) -> list[KnownServer]:
+        """Return the server of each member, adding those that are unknown."""
+        return [self._server_for(member) for member in self._member_list]
+
+    def _server_for(self, member: Member | LeaderHint) -> KnownServer:
+        """Like `server_at`, but a member that is known by another form of its address is not added
+        a second time.
         """
-        if address not in self.servers:
+        if member.address not in self.servers:
             for server in self.servers.values():
-                if (
-                    is_same_server(server.address, address)
-                    and server.condition is not Condition.OTHER_CLUSTER
-                    and not self.resolution_problem(server.address)
-                ):
-                    server.member_address = address
+                if self._reaches(server, member):
+                    server.member_address = member.address
                     return server
-        return self.server_at(address)
+        return self.server_at(member.address)
+
+    def _reaches(self, server: KnownServer, member: Member | LeaderHint) -> bool:
+        return (
+            is_same_replica(server.address, server.name, member, self._member_list)
+            and server.condition is not Condition.OTHER_CLUSTER
+            and not self.resolution_problem(server.address)
+        )
+
+    def is_address_of(self, address: str, member: Member | LeaderHint) -> bool:
+        """Whether `address` should lead to `member`, whichever replica answers there now. Without
+        the member list, that is certain only for the member's exact address.
+        """
+        if not self._member_list:
+            return address == member.address
+        return is_same_replica(address, None, member, self._member_list)
+
+    def needs_members_for(self, hint: LeaderHint) -> bool:
+        """Whether only the member list can show if a known address means the leader: it is another
+        form of the leader's address, but it is silent or another replica answers there.
+        """
+        return not self._member_list and any(
+            server.name != hint.name
+            and (server.name is not None or server.unanswered_count > 0)
+            and server.address != hint.address
+            and is_same_replica(server.address, None, hint, ())
+            for server in self.servers.values()
+        )
 
     def note_names(self, membership: Membership) -> None:
-        """Fill in the names of servers that have never answered from the member list."""
-        for member in membership.members:
-            server = self.servers.get(member.address)
-            if server is not None and server.name is None:
-                server.name = member.name
+        """Record the member list, and fill in the names of servers that have never answered."""
+        self._member_list = membership.members
+        self.members = tuple(member.address for member in membership.members)
+        for server in self.servers.values():
+            server.member_address = server.address  # a match without this list may have been wrong
+            for member in membership.members:
+                if self.is_address_of(server.address, member):
+                    server.member_address = member.address
+                    server.name = server.name or member.name
 
     def server_at(self, address: str) -> KnownServer:
         """Return the server at an address. It is added if it is unknown."""
@@ -356,8 +388,7 @@ class Roster:
 
     def _add_members_if_needed(self) -> None:
         if self.members and not any(known.is_answering for known in self.servers.values()):
-            for address in self.members:
-                self.member_at(address)
+            self.add_members()
 
     def _drop(self, server: KnownServer) -> None:
         if self.is_leader(server):
