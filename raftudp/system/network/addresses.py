@@ -304,11 +304,14 @@ class AddressBook:
 
     def numeric_address_of(self, host_port: str) -> str:
         """The IP address and port of the server that has this `host:port` in the membership, as
-        text; empty if it is not known.
+        text. It is empty if it is not known, or if a short name fits several servers.
         """
-        for place in self._places.values():
-            address = place.heard_from or place.resolved
-            if is_same_server(place.host_port, host_port) and address is not None:
+        similar = [one for one in self._places.values() if is_same_server(one.host_port, host_port)]
+        meant = [one for one in similar if one.host_port == host_port] or similar
+        if len({one.host_port for one in meant}) > 1:
+            return ""
+        for place in meant:
+            if (address := place.heard_from or place.resolved) is not None:
                 return numeric_host_port(address)
         return ""
 

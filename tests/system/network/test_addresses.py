@@ -420,3 +420,12 @@ def test_a_client_can_ask_for_a_member_by_a_shorter_name() -> None:
     book.heard(ServerId("ss-1", bytes(16)), ("10.0.0.7", 6000), 0)
     assert book.numeric_address_of("ss-1.ss-service:6000") == "10.0.0.7:6000"
     assert book.numeric_address_of("ss-1.other:6000") == ""
+
+
+def test_a_short_name_that_fits_several_members_means_none_of_them() -> None:
+    book = AddressBook("lon", lambda _host, _port: [], lambda work: work())
+    book.learn([("fra", "kv.fra.example:6000"), ("test", "kv.fra:6000")], 0)
+    for number, name in enumerate(("fra", "test")):
+        book.heard(ServerId(name, bytes(16)), (f"10.0.0.{number}", 6000), 0)
+    assert book.numeric_address_of("kv:6000") == ""
+    assert book.numeric_address_of("kv.fra:6000") == "10.0.0.1:6000"
