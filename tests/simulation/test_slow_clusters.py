@@ -68,6 +68,15 @@ def test_a_leader_with_a_hung_disk_stays_if_a_second_disk_fails(sync_us: int) ->
         assert world.leader is leader
 
 
+def test_a_long_round_trip_is_not_taken_for_a_second_slow_disk() -> None:
+    with running_cluster(3, 1) as world:
+        world.slow_down_links(ROUND_TRIP_US, *world.names)
+        world.run_s(4)
+        term = world.leader.state.current_term
+        world.slow_down_disks(HUNG_US, world.leader.name)
+        assert world.await_commit(20_000_000, after_term=term) == term + 1
+
+
 def test_a_bad_disk_makes_leaders_hand_over_in_random_runs() -> None:
     settings = Settings(seconds=3, rate=5, faults=("bad-leader-disk",), is_exhaustive=False)
     assert any(World(settings, seed).run().counts.disk_handovers for seed in range(10))

@@ -10,6 +10,7 @@ from typing import Final
 
 from raftudp.core.consensus.messages import TimeoutNow
 from raftudp.core.consensus.outputs import Refusal
+from raftudp.core.consensus.progress import Progress
 from raftudp.core.consensus.quorum import quorum_size
 from raftudp.core.consensus.role_state import DiskProbe, LeadershipTransfer
 from raftudp.core.consensus.state import State
@@ -60,10 +61,13 @@ def watch_own_disk(state: State, now_us: int) -> Entry | None:
     probe = leadership.disk_probe
     if not is_behind or leadership.transfer is not None:
         return None
-    if not _have_others_saved(state, probe.noop_index, now_us):
+    # This server can't save a vote in time, so the others must be a quorum by themselves.
+    saved = _healthy_followers_with(state, probe.noop_index, now_us)
+    if len(saved) < quorum_size(state.membership):
         return None
-    # A transfer lasts at least this long, so one probe never begins two of them.
-    if now_us - probe.appended_us <= state.configuration.election_timeout_us_maximum:
+    round_trip_us = max(progress.network_rtt_us for progress in saved)
+    saving_us = now_us - probe.appended_us - round_trip_us
+    if saving_us <= state.configuration.election_timeout_us_maximum:
         begin(state, None, now_us, DISK_BEHIND)
     # A transfer holds up writes, so one that has failed is not repeated at once.
     elif now_us - probe.appended_us >= DISK_LAG_US_MAXIMUM:
@@ -72,17 +76,12 @@ def watch_own_disk(state: State, now_us: int) -> Entry | None:
     return None
 
 
-def _have_others_saved(state: State, index: Index, now_us: int) -> bool:
-    """Whether the healthy followers that have saved the log up to `index` are a quorum by
-    themselves. A leader whose disk is behind can't save a vote in time.
-    """
+def _healthy_followers_with(state: State, index: Index, now_us: int) -> list[Progress]:
+    """The progress of each healthy follower that has saved the log up to `index`."""
     progress = state.as_leader.progress
     since_us = now_us - state.configuration.election_timeout_us_minimum
-    count = sum(
-        state.is_healthy(other, since_us) and progress[other].match_index >= index
-        for other in state.others()
-    )
-    return count >= quorum_size(state.membership)
+    healthy = [progress[other] for other in state.others() if state.is_healthy(other, since_us)]
+    return [one for one in healthy if one.match_index >= index]
 
 
 def message(state: State) -> tuple[ServerId, TimeoutNow] | None:

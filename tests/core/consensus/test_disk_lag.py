@@ -164,6 +164,17 @@ def test_a_leader_stays_if_its_disk_returns_during_the_probe() -> None:
     assert not one.actions and one.no_ops() == 1
 
 
+def test_a_follower_with_permission_to_stop_is_no_help_in_an_election() -> None:
+    one = HungLeader("abcde")
+    one.sync_ms = {"e": HUNG_MS}
+    one.beats(9_800)
+    asks(one, "b")
+    one.beats(150)
+    assert asks(one, "b")
+    one.beats(1_000)
+    assert Action.TRANSFER not in one.actions
+
+
 def test_no_probe_delays_a_requested_handover() -> None:
     one = HungLeader()
     one.beats(9_900)
