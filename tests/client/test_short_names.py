@@ -11,7 +11,7 @@ from raftudp.core.consensus.vocabulary import Membership
 from raftudp.core.store.commands import Put
 from raftudp.errors import NoAnswer
 from raftudp.formats.wire.client_messages import Status
-from tests.client.world import SECOND, World, expect
+from tests.client.world import SECOND, World, expect, ignores
 
 LOCAL = "kv:6000"
 SITES = FRA, AMS, LON = "kv.fra.example:6000", "kv.ams.example:6000", "kv.lon.example:6000"
@@ -103,3 +103,17 @@ def test_a_stale_read_does_not_add_the_long_form_of_a_given_name() -> None:
     world.state.machine.last_applied = 0
     expect(world.ask(Get(b"a", stale=True), SECOND), NoAnswer)
     assert tuple(world.session.roster.servers) == SHORT
+
+
+def test_a_write_to_another_site_does_not_wait_for_the_member_list() -> None:
+    """The local replica's name shows that it is not the leader."""
+    world = world_with(SITES, {LOCAL: "ss-0"})
+    world.change(script=ignores(Status))
+    expect(world.ask(Put(b"a", b"1"), SECOND), Written)
+
+
+def test_the_member_list_is_requested_only_once_while_dns_is_outdated() -> None:
+    """Each answer of a follower could cause another request."""
+    world = with_outdated_dns()
+    world.ask(Put(b"a", b"1"), 5 * SECOND)
+    assert len(world.received(Status)) == 1

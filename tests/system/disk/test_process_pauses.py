@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from contextlib import closing
 from unittest.mock import Mock
 
@@ -56,3 +57,13 @@ def test_a_single_sync(
         assert disk.take_durable() == 1
         assert disk.latest_write_us == counted_us
         assert disk.slowest_write_us == (counted_us if is_slow else 0)
+
+
+def test_the_thread_ticks_until_the_writer_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Without ticks, all time would count as a pause, and no disk as slow."""
+    ticks, before = threading.Semaphore(0), set(threading.enumerate())
+    monkeypatch.setattr(process_pauses, "TICK_US", 1_000)
+    monkeypatch.setattr(ProcessPauses, "tick", lambda _: ticks.release())
+    with closing(DiskWriter(Mock(), Mock(), "data", lambda: None)):
+        assert ticks.acquire(timeout=10) and ticks.acquire(timeout=10)
+    assert set(threading.enumerate()) <= before
