@@ -150,6 +150,31 @@ class PrefixCache(dict[KeyT, bytes]):
         return prefix
 
 
+class _Counter:
+    """Numbers the datagrams of one process, whatever their key. A receiver has one replay window
+    for the process, so it would drop the datagrams of a key that counted from 0 again.
+    """
+
+    def __init__(self) -> None:
+        self._fork_count = fork_count()
+        self._next = 0
+
+    def take(self, count: int) -> int:
+        """Reserve `count` consecutive datagram counters, and return the first. Counters are nonces,
+        so each may be used for only one datagram.
+
+        Raises RaftudpError after a fork.
+        """
+        if self._fork_count != fork_count():
+            raise RaftudpError(
+                "nothing can be sent: this process was forked, and would encrypt with the keys and"
+                " nonces of its parent; create the sender in this process"
+            )
+        first = self._next
+        self._next += count
+        return first
+
+
 class DatagramEncryptor:
     """Encrypts the datagrams of one process and numbers them. Not thread-safe.
 
@@ -162,12 +187,19 @@ class DatagramEncryptor:
         """
         assert len(process) == IDENTIFIER_BYTES
         self._process = process
-        self._fork_count = fork_count()
-        self._counter = 0
+        self.take_counters = _Counter().take
         self.prefixes: PrefixCache[Route] = PrefixCache(self._build_prefix)
         self._of_answers: tuple[ServerId, Cluster | None, PrefixCache[bytes]] | None = None
         self._of_requests: tuple[ServerId, PrefixCache[Cluster | None]] | None = None
         self.replace_keys(keys)
+
+    def with_keys(self, keys: KeyRing) -> "DatagramEncryptor":
+        """Return a further encryptor of this process, for other keys. Both use the same counter, so
+        two threads must not use them at the same time.
+        """
+        other = DatagramEncryptor(keys, self._process)
+        other.take_counters = self.take_counters
+        return other
 
     def replace_keys(self, keys: KeyRing | None) -> None:
         """Use new keys from now on. The counter continues, because an old key may be used again."""
@@ -195,21 +227,6 @@ class DatagramEncryptor:
         counter = self.take_counters(1).to_bytes(_COUNTER_BYTES)
         header = prefix + counter
         return header + self.cipher.encrypt(_NONCE_HEAD + counter, body, header)
-
-    def take_counters(self, count: int) -> int:
-        """Reserve `count` consecutive datagram counters, and return the first. Counters are nonces,
-        so each may be used for only one datagram.
-
-        Raises RaftudpError after a fork.
-        """
-        if self._fork_count != fork_count():
-            raise RaftudpError(
-                "nothing can be sent: this process was forked, and would encrypt with the keys and"
-                " nonces of its parent; create the sender in this process"
-            )
-        first = self._counter
-        self._counter += count
-        return first
 
     def prefixes_of_answers(self, sender: ServerId, cluster: Cluster | None) -> PrefixCache[bytes]:
         """Return the cache of header prefixes for answers, keyed by the client's process ID. The

@@ -408,6 +408,22 @@ def test_an_application_gets_answers_with_its_key_while_that_is_valid(me: Place)
     assert me.transport.open_batch(application_hello(OTHER_KEYS, b"c" * 16), 1).requests
 
 
+def test_a_running_client_accepts_answers_after_each_change_of_its_key(me: Place) -> None:
+    """The client has one replay window for the replica, whatever the key."""
+    me.transport.replace_keys(KeyRing([b"o" * 32, b"k" * 32]))
+    old, new = application_keys(KEYS), application_keys(OTHER_KEYS)
+    encryptor, decryptor = DatagramEncryptor(old, b"a" * 16), DatagramDecryptor(old)
+    client, counters = ServerId("", b"a" * 16), []
+    for keys in (old, new, OTHER_KEYS, old):
+        encryptor.replace_keys(keys)
+        decryptor.replace_keys(keys)
+        hello = encryptor.encrypt(Kind.REQUEST, client, ME, None, encode_request(Hello(1)))
+        (request,) = me.transport.open_batch([(hello, CLIENT)], 1).requests
+        me.transport.send_answers([AnswerTo(request.origin, AdminAnswer(1))])
+        counters.append(decryptor.decrypt(me.wire.sent[-1][0]).counter)
+    assert counters == [0, 1, 2, 3]
+
+
 def test_a_replayed_or_changed_request_of_an_application_is_refused(me: Place) -> None:
     """The other requests of its batch are not affected."""
     ((data, address),) = hello = application_hello(KEYS, b"a" * 16)

@@ -1,7 +1,7 @@
 """Decrypts the requests of clients that have an application key, and encrypts their answers.
 
-The state for applications, such as replay windows, is separate from that for holders of the cluster
-key. Process IDs are public, so an application could otherwise use a replica's ID to advance that
+The replay windows for applications are separate from those for holders of the cluster key.
+Process IDs are public, so an application could otherwise use a replica's ID to advance that
 replica's replay window, and its real messages would be dropped.
 """
 
@@ -31,13 +31,12 @@ class ApplicationDatagrams:
     each of its cluster keys.
     """
 
-    def __init__(self, process: bytes, cluster_keys: KeyRing | None) -> None:
-        self._process = process
+    def __init__(self, encryptor: DatagramEncryptor, cluster_keys: KeyRing | None) -> None:
+        """`encryptor` is that of the cluster key. Answers to applications share its counter."""
+        self._cluster_encryptor = encryptor
         self._decryptor = DatagramDecryptor(None)
         self._encryptors: dict[bytes, DatagramEncryptor] = {}
-        """The encryptor of each application key, by key ID. Encryptors are never removed: if a key
-        returns, its counter must continue.
-        """
+        """The encryptor of each valid application key, by key ID."""
         self.key_ids: frozenset[bytes] = frozenset()
         """The IDs of the keys that are valid now."""
         if cluster_keys is not None:
@@ -49,8 +48,9 @@ class ApplicationDatagrams:
         self._decryptor.replace_keys(KeyRing(keys))
         rings = {ring.encryption_key_id(): ring for ring in (KeyRing([key]) for key in keys)}
         self.key_ids = frozenset(rings)
-        for key_id, ring in rings.items():
-            self._encryptors.setdefault(key_id, DatagramEncryptor(ring, self._process))
+        self._encryptors = {
+            key_id: self._cluster_encryptor.with_keys(ring) for key_id, ring in rings.items()
+        }
 
     def split(self, datagrams: Sequence[Datagrams]) -> tuple[list[Datagrams], list[Datagrams]]:
         """Returns the datagrams that name an application key, and the others. Datagrams that were

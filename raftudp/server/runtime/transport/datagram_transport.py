@@ -114,7 +114,7 @@ class DatagramTransport:
         """The identity of this replica. It is set when its instance starts."""
         self._encryptor = DatagramEncryptor(keys, process)
         self._decryptor = DatagramDecryptor(keys)
-        self._applications = ApplicationDatagrams(process, keys)
+        self._applications = ApplicationDatagrams(self._encryptor, keys)
         self._socket = socket
         self._addresses = addresses
         self.cluster: Cluster | None = None
