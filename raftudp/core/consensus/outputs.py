@@ -177,6 +177,10 @@ class Outputs:
     proposals: list[Proposal] = field(default_factory=list)
     reads: list[ReadGrant] = field(default_factory=list)
     trace: Sequence[TraceEvent] = ()
+    role_or_leader_changed: bool = False
+    """Whether this server's role or its known leader has changed. Not each such change has an event
+    in `trace`: a learner, for example, forgets a silent leader without one.
+    """
     misaddressed: int = 0
     """The number of ignored messages: for another cluster or instance, or of a kind that this
     server does not accept now.

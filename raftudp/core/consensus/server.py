@@ -191,6 +191,8 @@ class Server:
             outputs.joined_cluster = state.cluster
         if before.current_term != state.current_term or before.voted_for != state.voted_for:
             outputs.hard_state = HardState(state.current_term, state.voted_for)
+        if before.role is not state.role or before.leader != state.leader:
+            outputs.role_or_leader_changed = True
         outputs.truncate_after, outputs.first_index, outputs.entries = state.log.take_unwritten()
         outputs.first_committed = state.delivered_index + 1
         if state.commit_index != state.delivered_index:

@@ -365,7 +365,7 @@ class Replica:
         if outputs.proposals or outputs.reads:
             self.service.handle_core_answers(outputs.proposals, outputs.reads, self._now_us)
         self.misaddressed += outputs.misaddressed
-        if outputs.trace:
+        if outputs.trace or outputs.role_or_leader_changed:
             self._update_status()
         if snapshots.begin_due(self._now_us):
             self._housekeeping.note_changes(self._now_us)

@@ -42,6 +42,7 @@ from raftudp.server.runtime.stopping.graceful_shutdown import ANNOUNCEMENT_US, G
 from raftudp.simulation.checks import iteration_work
 from raftudp.simulation.checks.announced_work import check_announced
 from raftudp.simulation.checks.between_servers import Checks
+from raftudp.simulation.checks.current_status import check_status
 from raftudp.simulation.checks.violations import Crash, Violation
 from raftudp.simulation.environment.simulated_clock import SimulatedClock
 from raftudp.simulation.servers.long_switch import LongSwitchState
@@ -594,6 +595,7 @@ class Process:
         simulated time that its work takes.
         """
         check_announced(self.name, self.replica, self.state_machine, self.now_us())
+        check_status(self.replica.latest_status, self.state)
         work = self.replica.budget.work
         if work > iteration_work.COMMAND_STEP_WORK:
             iteration_work.check_iteration(self.name, self.replica.budget, datagrams)

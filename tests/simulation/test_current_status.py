@@ -1,0 +1,33 @@
+"""A replica's status follows its core, also after changes that leave no trace event."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftudp.core.consensus.vocabulary import Role
+from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.schedules.world_schedules import ScriptedWorld
+
+
+def test_a_learner_stops_naming_a_dead_leader() -> None:
+    with ScriptedWorld(3, 1) as world:
+        world.create_cluster()
+        leader, latest = world.leader, world.pods.latest
+        name = next(name for name in world.names if name != leader.name)
+        latest[name].wipe()
+        world.run_until(lambda: latest[name].state.role is Role.LEARNER, step_us=1_000)
+        assert latest[name].replica.latest_status.leader == leader.identity
+        leader.pause()
+        world.run_s(1)
+        status = latest[name].replica.latest_status
+        assert (status.role, status.leader) == (Role.LEARNER, None)
+
+
+@pytest.mark.parametrize("outdated", [{"role": Role.LEARNER}, {"term": 1}, {"leader": None}])
+def test_the_simulator_finds_an_outdated_status(outdated: dict[str, object]) -> None:
+    with ScriptedWorld(3, 1) as world:
+        world.create_cluster()
+        replica = world.leader.replica
+        replica.latest_status = replica.latest_status._replace(**outdated)
+        with pytest.raises(Violation, match="as role, term and leader"):
+            world.run_s(1)
