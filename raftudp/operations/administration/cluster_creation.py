@@ -41,6 +41,10 @@ FIRST_MEMBERSHIP_COMMITTED_INDEX: Final = 2
 """The lowest commit index that proves that a new cluster's first membership is committed. That
 membership is log entry 1, and a leader commits it together with the first entry of its own term.
 """
+UNHEARD_WAIT_S: Final = 40.0
+"""The longest wait until the leader of a new cluster has heard from all running members. Many DNS
+caches remember for 30 s that the name of a new pod did not exist.
+"""
 CLIENTS_CONTINUE: Final = (
     "Running clients will use the new cluster at once. If they must wait for a backup, use"
     " `raftudp restore --after-total-loss` instead of `init`."
@@ -126,6 +130,16 @@ class _MemberProgress(NamedTuple):
     is_committed: bool
 
     @property
+    def unheard(self) -> list[str]:
+        """The names of the running members that have never answered the leader."""
+        leader = self.evidence.leader
+        return [
+            one.name
+            for one in (() if leader is None else leader.followers)
+            if one.last_heard_us is None and one.name not in (*self.gone, *self.silent)
+        ]
+
+    @property
     def text(self) -> str:
         parts = [
             ("joined", self.joined),
@@ -152,7 +166,7 @@ class _Creation(AdministrativeCommand):
         """Continue from what the marker file says until the cluster is open to clients."""
         if content.state is not MarkerState.CREATING:
             return self._reopen(content)
-        self._join_members(content)
+        self._wait_until_heard(content, self._join_members(content))
         self._mark_created(content)
         self._say("the cluster is created; opening it to clients")
         self._open(content.cluster, "created")
@@ -330,7 +344,7 @@ class _Creation(AdministrativeCommand):
 
     # -- the first membership ---------------------------------------------------------------------
 
-    def _join_members(self, content: MarkerContent) -> None:
+    def _join_members(self, content: MarkerContent) -> _MemberProgress:
         """Ask every member to join, until the first membership is committed."""
         members = [(member.name, member.address) for member in content.membership.members]
         if set(members) != set(self._expected):
@@ -338,7 +352,7 @@ class _Creation(AdministrativeCommand):
         while True:
             view = self._progress_of_members(content)
             if view.is_committed:
-                return
+                return view
             self._check(view.evidence, Init(self._site))
             if view.joined or not (view.gone or view.silent):
                 for member in view.waiting:
@@ -347,6 +361,17 @@ class _Creation(AdministrativeCommand):
             if not self._pause():
                 cluster_id = content.cluster.cluster_id
                 raise self._refusal(advice.INIT_TIMEOUT, cluster_id=cluster_id, progress=view.text)
+
+    def _wait_until_heard(self, content: MarkerContent, view: _MemberProgress) -> None:
+        """Give the leader time to learn the versions of all running members. Otherwise the cluster
+        would begin at the lowest feature level. A third of the timeout is left for the opening.
+        """
+        clock = self._settings.clock
+        end_s = clock() + min(UNHEARD_WAIT_S, (self._deadline_s - clock()) * 2 / 3)
+        while view.unheard and clock() < end_s and self._pause():
+            view = self._progress_of_members(content)
+            if view.unheard:
+                self._say(f"waiting until the leader reaches {listed(view.unheard)}")
 
     def _progress_of_members(self, content: MarkerContent) -> _MemberProgress:
         members = content.membership.members

@@ -9,7 +9,7 @@ from pathlib import Path
 from raftudp.client.results import Reported
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.errors import NoAnswer
-from raftudp.formats.wire.client_messages import LeaderHint, StatusAnswer
+from raftudp.formats.wire.client_messages import Follower, LeaderHint, StatusAnswer
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.system.marker.content import MarkerContent, MarkerState
 from raftudp.system.marker.file_marker import FileMarker
@@ -31,6 +31,8 @@ class Server:
         self.cluster: Cluster | None = None
         self.membership = Membership(())
         self.state = "unformed"
+        self.followers: tuple[Follower, ...] = ()
+        """A server with followers is the leader."""
         self.commit_index = 0
         self.log = (0, 0)
         """Last term and index."""
@@ -48,10 +50,12 @@ class Server:
 
     def status(self) -> StatusAnswer:
         term, index = self.log
+        role = "leader" if self.followers else "follower"
         return StatusAnswer(
-            1, self.name, self.instance_id, "follower", self.state, self.durability, term,
+            1, self.name, self.instance_id, role, self.state, self.durability, term,
             LeaderHint("", ""), self.commit_index, index, index, term, self.cluster, 1,
-            "0.5.0" if self.is_outdated else "1", self.membership, False, self.is_open, (),
+            "0.5.0" if self.is_outdated else "1", self.membership, False, self.is_open,
+            self.followers,
         )  # fmt: skip
 
 

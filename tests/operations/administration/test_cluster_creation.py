@@ -22,6 +22,7 @@ from raftudp.errors import (
     NotDone,
     OutcomeUnknown,
 )
+from raftudp.formats.wire.client_messages import Follower
 from raftudp.operations.administration.cluster_creation import (
     CreatedCluster,
     create_cluster,
@@ -107,6 +108,34 @@ def test_a_cluster_is_created(servers: Servers) -> None:
     assert servers.opened == [created.cluster]
     assert servers.state() is MarkerState.CREATED
     assert created.cluster.epoch == 1
+
+
+@pytest.mark.parametrize(
+    ("after_26_s", "timeout_s", "opened_s"),
+    [("heard", 60, 26), ("dead", 60, 26), ("empty", 60, 26), ("hidden", 300, 40), ("hidden", 9, 6)],
+)
+def test_the_opening_waits_for_a_running_member_that_the_leader_has_not_heard(
+    servers: Servers, after_26_s: str, timeout_s: float, opened_s: float
+) -> None:
+    """The leader would not know that member's version, and begin at the lowest level."""
+    servers.settings = servers.settings._replace(timeout_s=timeout_s)
+    servers["ss-0"].followers = (Follower("ss-1", 2, 0, 1, 0), Follower("ss-2", 0, 1, None, None))
+    servers["ss-0"].membership = Membership(tuple(one.member for one in servers.servers.values()))
+
+    def change() -> None:
+        match after_26_s if servers.now_s >= 26 else "hidden":
+            case "heard":
+                servers["ss-0"].followers = (Follower("ss-2", 2, 0, 1, 0),)
+            case "dead":
+                servers["ss-2"].stop()
+            case "empty":
+                servers.wipe("ss-2")
+
+    servers.on_pause = change
+    created = servers.run_init()
+    assert servers.opened == [created.cluster]
+    assert servers.now_s == pytest.approx(opened_s, abs=0.3)
+    assert "waiting until the leader reaches ss-2" in servers.lines
 
 
 def test_creating_again_changes_nothing(servers: Servers) -> None:
