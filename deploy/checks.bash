@@ -62,14 +62,20 @@ check_no_release_is_skipped() { # check_no_release_is_skipped PODS
   die "the replicas run version $running, and the new ones can't run beside it; nothing was changed. Upgrade to $previous first: see 'From an older release' in raftudp/docs/guides/operate/upgrade.md"
 }
 
+# The highest ordinal among the members in the marker. Nothing if the cluster was never created.
+last_member() {
+  local marker
+  marker=$(kubectl_here get configmap raftudp-marker --ignore-not-found --output 'jsonpath={.data.marker}') || return
+  # The current members follow the first ones, if they differ.
+  sed -n 's/.*"name": "ss-\([0-9]*\)".*/\1/p' <<<"${marker#*current_members}" | sort -n | tail -n 1
+}
+
 # A member leaves only while it runs. One that never starts again counts as a failure for ever.
 check_all_members_start() {
-  local marker last
+  local last
   [[ -z $force && -n $claims && $replicas != 0 && (-z $whose || $scale == 0) ]] || return 0
   doing='asking for the members'
-  marker=$(kubectl_here get configmap raftudp-marker --ignore-not-found --output 'jsonpath={.data.marker}')
-  # The current members follow the first ones, if they differ.
-  last=$(sed -n 's/.*"name": "ss-\([0-9]*\)".*/\1/p' <<<"${marker#*current_members}" | sort -n | tail -n 1)
+  last=$(last_member)
   ((${last:-0} < replicas)) \
     || die "the cluster on these volumes has members up to ss-$last. With $replicas replicas the last ones would stay members and count as failed; nothing was changed. Deploy with --replicas $((last + 1)), and then again with --replicas $replicas"
 }

@@ -340,8 +340,10 @@ wait_for() { # wait_for WHAT COMMAND...
   "$@" >/dev/null || { tell_why_not; return 1; }
 }
 if ((replicas == 0)); then
+  doing='asking for the members'
+  last=$(last_member)
   say 'done; the StatefulSet is scaled to 0, so no replica runs'
-  echo "next: kubectl scale$in_namespace statefulset ss --replicas=3"
+  echo "next: kubectl scale$in_namespace statefulset ss --replicas=$((${last:-2} + 1))"
   exit 0
 fi
 say 'waiting until the cluster is created and all replicas are Ready'

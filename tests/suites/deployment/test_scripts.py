@@ -207,6 +207,25 @@ def test_a_deployment_that_is_scaled_to_zero_is_not_started(cluster: StandIns) -
     assert not cluster.called("kubectl --namespace raft wait")
 
 
+@pytest.mark.parametrize(
+    "marker",
+    [
+        '"members": [\n"name": "ss-0",\n"name": "ss-4",',
+        '"members": [\n"name": "ss-6",\n],\n"current_members": [\n"name": "ss-4",',
+    ],
+    ids=["created with five", "scaled to five"],
+)
+def test_the_advice_after_a_scale_to_zero_starts_all_members(
+    cluster: StandIns, marker: str
+) -> None:
+    """A member that does not start counts as failed."""
+    get = "kubectl --namespace default get"
+    cluster.answer(f"{get} statefulset ss", "ss/raftudp-replica|0|||")
+    cluster.answer(f"{get} configmap raftudp-marker", marker)
+    done = cluster.run("deployCluster.sh", "--no-build")
+    assert done.stdout == "next: kubectl scale statefulset ss --replicas=5\n", done.stderr
+
+
 def test_a_cluster_that_is_not_ready_is_not_updated(cluster: StandIns) -> None:
     """An update could delete the last copy of the data.
 
