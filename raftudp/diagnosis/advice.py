@@ -997,6 +997,11 @@ OWN_REMOVAL = Case(
     command=REMOVED.command,
 )
 OWN_ELECTION = Case("election", "there is no leader yet; an election takes about a second")
+OWN_NEW_POD = Case(
+    "election",
+    "this replica has just started, and reaches no leader yet; DNS can take {seconds} s to give out"
+    " the address of a new pod",
+)
 OWN_SLOW_DISK = Case(
     "slow-disk",
     "there is no leader yet, and the election takes long because the disk of this replica is slow;"
@@ -1004,8 +1009,8 @@ OWN_SLOW_DISK = Case(
 )
 OWN_NO_LEADER = Case(
     "members-apart",
-    "no leader was elected: a majority of the members ({servers}) must run and reach one another;"
-    " start those that are stopped, or repair the network",
+    "this replica reaches no leader: a majority of the members ({servers}) must run and reach one"
+    " another; start those that are stopped, or repair the network",
 )
 OWN_MINORITY = Case(
     "members-down", "{servers} {servers:does|do} not answer; start {which}, or repair the network"

@@ -73,6 +73,8 @@ class OwnState(NamedTuple):
     """
     disk_write_us: int = 0
     """Duration of the replica's latest disk write, or 0 if it has no disk."""
+    is_new_pod: bool = False
+    """Whether the replica runs on Kubernetes, and DNS may still give out its previous address."""
 
 
 @dataclass(frozen=True)

@@ -1263,8 +1263,9 @@ def _not_ready(own: OwnState) -> Finding:
     status = own.status
     members, heard = [s.name for s in status.membership.members], {status.identity.name, *own.heard}
     silent = [name for name in members or dict(own.site.servers) if name not in heard]
-    if own.state == "no-quorum" and not own.has_waited:
-        return advice.OWN_ELECTION.found()
+    if own.state == "no-quorum" and (own.is_new_pod or not own.has_waited):
+        case = advice.OWN_NEW_POD if own.is_new_pod else advice.OWN_ELECTION
+        return case.found(seconds=JUST_STARTED_S)
     if own.state == "no-quorum" and own.disk_write_us > SLOW_DISK_US:
         return advice.OWN_SLOW_DISK.found()
     if own.state == "no-quorum" and members:

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Protocol
+from typing import Final, Protocol
 
 from raftudp.core.consensus.outputs import ServerStatus
 from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.evidence import OwnState
 from raftudp.diagnosis.failed_request import LEADER_MISSED_US
 from raftudp.diagnosis.finding import Finding
-from raftudp.diagnosis.judgement import judge
+from raftudp.diagnosis.judgement import JUST_STARTED_S, judge
+from raftudp.system.kubernetes.config_map_names import namespace_of
 from raftudp.system.marker.content import MarkerContent
+
+NEW_POD_US: Final = JUST_STARTED_S * 1_000_000 + LEADER_MISSED_US
+"""How long a new pod may lack a leader in a healthy cluster."""
 
 
 class WatchedMarker(Protocol):
@@ -41,12 +45,16 @@ class OwnStateJudge:
         self._site, self._marker, self._clock, self._heard_us = site, marker, clock, heard_us
         self._unused_marker, self._disk_write_us = unused_marker, disk_write_us
         self._started_us = self._leader_seen_us = clock()
+        self._is_pod = namespace_of(site.places.marker) is not None
 
     def __call__(self, state: str, status: ServerStatus) -> Finding:
         """Diagnose the replica's current state. The finding has no text if nothing is wrong."""
         if state != "no-quorum":
             self._leader_seen_us = self._clock()
         since_us = self._clock() - LEADER_MISSED_US
+        has_waited = self._leader_seen_us <= since_us
+        # A change of the advice is logged as a warning, so it must not fall into a normal election.
+        as_of_us = self._clock() if has_waited else self._leader_seen_us
         own = OwnState(
             state,
             status,
@@ -56,8 +64,9 @@ class OwnStateJudge:
             self._marker.problem,
             heard={name for name, heard_us in self._heard_us() if heard_us > since_us},
             is_new=self._started_us > since_us,
-            has_waited=self._leader_seen_us <= since_us,
+            has_waited=has_waited,
             unused_marker=self._unused_marker,
             disk_write_us=self._disk_write_us(),
+            is_new_pod=self._is_pod and as_of_us - self._started_us < NEW_POD_US,
         )
         return judge(own)

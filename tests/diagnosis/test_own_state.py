@@ -5,6 +5,7 @@ from __future__ import annotations
 from types import SimpleNamespace
 
 import pytest
+from structlog.testing import capture_logs
 
 from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.failed_request import LEADER_MISSED_US
@@ -47,3 +48,17 @@ def test_the_log_does_not_repeat_a_loss(state: str) -> None:
     """The message of the log line names it already."""
     found = OwnStateJudge(SITE, MarkerWatch(None, int), int, list)(state, ALONE)
     assert found.line == f"{found.problem} {found.log_line}"
+
+
+@pytest.mark.parametrize(("lost_s", "warned_s"), [(0, 35), (33, 38), (50, 55)])
+def test_a_new_pod_warns_only_after_dns_had_its_time(lost_s: int, warned_s: int) -> None:
+    """In a rollout, the leader sends to the pod's previous address for up to 30 s."""
+    site = SITE._replace(places=NOWHERE._replace(marker="configmap:default/marker"))
+    now_s, telemetry, warnings = 0, Telemetry("ss-0"), []
+    judge = OwnStateJudge(site, MarkerWatch(None, int), lambda: now_s * 1_000_000, list)
+    for now_s in range(60):
+        state = "no-quorum" if now_s > lost_s else "returning"
+        with capture_logs() as lines:
+            telemetry.handle_state(state, judge(state, ALONE).log_line, is_removed=False)
+        warnings += [now_s for line in lines if line["log_level"] == "warning"]
+    assert warnings == [warned_s]

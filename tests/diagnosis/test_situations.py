@@ -16,8 +16,7 @@ from raftudp.client.inspection import explanation
 from raftudp.client.session.roster import AnswerSource, Roster
 from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.diagnosis.commands import Site
-from raftudp.diagnosis.failed_request import LEADER_MISSED_US
-from raftudp.diagnosis.own_state import OwnStateJudge
+from raftudp.diagnosis.own_state import NEW_POD_US, OwnStateJudge
 from raftudp.diagnosis.reports import Explanation
 from raftudp.errors import ClientError
 from raftudp.formats.wire.client_messages import RefusalReason
@@ -81,10 +80,10 @@ def readiness_of(situation: Situation) -> str:
     marker = MarkerWatch(situation, lambda: 0, lambda read: read())
     marker.check(Telemetry("ss-0"), None)
     now_us = 0
-    heard = [(name, LEADER_MISSED_US) for name, answer in answers.items() if answer]
+    heard = [(name, NEW_POD_US) for name, answer in answers.items() if answer]
     site = Site([*situation.addresses.items()], situation.places)
     advise = OwnStateJudge(site, marker, lambda: now_us, lambda: heard)
-    now_us = LEADER_MISSED_US
+    now_us = NEW_POD_US
     return advise(own.state, status).line
 
 
