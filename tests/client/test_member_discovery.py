@@ -184,3 +184,23 @@ def test_three_replicas_are_asked_again_for_an_address_after_250_ms() -> None:
         world.session.address_requests.ask("host-4:6000", world.now_us)
         world.run_for(125_000)
         assert len(world.received(AddressRequest)) == requests
+
+
+def test_a_client_goes_on_after_all_given_servers_were_replaced() -> None:
+    """It asks the first leader that it was not given for the members, and does so only once."""
+    world = World(6, configured=("host-0:6000", "host-1:6000", "host-2:6000"))
+    expect(world.ask(Put(b"a", b"1")), Written)
+    world.report_members("ss-3")
+    new, report = world["ss-3"], world["ss-3"].script
+    # Without the protocol in its answer, the client would ask for the status to see the version.
+    hello = for_kind(Hello, lambda one: [new._answer(one)[0]._replace(protocol=PROTOCOL)])
+    new.script = lambda one: hello(one) or report(one)
+    world.state.leader = "ss-3"
+    expect(world.ask(Put(b"a", b"2")), Written)
+    world.run_for(SECOND)
+    asked = len(world.received(Status))
+    world.run_for(60 * SECOND)
+    assert len(world.received(Status)) == asked
+    world.change("ss-0", "ss-1", "ss-2", "ss-3", is_up=False)
+    world.state.leader = "ss-4"
+    expect(world.ask(Put(b"a", b"3")), Written)

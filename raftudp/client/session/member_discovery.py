@@ -4,6 +4,9 @@ A client that was given only one server would know no other if that server faile
 asks the leader for the member list. It also asks for the list while there is no leader, so that its
 error messages can name the servers that have never answered and need to be started. Finally,
 it asks if a short host name may or may not mean the leader.
+
+A leader that the client was not given shows that its list of servers is incomplete or outdated.
+From then on, the client asks each new leader, however many servers it was given.
 """
 
 from __future__ import annotations
@@ -14,6 +17,7 @@ from raftudp.client.session.pending import PendingRequests
 from raftudp.client.session.roster import KnownServer
 from raftudp.client.session.timers import Timer, Timers
 from raftudp.formats.wire.client_messages import LeaderHint, Status, StatusAnswer
+from raftudp.system.network.addresses import is_same_server
 
 ENOUGH_SERVERS: Final = 3
 """The smallest number of configured servers with which a client does not ask the leader for the
@@ -41,8 +45,12 @@ class MemberDiscovery:
 
     def leader_changed(self) -> None:
         """Make the next `flush` ask the new leader for the member list, if the client was given
-        fewer than `ENOUGH_SERVERS` servers.
+        fewer than `ENOUGH_SERVERS` servers, or has ever had a leader that it was not given.
         """
+        leader = self._requests.search.leader
+        given = (known.address for known in self._roster.servers.values() if known.configured)
+        if leader is not None and not any(is_same_server(at, leader.address) for at in given):
+            self._is_needed = True
         if self._is_needed:
             self._end()
             self._is_due = True
