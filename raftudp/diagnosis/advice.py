@@ -215,6 +215,11 @@ CATCHING_UP = Case(
 STARTED_CATCHING_UP = CATCHING_UP._replace(
     problem="{servers} has just started, and is catching up: it can't vote yet."
 )
+RUNS_TWICE = Case(
+    "catching-up",
+    "{servers} runs twice, at {member} and at {other}.",
+    "Stop one of them. The process at {other} can't vote while the one at {member} runs.",
+)
 JOIN_BLOCKED = Case(
     "",
     "{servers} can't join while a member is down.",

@@ -182,14 +182,15 @@ class Evidence:
         """The address of each member whose name a second process also uses, by name.
 
         This is detected when another instance answers under the name at another address, and the
-        leader has heard from the real member since that instance started.
+        real member leads, or the leader has heard from it since that instance started.
         """
         found: dict[str, str] = {}
         for server, _, answer, _ in self.reports:
             member = self.leader.membership.member(answer.name) if self.leader and answer else None
             if answer is None or member is None or member.instance_id in (None, answer.instance_id):
                 continue
-            last_us = self.heard_us.get(member.name)
+            is_leader = self.leader is not None and self.leader.name == member.name
+            last_us = 0 if is_leader else self.heard_us.get(member.name)
             if member.address != server and last_us is not None and last_us < answer.uptime_s * 1e6:
                 found[member.name] = member.address
         return found

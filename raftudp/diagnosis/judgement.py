@@ -52,6 +52,7 @@ from raftudp.diagnosis.wait_figures import (
 from raftudp.formats.wire import recent_figures, replica_states
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.system.marker.content import MarkerContent, MarkerState
+from raftudp.system.network.addresses import is_same_server
 from raftudp.version import parse_reported_version
 
 SAFE_MEMBERS: Final = 3
@@ -430,7 +431,20 @@ def _no_leader(evidence: Evidence, voters: Voters) -> Finding:
         is_silence = evidence.is_cut_off(address) or _reason_for_silence(evidence)
         if (refusals := evidence.refused_votes(address)) and not is_silence:
             return advice.VOTES_REFUSED.found(servers=[name], refusal=refusals[-1])
-    return advice.MEMBERS_APART.found(servers=voters.answering)
+    return _leader_twice(evidence, voters) or advice.MEMBERS_APART.found(servers=voters.answering)
+
+
+def _leader_twice(evidence: Evidence, voters: Voters) -> Finding | None:
+    """Return a finding if all voters follow a leader, but this client has asked its replacement."""
+    leaders = {evidence.answers[name].leader for name in voters.answering}
+    if len(leaders) != 1:
+        return None
+    name, member = leaders.pop()
+    if name not in evidence.answers or name in voters.answering:
+        return None
+    if is_same_server(other := evidence.addresses[name], member):
+        return None
+    return advice.RUNS_TWICE.found(servers=[name], member=member, other=other)
 
 
 def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding | None]:
@@ -450,6 +464,7 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
     yield from _absent_members(evidence, leader)
     if expired := [each for each in evidence.certificates if each.has_expired]:
         yield expiring_certificate(expired)
+    yield from _running_twice(evidence, leader)
     for name, answer in answers.items():
         if answer.is_dismissed:
             yield advice.REMOVED.found(evidence.site, [name])
@@ -476,6 +491,15 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
             yield case.found(it=report)
     ages = " ".join(report.text for report in evidence.backups)
     yield advice.WORKS.found(leader=leader.name)._replace(step=ages)
+
+
+def _running_twice(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding]:
+    """Yield a finding for each process that has the name of a member that still runs."""
+    for other, _, answer, _ in evidence.reports:
+        if answer is None or not (member := evidence.running_twice.get(answer.name)):
+            continue
+        if not leader.membership.is_filled_by(ServerId(answer.name, answer.instance_id)):
+            yield advice.RUNS_TWICE.found(servers=[answer.name], member=member, other=other)
 
 
 def _all_followers_slow(leader: StatusAnswer) -> Finding | None:

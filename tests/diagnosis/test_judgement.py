@@ -120,3 +120,15 @@ def test_a_leader_that_was_last_heard_before_the_question_may_have_failed(
     reports = servers.status()
     told = servers.ask_diagnosis([report.server for report in reports if report.answer])
     assert judge(Evidence(reports, diagnoses=told, status_wait_us=wait_us)).cause == cause
+
+
+@pytest.mark.parametrize(("replaced", "is_asked"), [(0, True), (0, False), (1, True), (1, False)])
+def test_a_replacement_waits_for_the_old_process(replaced: int, is_asked: bool) -> None:
+    """The old process may be the leader, and may be missing in the client's list."""
+    reports = Situation("leader data data").status()
+    old = reports[replaced]
+    new = Situation("empty empty leader").status()[replaced]._replace(server="127.0.0.1:7000")
+    asked = [new, *(one for one in reports if is_asked or one is not old)]
+    found = judge(Evidence(asked, has_waited=True))
+    assert found.problem == f"ss-{replaced} runs twice, at {old.server} and at {new.server}."
+    assert found.cause == "catching-up"
