@@ -173,6 +173,10 @@ ELECTIONS_BY_PAUSES = Case(
     " restart the replicas one at a time with --election-timeout-ms {wanted_ms}"
     " (RAFTUDP_ELECTION_TIMEOUT_MS).",
 )
+ELECTIONS_BY_LONG_PAUSES = ELECTIONS_BY_PAUSES._replace(
+    step="Remove CPU limits, and check for swapping, other busy programs and suspended machines."
+    " An election timeout above such pauses would make each failover too slow."
+)
 ELECTIONS_UNEXPLAINED = Case(
     "",
     "No replica reports a pause.",
@@ -306,6 +310,9 @@ LONG_ROUND_TRIP = Case(
     "If the replicas are not far apart, check the network. If the leader changes although it runs,"
     " restart all replicas with --election-timeout-ms {wanted_ms} (RAFTUDP_ELECTION_TIMEOUT_MS)"
     " instead of {timeout_ms} ms.",
+)
+TOO_LONG_ROUND_TRIP = LONG_ROUND_TRIP._replace(
+    step="Check the network, and whether the machines are overloaded."
 )
 _FASTER_DISK = "other programs off that disk, or give the replica a faster one"
 SLOW_DISK = Case(

@@ -20,6 +20,7 @@ from raftudp.diagnosis.commands import (
     kubectl_command,
     start_command,
 )
+from raftudp.diagnosis.election_timeouts import advised_timeouts
 from raftudp.diagnosis.evidence import (
     THROTTLED_PERCENT,
     UNHEARD_US,
@@ -747,9 +748,9 @@ def _frequent_elections(evidence: Evidence, leader: str) -> Finding | None:
         reason = throttled
     elif pauses := evidence.figure(recent_figures.LONGEST_PAUSE):
         longest_us = max(pauses.values())
-        reason = advice.ELECTIONS_BY_PAUSES.found(
-            servers=sorted(pauses), seconds=longest_us / 1e6, wanted_ms=_timeouts(2 * longest_us)
-        )
+        wanted_ms = advised_timeouts(2 * longest_us)
+        case = advice.ELECTIONS_BY_PAUSES if wanted_ms else advice.ELECTIONS_BY_LONG_PAUSES
+        reason = case.found(servers=sorted(pauses), seconds=longest_us / 1e6, wanted_ms=wanted_ms)
     else:
         slow = _delay(evidence) or _long_round_trip(evidence)
         reason = slow or advice.ELECTIONS_UNEXPLAINED.found(leader=leader)
@@ -757,24 +758,17 @@ def _frequent_elections(evidence: Evidence, leader: str) -> Finding | None:
     return advice.FREQUENT_ELECTIONS.found(count=count, minutes=minutes).then(reason)
 
 
-def _timeouts(minimum_us: int) -> str:
-    """Return a range for --election-timeout-ms: from `minimum_us`, rounded up to a multiple of half
-    a second, to twice that.
-    """
-    ms = 500 * -(-minimum_us // 500_000)
-    return f"{ms}-{2 * ms}"
-
-
 def _long_round_trip(evidence: Evidence) -> Finding | None:
     round_trips = evidence.figure(ROUND_TRIP)
     if not round_trips:
         return None
     name = max(round_trips, key=round_trips.__getitem__)
-    return advice.LONG_ROUND_TRIP.found(
+    wanted_ms = advised_timeouts(5 * round_trips[name])
+    return (advice.LONG_ROUND_TRIP if wanted_ms else advice.TOO_LONG_ROUND_TRIP).found(
         servers=[name],
         ms=round_trips[name] / 1000,
         timeout_ms=evidence.figure(ELECTION_TIMEOUT).get(name, 0) // 1000,
-        wanted_ms=_timeouts(5 * round_trips[name]),
+        wanted_ms=wanted_ms,
     )
 
 

@@ -132,3 +132,13 @@ def test_a_replacement_waits_for_the_old_process(replaced: int, is_asked: bool) 
     found = judge(Evidence(asked, has_waited=True))
     assert found.problem == f"ss-{replaced} runs twice, at {old.server} and at {new.server}."
     assert found.cause == "catching-up"
+
+
+@pytest.mark.parametrize("figure", ["elections=6,stood_still_us", "round_trip_us"])
+@pytest.mark.parametrize(("delay_us", "is_advised"), [(800_000, True), (31_000_000, False)])
+def test_only_a_usable_timeout_is_advised(figure: str, delay_us: int, is_advised: bool) -> None:
+    """Nobody wants a failover that takes a minute."""
+    it = Situation(f"leader,{figure}={delay_us} data data")
+    found = judge(Evidence(it.status(), diagnoses=it.ask_diagnosis(it.addresses.values())))
+    assert found.cause in {"frequent-elections", "long-round-trip"}
+    assert ("--election-timeout-ms" in found.text) == is_advised

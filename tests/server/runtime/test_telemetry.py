@@ -409,3 +409,11 @@ def test_a_slow_request_names_the_address_of_its_client(telemetry: Telemetry) ->
     with capture_logs() as lines:
         telemetry.handle_request(WRITE, 0)
     assert lines[0]["address"] == "10.0.0.9"
+
+
+def test_only_a_usable_election_timeout_is_advised(telemetry: Telemetry) -> None:
+    with capture_logs() as lines:
+        telemetry.handle_pause(2_500_000, 0)
+        telemetry.handle_pause(2_500_001, 1)
+    assert lines[0]["what_to_do"].endswith("--election-timeout-ms 5000-10000")
+    assert "--election-timeout-ms" not in lines[1]["what_to_do"]

@@ -18,6 +18,7 @@ from raftudp.core.consensus.configuration import ELECTION_TIMEOUT_MS_MINIMUM
 from raftudp.core.consensus.outputs import ServerStatus
 from raftudp.core.consensus.trace import DISK_BEHIND, Action, TraceEvent
 from raftudp.core.consensus.vocabulary import NO_MEMBERSHIP, Membership, ServerId
+from raftudp.diagnosis.election_timeouts import advised_timeouts
 from raftudp.limits import CLIENT_ID_BYTES_SHOWN, DATAGRAM_BYTES_MINIMUM
 from raftudp.server.replica.guards.data_limit import DataLimit
 from raftudp.server.replica.received import FormatFault, RequestReport
@@ -379,14 +380,17 @@ class Telemetry:
             return
         self._stood_still_us = now_us
         self.recent_trouble.note_pause(pause_us, now_us)
+        if wanted_ms := advised_timeouts(2 * pause_us):
+            more = f"or restart the replicas one at a time with --election-timeout-ms {wanted_ms}"
+        else:
+            more = "and check whether its machine was suspended"
         self.log_event(
             logging.WARNING,
             "stood_still",
             message=f"{self.subject} stood still for {pause_ms} ms. The election timeout is"
             f" {self._election_timeout_ms} ms.",
             duration_ms=pause_ms,
-            what_to_do="if this repeats, give the replica more processor time or memory, or restart"
-            " all replicas with --election-timeout-ms MIN-MAX, where MIN is twice the pause",
+            what_to_do=f"if this repeats, give the replica more processor time or memory, {more}",
         )
 
     def handle_slow_disk(self, slowest_us: int, wait_us: int, now_us: int) -> None:
