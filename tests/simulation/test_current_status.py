@@ -23,6 +23,17 @@ def test_a_learner_stops_naming_a_dead_leader() -> None:
         assert (status.role, status.leader) == (Role.LEARNER, None)
 
 
+def test_a_learner_reports_its_promotion_at_once() -> None:
+    with ScriptedWorld(3, 1) as world:
+        world.create_cluster()
+        latest = world.pods.latest
+        name = next(name for name in world.names if name != world.leader.name)
+        latest[name].wipe()
+        world.run_until(lambda: latest[name].state.role is Role.LEARNER, step_us=1_000)
+        world.run_until(lambda: latest[name].state.role is Role.FOLLOWER)
+        assert latest[name].replica.latest_status.role is Role.FOLLOWER
+
+
 @pytest.mark.parametrize("outdated", [{"role": Role.LEARNER}, {"term": 1}, {"leader": None}])
 def test_the_simulator_finds_an_outdated_status(outdated: dict[str, object]) -> None:
     with ScriptedWorld(3, 1) as world:

@@ -369,7 +369,9 @@ class _Creation(AdministrativeCommand):
         clock = self._settings.clock
         end_s = clock() + min(UNHEARD_WAIT_S, (self._deadline_s - clock()) * 2 / 3)
         while view.unheard and clock() < end_s and self._pause():
-            view = self._progress_of_members(content)
+            latest = self._progress_of_members(content)
+            if latest.evidence.leader is not None:  # only a leader knows whom it has heard
+                view = latest
             if view.unheard:
                 self._say(f"waiting until the leader reaches {listed(view.unheard)}")
 

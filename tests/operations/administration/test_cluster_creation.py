@@ -138,6 +138,19 @@ def test_the_opening_waits_for_a_running_member_that_the_leader_has_not_heard(
     assert "waiting until the leader reaches ss-2" in servers.lines
 
 
+def test_the_wait_for_an_unheard_member_continues_during_an_election(servers: Servers) -> None:
+    servers.settings = servers.settings._replace(timeout_s=60)
+    servers["ss-0"].membership = Membership(tuple(one.member for one in servers.servers.values()))
+
+    def change() -> None:
+        follower = Follower("ss-2", 0, 1, None, None if servers.now_s < 26 else 0)
+        servers["ss-0"].followers = () if 5 < servers.now_s < 7 else (follower,)
+
+    servers.on_pause = change
+    servers.run_init()
+    assert servers.now_s == pytest.approx(26, abs=0.3)
+
+
 def test_creating_again_changes_nothing(servers: Servers) -> None:
     """The result has the same cluster ID.
 
