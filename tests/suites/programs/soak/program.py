@@ -9,16 +9,48 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 
 from tests.suites.programs.soak.installation import Installation
-from tests.suites.programs.soak.report import PROGRESS_S
+from tests.suites.programs.soak.report import PROGRESS_S, Report
 
 
-class Program(ABC):
+class Load:
+    """Threads that repeat steps. An exception in a step is a violation."""
+
+    def __init__(self, report: Report, pause_s: float = 0.5) -> None:
+        self.report = report
+        self.pause_s = pause_s
+        self.stopping = threading.Event()
+
+    @contextmanager
+    def repeating(
+        self, steps: Sequence[Callable[[], None]], interrupt: Callable[[], None]
+    ) -> Iterator[None]:
+        """Repeat each step in its own thread. At the end, `interrupt` ends the steps that wait."""
+        threads = [threading.Thread(target=self._repeat, args=[one], daemon=True) for one in steps]
+        for thread in threads:
+            thread.start()
+        try:
+            yield
+        finally:
+            self.stopping.set()
+            interrupt()
+            for thread in threads:
+                thread.join(PROGRESS_S)
+
+    def _repeat(self, step: Callable[[], None]) -> None:
+        while not self.stopping.wait(self.pause_s):
+            try:
+                step()
+            except Exception:
+                self.report.violation(traceback.format_exc())
+                return
+
+
+class Program(Load, ABC):
     """A program with its load. It reports a broken promise as soon as it sees one."""
 
     def __init__(self, installation: Installation) -> None:
+        super().__init__(installation.report)
         self.installation = installation
-        self.report = installation.report
-        self.stopping = threading.Event()
 
     @abstractmethod
     def running(self) -> AbstractContextManager[object]:
@@ -47,27 +79,3 @@ class Program(ABC):
     def around_outage(self) -> AbstractContextManager[object]:
         """The block has a fault of all replicas, or a long pause of a gateway."""
         return nullcontext()
-
-    @contextmanager
-    def repeating(
-        self, steps: Sequence[Callable[[], None]], interrupt: Callable[[], None]
-    ) -> Iterator[None]:
-        """Repeat each step in its own thread. At the end, `interrupt` ends the steps that wait."""
-        threads = [threading.Thread(target=self._repeat, args=[one], daemon=True) for one in steps]
-        for thread in threads:
-            thread.start()
-        try:
-            yield
-        finally:
-            self.stopping.set()
-            interrupt()
-            for thread in threads:
-                thread.join(PROGRESS_S)
-
-    def _repeat(self, step: Callable[[], None]) -> None:
-        while not self.stopping.wait(0.5):
-            try:
-                step()
-            except Exception:
-                self.report.violation(traceback.format_exc())
-                return
