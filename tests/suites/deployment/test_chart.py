@@ -442,6 +442,28 @@ def test_two_servers_have_a_budget_and_prefer_different_nodes(version: str) -> N
         assert ("topologySpreadConstraints" in pod) == (version == "1.27")
 
 
+def test_the_anti_affinity_of_the_manual_selects_the_replicas(tmp_path: Path) -> None:
+    """Kubernetes accepts a rule that selects no pod."""
+    values = tmp_path / "values.yaml"
+    values.write_text(block("guides/kubernetes/scale.md", "podAntiAffinity").text.split("EOF")[1])
+    done = run("helm", "template", "raftudp", str(CHART), f"--values={values}")
+    assert done.returncode == 0, done.stderr
+    replicas = find(objects(done.stdout), "StatefulSet", "raftudp")["spec"]
+    term = {"topologyKey": "kubernetes.io/hostname", "labelSelector": replicas["selector"]}
+    rules = replicas["template"]["spec"]["affinity"]["podAntiAffinity"]
+    assert rules == {"requiredDuringSchedulingIgnoredDuringExecution": [term]}
+
+
+def test_the_application_of_the_manual_lists_all_replicas() -> None:
+    """In a rollout, DNS may have the current address of only one."""
+    replicas = find(templated(release="raftudp"), "StatefulSet", "raftudp")["spec"]
+    application = objects(block("guides/kubernetes/connect.md", "kind: Deployment").text)
+    assert environment_of(pod_specs(application)["worker"])["RAFTUDP_SERVERS"].split(",") == [
+        f"raftudp-{ordinal}.{replicas['serviceName']}.default.svc:6000"
+        for ordinal in range(replicas["replicas"])
+    ]
+
+
 def test_a_single_server_has_no_budget() -> None:
     """It would block a drain while the pod is not Ready. Budget and placement are also values."""
     own = "etcd.affinity.nodeAffinity.a=b,etcd.topologySpreadConstraints[0].maxSkew=2"

@@ -1,8 +1,8 @@
 """Typical uses of a cluster, which run in a pod and record their pauses and errors.
 
-The arguments are a gateway's URL and its token. The program prints "begun" when each use has
-succeeded once. A line on standard input wakes the idle client. At the end of that input, the
-program prints the records as JSON and ends.
+The arguments are a gateway's URL, its token, and a number of reads that come first. The program
+prints "begun" when each use has succeeded once. Each line on standard input wakes the idle client.
+At the end of that input, the program prints the records as JSON and ends.
 """
 
 import json
@@ -51,9 +51,11 @@ def write_through_gateway(url: str, token: str) -> None:
     urlopen(request, timeout=TIMEOUT_S).close()
 
 
-def main(url: str, token: str) -> None:
+def main(url: str, token: str, reads: str) -> None:
     # Each use has its own client, so that it can't learn addresses from another use.
     writer, watcher, holder, idler = (Client(timeout=TIMEOUT_S) for _ in range(4))
+    for _ in range(int(reads)):
+        holder.get("written")
     changes = iter(watcher.watch("written", timeout=TIMEOUT_S))
     lock = holder.lock("held")
     lock.acquire()
@@ -74,9 +76,8 @@ def main(url: str, token: str) -> None:
         thread.start()
         running.append((thread, stop))
     print("begun", flush=True)
-    sys.stdin.readline()
-    uses["idle client"].run()
-    sys.stdin.read()
+    for _ in sys.stdin:
+        uses["idle client"].run()
     for thread, stop in running:
         stop.set()
         thread.join()

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import shutil
+import subprocess
+from pathlib import Path
 
 import pytest
 
+from tests.suites.kubernetes import everyday_programs
 from tests.suites.kubernetes.cluster import TIMEOUT_S, Cluster, run
 
 needs_helm = pytest.mark.skipif(shutil.which("helm") is None, reason="helm is not installed")
@@ -65,6 +68,21 @@ class Release(Cluster):
         """The text of the cluster key."""
         field = "--template={{.data.key | base64decode}}"
         return self.kubectl("get", "secret", f"{self.name}-key", field)
+
+    def start_programs(self, pod: str, *, reads: int = 0) -> subprocess.Popen[str]:
+        """Run `everyday_programs` in a pod, with that pod's key and list of servers."""
+        field = "--template={{.data.token | base64decode}}"
+        token = self.kubectl("get", "secret", f"{self.name}-admin-token", field)
+        # With a name, the time of each lookup would count as a pause of the gateway.
+        address = self.kubectl("get", f"service/{self.name}-http", "-o=jsonpath={.spec.clusterIP}")
+        source = Path(everyday_programs.__file__).read_text()
+        python = ("python", "-c", source, f"http://{address}:8080", token, str(reads))
+        return subprocess.Popen(
+            ["kubectl", "-n", self.namespace, "exec", "-qi", pod, "--", *python],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+        )
 
     def _helm(self, verb: str, *words: str) -> str:
         return run("helm", verb, "--namespace", self.namespace, self.release, *words)

@@ -9,11 +9,9 @@ import json
 import subprocess
 import time
 from collections.abc import Callable, Iterator
-from pathlib import Path
 
 import pytest
 
-from tests.suites.kubernetes import everyday_programs
 from tests.suites.kubernetes.cluster import TIMEOUT_S
 from tests.suites.kubernetes.conftest import namespace
 from tests.suites.kubernetes.release import WAIT, Release, needs_helm
@@ -35,27 +33,12 @@ def release(images: None) -> Iterator[Release]:
         yield release
 
 
-def start_programs(release: Release) -> subprocess.Popen[str]:
-    field = "--template={{.data.token | base64decode}}"
-    token = release.kubectl("get", "secret", "raftudp-admin-token", field)
-    # With a name, the time of each lookup would count as a pause of the gateway.
-    address = release.kubectl("get", "service", "raftudp-http", "-o=jsonpath={.spec.clusterIP}")
-    source = Path(everyday_programs.__file__).read_text()
-    python = ("python", "-c", source, f"http://{address}:8080", token)
-    return subprocess.Popen(
-        ["kubectl", "-n", release.namespace, "exec", "-qi", release.client, "--", *python],
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        text=True,
-    )
-
-
 def test_programs_continue_during_a_rollout(release: Release, tell: Callable[[str], None]) -> None:
     """No call fails and no lock is lost. `status` and `backup` work right after the rollout."""
     # A rollout is fastest if it replaces the leader last, because all new pods can then reach it.
     if release.leader() != "raftudp-0":
         release.shell("leader transfer raftudp-0")
-    with start_programs(release) as programs:
+    with release.start_programs(release.client) as programs:
         assert programs.stdin is not None and programs.stdout is not None
         assert programs.stdout.readline() == "begun\n", "the programs ended: see above"
         began = time.monotonic()

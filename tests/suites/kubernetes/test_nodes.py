@@ -2,27 +2,32 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+import yaml
 
-from tests.suites.kubernetes.cluster import THREE, TIMEOUT_S, Cluster
+from tests.suites.kubernetes.cluster import THREE, TIMEOUT_S, Cluster, with_own_images
+from tests.suites.kubernetes.conftest import namespace
 from tests.suites.kubernetes.load import Load
 from tests.suites.kubernetes.nodes import lost, nodes_of, ready_nodes
+from tests.suites.kubernetes.release import WAIT, Release, needs_helm
 from tests.suites.kubernetes.user import changed
 from tests.suites.manual import block
 
 pytestmark = [pytest.mark.release, pytest.mark.timeout(1200)]
 Tell = Callable[[str], None]
+REPLAY_WINDOW = 4096
 
 
 @pytest.fixture(autouse=True)
-def three_nodes(cluster: Cluster) -> None:
+def three_nodes() -> None:
     """All of these tests need them."""
-    found = len(ready_nodes(cluster))
+    found = len(ready_nodes(Cluster("default")))
     if found < len(THREE):
         pytest.skip(f"the cluster has fewer than three nodes for ordinary pods: {found}")
 
@@ -43,6 +48,124 @@ def drained(cluster: Cluster, *nodes: str) -> Iterator[None]:
         yield
     finally:
         cluster.kubectl("uncordon", *nodes)
+
+
+@pytest.fixture
+def release(images: None) -> Iterator[Release]:
+    """A release with two gateways, in a namespace with a DNS cache: see test_dns_cache.py."""
+    with namespace(made=True, prefix="raftudp-test-dns-cache") as found:
+        release = Release(found.namespace, "raftudp")
+        release.client = "deploy/raftudp-shell"
+        release.install("--set=gateway.replicaCount=2", *WAIT)
+        yield release
+
+
+def start_worker(release: Release) -> str:
+    """Start the manual's application on the node of a follower, and return its pod."""
+    manifest = with_own_images(block("guides/kubernetes/connect.md", "kind: Deployment").text)
+    deployment = yaml.safe_load(manifest.replace(".default.svc", f".{release.namespace}.svc"))
+    deployment["spec"]["replicas"] = 1
+    pod = deployment["spec"]["template"]["spec"]
+    follower = min(set(release.replicas()) - {release.leader()})
+    pod["nodeName"] = placement(release)[follower]
+    # Without a request, a pod on a busy node gets too little processor time to keep a lock.
+    pod["containers"][0]["resources"] = {"requests": {"cpu": "100m"}}
+    release.kubectl("apply", "-f", "-", text=json.dumps(deployment))
+    release.kubectl("rollout", "status", "deploy/worker", f"--timeout={TIMEOUT_S:.0f}s")
+    return release.kubectl("get", "pods", "-l", "app=worker", "-o=jsonpath={..metadata.name}")
+
+
+def placement(release: Release) -> dict[str, str]:
+    """The node of each replica, as the manual's command shows it."""
+    header, *rows = release.follow(block("guides/kubernetes/scale.md", "-o wide")).splitlines()
+    return {row.split()[0]: row[header.index("NODE") :].split()[0] for row in rows}
+
+
+def crowded_replicas(release: Release) -> list[str]:
+    """Those that share a node."""
+    nodes = placement(release)
+    return [name for name, node in nodes.items() if list(nodes.values()).count(node) > 1]
+
+
+def change_key(release: Release) -> None:
+    """Follow the manual with its pauses, and wait until no replica has the old key."""
+    old = release.key()
+    release.follow(block("guides/secure/cluster-key.md", "use old new"))
+    new = release.key()
+    assert old.strip() not in new
+
+    def keys() -> set[str]:
+        read = ("cat", "/etc/raftudp/key/key")
+        return {release.kubectl("exec", pod, "--", *read) for pod in release.replicas()}
+
+    release.wait_for("only the new key", keys, lambda seen: seen == {new})
+
+
+@contextmanager
+def drained_as_in_the_manual(release: Release, worker: str) -> Iterator[None]:
+    """Drain the leader's node of all pods, or another replica's if the worker runs there."""
+    nodes, spared = placement(release), nodes_of(release, worker)[worker]
+    node = next(node for node in (nodes[release.leader()], *nodes.values()) if node != spared)
+    before, names = release.ready_pods(), {"node-1": node}
+    try:
+        release.follow(changed(block("guides/kubernetes/scale.md", "kubectl drain"), names))
+        release.wait_until_recreated(before, *(name for name in nodes if nodes[name] == node))
+        yield
+    finally:
+        release.follow(changed(block("guides/kubernetes/scale.md", "kubectl uncordon"), names))
+
+
+def drain_and_spread(release: Release, worker: str) -> None:
+    with drained_as_in_the_manual(release, worker):
+        release.wait_for_rollout()
+        crowded = crowded_replicas(release)
+        assert crowded or len(ready_nodes(release)) >= len(THREE)
+    if crowded:
+        delete = block("guides/kubernetes/scale.md", "kubectl delete pod")
+        release.follow(changed(delete, {"raftudp-1": crowded[0]}))
+    assert not crowded_replicas(release)
+
+
+def drain_with_required_anti_affinity(release: Release, worker: str) -> None:
+    release.follow(block("guides/kubernetes/scale.md", "podAntiAffinity"))
+    release.wait_for_rollout()
+    with drained_as_in_the_manual(release, worker):
+        if len(ready_nodes(release)) < len(THREE):
+            reasons = "-o=jsonpath={.items[*].status.conditions[*].reason}"
+            release.wait_for_output("Unschedulable", "get", "pods", "-l", release.label, reasons)
+            allowed = "-o=jsonpath=allowed={.status.disruptionsAllowed}"
+            release.wait_for_output("allowed=0", "get", "pdb", release.name, allowed)
+    assert not crowded_replicas(release)
+
+
+@needs_helm
+@pytest.mark.timeout(2400)
+def test_programs_continue_during_a_change_of_the_key_and_drains(
+    release: Release, tell: Tell
+) -> None:
+    """They have the application key, and are never restarted. No call fails and no lock is lost.
+
+    This test comes first, because the pod c1 of the other tests would block the drain of its node.
+    """
+    worker = start_worker(release)
+    steps: dict[str, Callable[[], None]] = {
+        "key": lambda: change_key(release),
+        "drain": lambda: drain_and_spread(release, worker),
+        "anti-affinity": lambda: drain_with_required_anti_affinity(release, worker),
+    }
+    with release.start_programs(worker, reads=4 * REPLAY_WINDOW) as programs:
+        assert programs.stdin is not None and programs.stdout is not None
+        assert programs.stdout.readline() == "begun\n", "the programs ended: see above"
+        for name, step in steps.items():
+            step()
+            print(file=programs.stdin, flush=True)  # wakes the idle client
+            release.wait_for_rollout()
+            tell(f" {name} done;")
+        records = json.loads(programs.communicate(timeout=TIMEOUT_S)[0])
+    pauses = (f"{name} {pause_s * 1000:.0f} ms" for name, (pause_s, _) in records.items())
+    tell(f" longest pauses: {', '.join(pauses)};")
+    failures = [f"{name}: {errors[0]}" for name, (_, errors) in records.items() if errors]
+    assert not failures, "\n".join(failures)
 
 
 def test_replicas_run_on_different_nodes(cluster: Cluster) -> None:
