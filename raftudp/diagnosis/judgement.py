@@ -20,7 +20,7 @@ from raftudp.diagnosis.commands import (
     kubectl_command,
     start_command,
 )
-from raftudp.diagnosis.election_timeouts import advised_timeouts
+from raftudp.diagnosis.election_timeouts import ADVISED_MS_MAXIMUM, advised_timeouts
 from raftudp.diagnosis.evidence import (
     THROTTLED_PERCENT,
     UNHEARD_US,
@@ -443,6 +443,8 @@ def _leader_twice(evidence: Evidence, voters: Voters) -> Finding | None:
     name, member = leaders.pop()
     if name not in evidence.answers or name in voters.answering:
         return None
+    if evidence.answers[name].uptime_s * 1_000 <= 2 * ADVISED_MS_MAXIMUM:
+        return None  # followers name a crashed leader until their election timeout
     if is_same_server(other := evidence.addresses[name], member):
         return None
     return advice.RUNS_TWICE.found(servers=[name], member=member, other=other)

@@ -142,3 +142,17 @@ def test_only_a_usable_timeout_is_advised(figure: str, delay_us: int, is_advised
     found = judge(Evidence(it.status(), diagnoses=it.ask_diagnosis(it.addresses.values())))
     assert found.cause in {"frequent-elections", "long-round-trip"}
     assert ("--election-timeout-ms" in found.text) == is_advised
+
+
+@pytest.mark.parametrize(
+    ("host", "uptime_s", "has_disk"),
+    [("localhost", 3, False), ("127.0.0.1", 75, False), ("localhost", 75, True)],
+)
+def test_a_restarted_leader_does_not_run_twice(host: str, uptime_s: int, has_disk: bool) -> None:
+    """Its followers name it until their election timeout. The client may use another address."""
+    old, *followers = Situation("leader data data").status()
+    new = Situation(f"{'data' if has_disk else 'empty'} data data").status()[0]
+    assert old.answer and new.answer
+    answer = new.answer._replace(uptime_s=uptime_s, leader=old.answer.leader)
+    new = new._replace(server=old.server.replace("127.0.0.1", host), answer=answer)
+    assert "twice" not in judge(Evidence([new, *followers], has_waited=True)).text

@@ -204,7 +204,7 @@ def replace_a_machine(site: Site, programs: Programs) -> Iterator[Step]:
     """Each call replaces another of the first three."""
     *remaining, name = (name for name, host in site.hosts.items() if host.startswith("10.0.0."))
     if not remaining:
-        # The guide says to update the clients' lists by now. Only an idle client depends on that.
+        # The guide says to update all lists even earlier. Here, only the idle client needs that.
         programs.idle = programs.new_client()
         programs.wake_idle_client()
     on_the_new_one, on_the_others = blocks(MEMBERS, section="Replace a machine")
