@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable
 from contextlib import closing
@@ -28,6 +29,12 @@ def without_roles(text: str) -> str:
 def without_names(text: str) -> str:
     """For a session that stops whichever replica leads."""
     return re.sub(r"ss-\d", "NAME", without_roles(text))
+
+
+def events_in(log: str) -> set[tuple[str, ...]]:
+    """For each line of JSON: its event, followed by the names of its fields."""
+    lines = [json.loads(line) for line in log.splitlines() if line.startswith("{")]
+    return {(line["event"], *line) for line in lines}
 
 
 def enter(window: Emulator, line: str, shown: str, mask: Callable[[str], str]) -> None:
@@ -78,6 +85,9 @@ def test_the_session_of_the_readme(tmp_path: Path) -> None:
         printed = shell.run("raftudp logs data/ss-*.log")
     shown = block(ROOT / "README.md", "won the election").text
     assert not missing_lines(without_names(shown), without_names(printed))
+    logs = "".join(path.read_text() for path in tmp_path.glob("data/ss-*.log"))
+    shown_events = events_in(block(ROOT / "README.md", "$ kubectl logs ss-0").text)
+    assert len(shown_events) == 2 and shown_events <= events_in(logs)
 
 
 def test_the_sessions_without_a_data_directory(tmp_path: Path) -> None:

@@ -74,7 +74,7 @@ def parse_options(words: Sequence[str]) -> argparse.Namespace:
     length = parser.add_mutually_exclusive_group()
     length.add_argument("--rounds", type=int, help="for each side; default: until a verdict")
     about_limit = (
-        "the seconds after which a row of the top README ends without a verdict. A comparison with"
+        "the seconds after which a row of the summary ends without a verdict. A comparison with"
         " the previous release gets a quarter, and other rows a twelfth; default: %(default)s"
     )
     length.add_argument("--limit", type=float, default=300, help=about_limit)
@@ -107,7 +107,7 @@ def parse_options(words: Sequence[str]) -> argparse.Namespace:
 
 
 def share_of_limit(row: Row) -> float:
-    """The README needs verdicts most. Next come the rows that would show a regression."""
+    """The summary needs verdicts most. Next come the rows that would show a regression."""
     if row.headline:
         return 1
     return 1 / 4 if row in RELEASE_ROWS else 1 / 12

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import textwrap
 from collections import defaultdict
+from collections.abc import Collection
 
 from tests.suites.performance.report.data import Results, mean_text, spread_text
 from tests.suites.performance.report.sections import SECTIONS, Section, headlines
@@ -97,7 +98,9 @@ def page_text(results: Results) -> str:
     )
 
 
-def headlines_text(results: Results) -> str:
+def headlines_text(results: Results, titles: Collection[str] | None = None) -> str:
+    """A table of the main figures that have these titles, or of all."""
+    shown = [row for row in headlines(results) if titles is None or row.title in titles]
     rows = [
         [
             title,
@@ -105,24 +108,26 @@ def headlines_text(results: Results) -> str:
             f"{other}: {mean_text(one.theirs, one.unit)}",
             _winner(one.verdict, other),
         ]
-        for title, other, one, _machine in headlines(results)
+        for title, other, one, _machine in shown
     ]
     if not rows:
         return NOTHING
-    machines = {row.machine for row in headlines(results)}
-    about = (
-        "Each store has three servers with disks, except Redis, which has one. If several other"
-        " systems were measured, the row shows the fastest of them."
-    )
+    machines = {row.machine for row in shown}
+    about = "Each store has three servers with disks"
+    about += ", except Redis, which has one." if any(row.other == "Redis" for row in shown) else "."
+    about += " If several other systems were measured, the row shows the fastest of them."
     if len(machines) == 1:
         about += f" All servers and clients share one machine: {machines.pop()}."
     else:
         about += " The rows are from different machines, which the results name."
     verdicts = (
         f"The last column names a system if it is better by a factor of more than {MARGIN:.2f}."
-        ' "Equal" means that the difference is within that factor. "Unclear" means that the'
-        " repeated measurements varied too much to decide."
     )
+    if any(row.compared.verdict in (Verdict.EQUAL, Verdict.UNCLEAR) for row in shown):
+        verdicts += (
+            ' "Equal" means that the difference is within that factor. "Unclear" means that the'
+            " repeated measurements varied too much to decide."
+        )
     heads = ["figure", "raftudp", "other system", "better"]
     return f"{_wrapped(about)}\n\n{_wrapped(verdicts)}\n\n{table(heads, rows)}"
 

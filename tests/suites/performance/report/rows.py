@@ -46,7 +46,7 @@ class Row(NamedTuple):
     title: str
     figure: str = RATE
     headline: str = ""
-    """Its name in the summary, the chart and the README, if it is shown there."""
+    """Its name in the summary and the chart, if it is shown there. The README has some of these."""
     peer: str = ""
     """The other side, if the load has several."""
 

@@ -335,7 +335,7 @@ class Headline(NamedTuple):
 
 
 def headlines(results: Results) -> list[Headline]:
-    """The figures for the README, as far as they were measured, each with its strongest peer."""
+    """The main figures, as far as they were measured, each with its strongest peer."""
     by_title = defaultdict(list)
     for section in SECTIONS:
         for row in section.rows:
