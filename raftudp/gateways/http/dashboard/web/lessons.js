@@ -141,6 +141,7 @@ const LESSONS = [
         show: (view, { cluster }) => ({
           text: view.cluster.id === cluster.id
             ? "The cluster continues with the data of the surviving server. The others copied its log, and vote again."
+              + " Revisions now jump to a very large number, so that no new write gets the revision of a lost one."
             : "This is a new, empty cluster. The data of the old one is lost.",
         }),
       },
