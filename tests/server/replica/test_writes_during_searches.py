@@ -1,6 +1,6 @@
 """A search that takes several steps has the right result if a write comes between them.
 
-Each test runs its search many times, and writes one step later each time. For random writes during
+Most tests run a search many times, and write one step later each time. For random writes during
 the store's own searches, see tests/core/store/test_change_history.py.
 """
 
@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from raftudp.core.store.commands import Delete, Operation, Put
-from raftudp.core.store.keys import change_log, range_reads
+from raftudp.core.store.commands import Delete, Operation, Put, PutWithTtl
+from raftudp.core.store.keys import change_log, ordered_records, range_reads
 from raftudp.core.store.keys.changes import Loss, Place
 from raftudp.core.store.keys.commands import (
     Compare,
@@ -49,13 +49,14 @@ from raftudp.formats.wire.client_messages import (
     watch_of,
 )
 from raftudp.limits import ITERATION_SHARE_WORK
+from raftudp.server.replica.expiry.ttl_expiry import TtlExpiry
 from raftudp.server.replica.received import Origin
 from raftudp.server.replica.requests import range_requests
 from raftudp.server.replica.requests.keyspace_requests import KeyspaceRequests
 from raftudp.server.replica.scheduling import turns
 from raftudp.server.replica.scheduling.log_work import LogWork
 from tests.core.store.applying import execute
-from tests.server.replica.watched_store import WatchedStore
+from tests.server.replica.watched_store import SECOND, WatchedStore
 
 ORIGIN = Origin(("10.0.0.9", 1), bytes(16))
 LONG_HISTORY = HistoryLimits(block_changes=2)
@@ -302,3 +303,24 @@ def test_the_listed_leases_are_those_of_the_revision_in_the_answer() -> None:
     before = filled_store(LONG_HISTORY).machine.revision
     for answer in interrupted_reads(keyspace_read(LeasesRequest(1, None)), RevokeLease(LEASE)):
         assert (answer.revision, answer.leases) == (before, (LEASE,))
+
+
+# ---- times to live
+
+
+def test_a_key_expires_that_is_written_while_a_new_leader_reads_the_times_to_live(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The search has passed the key's place already."""
+    monkeypatch.setattr(ordered_records, "BLOCK_KEYS_MAXIMUM", 4)
+    machine = filled_store(LONG_HISTORY).machine
+    execute(machine, *[PutWithTtl(key, value, 60_000, None, None) for key, value in OLD_ITEMS])
+    expiry = TtlExpiry(machine, LogWork(ITERATION_SHARE_WORK))
+    expiry.lead()
+    expiry.step(0)
+    assert expiry.is_loading
+    execute(machine, PutWithTtl(b"a", b"new", 5_000, None, None))
+    expiry.note_renewals(0)
+    for _ in OLD_ITEMS:
+        expiry.step(0)
+    assert 5 * SECOND <= expiry.alarm.deadline_us() < 10 * SECOND
