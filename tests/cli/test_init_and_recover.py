@@ -15,7 +15,7 @@ from raftudp.cli import init as init_module
 from raftudp.cli import recover as recover_module
 from raftudp.system.marker.content import MarkerState
 from tests.command_runner import CommandRunner
-from tests.operations.administration.test_quorum_recovery import CLUSTER_ID, Operator
+from tests.operations.administration.recovery_operator import CLUSTER_ID, Operator
 
 ID = CLUSTER_ID.hex()
 

@@ -22,7 +22,7 @@ from raftudp.cli.main import main
 from raftudp.common.connection import recorded
 from raftudp.server.runtime.log.telemetry import new_logger
 from tests.command_runner import CommandRunner
-from tests.timeline.test_merged_logs import line
+from tests.timeline.example_logs import line
 
 
 @pytest.mark.parametrize("log_format", ["json", "text"])

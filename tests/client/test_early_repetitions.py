@@ -13,12 +13,9 @@ import pytest
 
 from raftudp import OutcomeUnknown, StoreFull
 from raftudp.core.congestion.repetitions import CREDITS_MAXIMUM, RepetitionBudget
+from tests.client.delays import follow, slow
 from tests.in_memory_cluster import InMemoryCluster
 from tests.timed_network import DELAY_S, TimedNetwork
-
-
-def slow(kind: str, delay_s: float) -> Callable[[Any], float]:
-    return lambda message: delay_s if type(message).__name__ == kind else DELAY_S
 
 
 def delay_next(network: TimedNetwork, kind: str, delay_s: float | None) -> None:
@@ -28,14 +25,6 @@ def delay_next(network: TimedNetwork, kind: str, delay_s: float | None) -> None:
     network.delay_s = lambda _: (
         delay_s if network.sent[-1] == kind and network.sent.count(kind) == place else DELAY_S
     )
-
-
-async def follow(client: Any, prefix: str, work_s: float = 0) -> None:
-    async with client.watch(prefix) as watch:
-        async for change in watch:
-            if change.value == b"last":
-                return
-            await asyncio.sleep(work_s)
 
 
 async def calls(network: TimedNetwork, count: int) -> None:

@@ -15,7 +15,7 @@ from raftudp.core.consensus.replication_messages import AppendEntries
 from raftudp.core.store.keys.changes import Place
 from raftudp.formats.wire.client_messages import RequestRefused, WatchPage, watch_of
 from raftudp.server.replica.requests import watch_requests
-from tests.client.test_early_repetitions import follow
+from tests.client.delays import follow
 from tests.in_memory_cluster import InMemoryClient, Node
 from tests.timed_network import TimedNetwork
 

@@ -13,7 +13,7 @@ from raftudp import Client
 from raftudp.client import calls
 from raftudp.client.locks import held_lock
 from raftudp.client.locks.held_lock import Held
-from raftudp.client.locks.lock_attempt import ATTEMPT_S, CLOCK_TOLERANCE_S, LockAttempt, LockWanted
+from raftudp.client.locks.lock_attempt import ATTEMPT_S, CLOCK_TOLERANCE_S
 from raftudp.client.locks.lock_progress import (
     SPREAD_US_MAXIMUM,
     SPREAD_US_MINIMUM,
@@ -24,7 +24,6 @@ from raftudp.client.locks.lock_progress import (
     key_of,
 )
 from raftudp.client.locks.new_lock import new_lock
-from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.requests import Get, ReadChanges, Release
 from raftudp.client.results import Changes, Deleted, Found, Renewed, Swapped, Transacted
 from raftudp.core.consensus.vocabulary import Cluster
@@ -34,6 +33,7 @@ from raftudp.core.store.keys.items import Item
 from raftudp.errors import ChangesLost, ClientError, InvalidRequest, LockHeld, LockLost, NoAnswer
 from raftudp.formats.wire.client_messages import LockWait
 from raftudp.limits import KEY_BYTES_MAXIMUM, OWNER_BYTES_MAXIMUM, TTL_MS_MINIMUM
+from tests.client.lock_attempts import attempt_at
 from tests.client.world import CLUSTER, RECOVERED, SECOND, World, expect
 from tests.suites.integration import scripted_servers
 
@@ -356,17 +356,6 @@ def test_a_lock_with_a_hold_is_not_released_before() -> None:
     assert isinstance(released.write, Transaction) and world.ask(released)
     found = world.ask(Get(KEY))
     assert isinstance(found, Found) and found.item is None
-
-
-def wanted(own_locks: OwnLocks, *, waits: bool, timeout_s: float = 10) -> LockWanted:
-    def start() -> LockProgress:
-        return new_lock("nightly", 10, None)
-
-    return LockWanted("nightly", start, lambda: CLUSTER, timeout_s, own_locks, waits)
-
-
-def attempt_at(lock: LockProgress, timeout_s: float = 10) -> LockAttempt:
-    return LockAttempt(wanted(OwnLocks(), waits=True, timeout_s=timeout_s), lock)
 
 
 def test_an_error_says_who_holds_the_lock(servers: scripted_servers.ScriptedServers) -> None:

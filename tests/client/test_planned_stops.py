@@ -15,8 +15,8 @@ import pytest
 
 from raftudp.server.replica.requests.lock_queues import REJOIN_US
 from raftudp.server.replica.requests.watch_requests import TICK_US
-from tests.client.test_early_repetitions import follow, slow
-from tests.client.test_lost_datagrams import IN_EACH_RUN, OPERATIONS, Run
+from tests.client.delays import follow, slow
+from tests.client.timed_operations import IN_EACH_RUN, OPERATIONS, Run
 from tests.in_memory_cluster import InMemoryCluster
 from tests.timed_network import TimedNetwork
 

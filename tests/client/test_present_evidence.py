@@ -10,7 +10,7 @@ from raftudp.client.session.roster import AnswerSource, Roster
 from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.errors import LockHeld, NoAnswer
 from raftudp.formats.wire.client_messages import LeaderHint, RefusalReason
-from tests.client.test_lock_progress import attempt_at
+from tests.client.lock_attempts import attempt_at
 from tests.client.world import CLUSTER, SECOND, World
 
 

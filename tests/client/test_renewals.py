@@ -14,6 +14,7 @@ from raftudp.core.store.keys.commands import Failure, KeepLease, Receipt
 from raftudp.core.store.keys.leases import lease_id
 from raftudp.errors import NoAnswer
 from raftudp.formats.wire import client_messages as w
+from tests.ready_tasks import settle
 
 ABSENT, EXPIRING = 404, 405
 
@@ -44,11 +45,6 @@ class Leader:
 
     async def renew(self, *leases: int) -> dict[int, int]:
         return {lease: info.ttl for lease, info in (await self.renewals.renew(leases)).items()}
-
-
-async def settle() -> None:
-    for _ in range(10):
-        await asyncio.sleep(0)
 
 
 def test_renewals_that_arrive_together_share_requests() -> None:

@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
-from typing import Any
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.core.consensus.vocabulary import Cluster, ServerId
+from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.core.store.commands import Outcome
 from raftudp.errors import RaftudpError
 from raftudp.formats.wire import batches, codec
@@ -26,42 +22,25 @@ from raftudp.formats.wire.client_messages import (
     WriteRefused,
     WriteResult,
 )
-from raftudp.formats.wire.envelope import (
-    DatagramDecryptor,
-    DatagramEncryptor,
-    KeyRing,
-    Kind,
-)
+from raftudp.formats.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
 from raftudp.formats.wire.replay_window import ReplayWindow
 from raftudp.limits import REPLAY_WINDOW_BITS, SENDING_PROCESSES_MAXIMUM
 from raftudp.native import ReplayWindow as NativeReplayWindow
-from tests.formats.wire.test_replay_window import steps
+from tests.formats.wire.counter_steps import steps
+from tests.native.both_modes import (
+    ADDRESS,
+    ANYBODY,
+    CLUSTER,
+    KEY,
+    OTHER_KEY,
+    SERVER,
+    decrypt,
+    modes,
+)
 
 pytestmark = pytest.mark.skipif(batches.CODEC is None, reason="the native module is not active")
 
-KEY, OTHER_KEY = bytes(range(32)), bytes(range(1, 33))
-SERVER, ANYBODY = ServerId("ss-0", b"s" * 16), ServerId("", bytes(16))
-CLUSTER = Cluster(b"c" * 16, 1, b"e" * 16)
 WRITE = Write(b"p" * 16, 1, (b"command",))
-ADDRESS = ("127.0.0.1", 9)
-
-modes = pytest.mark.parametrize("keys", [KeyRing([KEY]), None], ids=["encrypted", "plain"])
-
-
-@contextmanager
-def python_code() -> Iterator[None]:
-    """Work without the native module."""
-    with pytest.MonkeyPatch.context() as patched:
-        patched.setattr(codec, "CODEC", None)
-        patched.setattr(batches, "CODEC", None)
-        yield
-
-
-def decrypt(decryptor: DatagramDecryptor, datagrams: list[bytes], *, native: bool) -> list[Any]:
-    """Decrypt and decode a batch."""
-    with nullcontext() if native else python_code():
-        opened = batches.decrypt_batch(decryptor, [(data, ADDRESS) for data in datagrams])
-    return [one for one, _ in opened]
 
 
 @modes

@@ -26,19 +26,12 @@ from raftudp.errors import DecodeError
 from raftudp.formats.encoding import cbor, keyspace
 from raftudp.formats.encoding.records import decode_command, encode_command
 from raftudp.limits import KEY_BYTES_MAXIMUM, TRANSACTION_KEYS_MAXIMUM, VALUE_BYTES_MAXIMUM
+from tests.native.command_cases import TXN
 
 pytestmark = pytest.mark.skipif(not native.IS_ACTIVE, reason="the native module is not active")
 
 EDGES = [edge + step for edge in (0, 24, 2**8, 2**16, 2**32, 2**63, 2**64) for step in (-1, 0)]
 LEAVES = st.sampled_from([None, True, False, "text", Target.MOD, *EDGES, *map(bytes, EDGES[1:8])])
-TXN = Txn(
-    (
-        Compare(b"k", b"", Target.MOD, Relation.EQUAL, 300),
-        Compare(b"a", b"b", Target.VALUE, Relation.NOT_EQUAL, b"v"),
-    ),
-    (PutKey(b"k", b"v", 2**63 - 1, keeps_lease=True), DeleteRange(b"a", b"b")),
-    (GetRange(b"k"), GetRange(b"a", b"b", 7, keys_only=True)),
-)
 
 
 @given(st.recursive(LEAVES, lambda inner: st.lists(inner, max_size=30).map(tuple)))

@@ -18,11 +18,11 @@ from raftudp.formats.encoding.records import decode_command
 from raftudp.formats.wire import batches
 from raftudp.formats.wire.envelope import DatagramDecryptor, DatagramEncryptor, Kind
 from raftudp.system.network.udp import UdpSocket
-from tests.core.store.test_state_machine import COMMAND, apply_plainly, entries_of
-from tests.native.test_batches import ADDRESS, ANYBODY, SERVER
-from tests.native.test_messages import COMMON, FAMILIES
-from tests.native.test_runs import encrypt, parts
-from tests.system.network.test_udp import take
+from tests.core.store.random_logs import COMMAND, apply_plainly, entries_of
+from tests.native.both_modes import ADDRESS, ANYBODY, SERVER
+from tests.native.message_cases import COMMON, FAMILIES
+from tests.native.random_runs import encrypt, parts
+from tests.system.network.receiving import take
 
 pytestmark = pytest.mark.skipif(batches.CODEC is None, reason="the native module is not active")
 

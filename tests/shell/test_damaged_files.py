@@ -9,7 +9,7 @@ import pytest
 
 from raftudp_shell.running import staged_keys
 from raftudp_shell.running.key_files.formats import read_keys
-from tests.shell.test_large_files import KEYS, limit_entries, outcome, text_in
+from tests.shell.key_files import KEYS, limit_entries, outcome, text_in
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,6 @@ from hypothesis import strategies as st
 
 from raftudp.common import user_files
 from raftudp.common.user_text import decode, decode_chunks
-from raftudp.core.store.keys.items import Item
 from raftudp.errors import TextError
 from raftudp.limits import (
     IMPORT_ENTRY_CHARACTERS_MAXIMUM,
@@ -27,29 +26,9 @@ from raftudp.limits import (
     VALUE_BYTES_MAXIMUM,
 )
 from raftudp_shell.running import staged_keys
-from raftudp_shell.running.key_files import text_window
-from raftudp_shell.running.key_files.formats import FORMATS, lines_in, read_keys
+from raftudp_shell.running.key_files.formats import FORMATS
 from tests.shell.fakes import Captured, FakeCluster, run
-
-KEYS = {b"k%03d" % number: b"line\n%d'" % number for number in range(100)}
-
-
-def limit_entries(patch: pytest.MonkeyPatch, characters: int) -> None:
-    patch.setattr(text_window, "IMPORT_ENTRY_CHARACTERS_MAXIMUM", characters)
-
-
-def text_in(name: str, keys: dict[bytes, bytes]) -> str:
-    return "".join(lines_in(name, (Item(*pair, 1) for pair in keys.items())))
-
-
-def outcome(pieces: str | list[str]) -> dict[bytes, bytes] | str:
-    """The keys, or the error. A plain text is read character by character."""
-    values: dict[bytes, bytes] = {}
-    try:
-        read_keys(pieces, values)
-    except ValueError as error:
-        return str(error)
-    return values
+from tests.shell.key_files import KEYS, limit_entries, outcome, text_in
 
 
 def peak_bytes(action: Callable[[], object]) -> int:

@@ -18,7 +18,7 @@ from raftudp.operations.administration.backup_places import NewFile
 from raftudp_shell.program import launcher
 from raftudp_shell.program.program_arguments import separate
 from tests.operations.administration import etcd_files
-from tests.operations.administration.test_backup import stream
+from tests.operations.administration.backup_source import stream
 
 Export: TypeAlias = Callable[..., tuple[int | None, list[object], str]]
 KEYS = (b"app/a", b"app/\xff", b"other", b"raftudp/lock/x", b"raftudp/system/x")

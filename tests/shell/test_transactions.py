@@ -8,8 +8,8 @@ import pytest
 
 from raftudp_shell.printing.command_results import ExitStatus
 from raftudp_shell.running.lifetimes import MARGIN_NOTE
+from tests.shell.completing import offered
 from tests.shell.fakes import Captured, FakeCluster, printed, run
-from tests.shell.test_completion import offered
 
 
 def test_all_or_nothing(capsys: Captured) -> None:

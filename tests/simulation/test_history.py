@@ -20,7 +20,7 @@ from raftudp.simulation.checks.history import (
     revisions_violated,
 )
 from tests.simulation.history_file import from_lines, load, save, to_lines
-from tests.simulation.test_linearizability import A, B, delete, read, write
+from tests.simulation.history_steps import A, B, delete, read, write
 
 pytestmark = pytest.mark.release
 

@@ -15,33 +15,31 @@ from raftudp.simulation.checks.history import (
     CallArgument,
     CallResult,
     CompareArgument,
-    KnownEffect,
     OperationKind,
     Recorded,
     describe,
 )
 from raftudp.simulation.checks.linearizability import SearchResult, check, shrink
 from tests.simulation.history_file import load, save
+from tests.simulation.history_steps import (
+    COMPARE,
+    DELETE,
+    DONE,
+    KEY,
+    NOT_DONE,
+    READ,
+    UNKNOWN,
+    WRITE,
+    A,
+    B,
+    C,
+    delete,
+    ended,
+    read,
+    write,
+)
 
 pytestmark = pytest.mark.release
-
-READ, WRITE, DELETE, COMPARE = OperationKind
-DONE, NOT_DONE, UNKNOWN = KnownEffect
-KEY = b"k"
-A, B, C = b"a", b"b", b"c"
-
-
-def read(result: bytes | None, invoked: int, returned: int) -> Recorded:
-    return Recorded(1, READ, KEY, None, result, invoked, returned, DONE)
-
-
-def write(value: bytes, invoked: int, returned: int | None) -> Recorded:
-    """A write. Its outcome is unknown if it has no return."""
-    return ended(Recorded(2, WRITE, KEY, value, True, invoked, returned, DONE))
-
-
-def delete(found: bool, invoked: int, returned: int | None) -> Recorded:
-    return ended(Recorded(3, DELETE, KEY, None, found, invoked, returned, DONE))
 
 
 def compare(
@@ -49,12 +47,6 @@ def compare(
 ) -> Recorded:
     argument = CompareArgument(expected, new)
     return ended(Recorded(4, COMPARE, KEY, argument, swapped, invoked, returned, DONE))
-
-
-def ended(recorded: Recorded) -> Recorded:
-    if recorded.returned is None:
-        return recorded._replace(result=None, outcome=UNKNOWN)
-    return recorded
 
 
 def not_done(recorded: Recorded) -> Recorded:

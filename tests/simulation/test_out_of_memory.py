@@ -20,7 +20,7 @@ from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.users.operators import Operator
 from raftudp.simulation.world import World
-from tests.simulation.test_own_machine import Counter
+from tests.simulation.counter_machine import Counter
 
 FAULTS = ("amnesia", "compaction", "delay", "disks", "loss", "partitions", "transfers")
 SECONDS = 4

@@ -6,11 +6,9 @@ import sys
 from collections.abc import Iterator
 from itertools import count
 from pathlib import Path
-from random import Random
 
 import pytest
 
-from raftudp import Rejected
 from raftudp.cli.simulate import simulate
 from raftudp.client.requests import AskMachine
 from raftudp.client.results import Replied
@@ -23,46 +21,9 @@ from raftudp.simulation.state_machines.machine_replay import MachineReplay
 from raftudp.simulation.state_machines.machine_trial import try_machine
 from raftudp.simulation.world import World
 from tests.command_runner import CommandRunner
+from tests.simulation.counter_machine import Counter
 
 NUMBERS: Iterator[int] = count()
-
-
-class Counter:
-    """Adds numbers. 7 is refused."""
-
-    version = 1
-
-    def __init__(self) -> None:
-        self.total = 0
-
-    def apply(self, command: bytes) -> bytes:
-        """Add a number."""
-        if command == b"7":
-            raise Rejected("not 7")
-        self.total += int(command)
-        return b"%d" % self.total
-
-    def read(self, query: bytes) -> bytes:
-        """The total."""
-        return query + b"%d" % self.total
-
-    def save(self) -> bytes:
-        """The total."""
-        return b"%d" % self.total
-
-    def load(self, data: bytes) -> None:
-        """Take a total."""
-        self.total = int(data)
-
-    @staticmethod
-    def random_command(random: Random) -> bytes:
-        """A small number."""
-        return b"%d" % random.randrange(10)
-
-    @staticmethod
-    def random_query(random: Random) -> bytes:
-        """A letter."""
-        return random.choice([b"a", b"b"])
 
 
 class Differs(Counter):
@@ -264,7 +225,7 @@ def test_a_mistake_is_told_shortly() -> None:
 
 
 SET = """
-from tests.simulation.test_own_machine import Counter
+from tests.simulation.counter_machine import Counter
 
 class Words(Counter):
     def save(self): return repr({b"a", b"b", b"c", b"d", b"e"}).encode()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from raftudp.timeline.causal_order import in_causal_order
-from tests.timeline.test_story import events
+from tests.timeline.example_logs import events
 
 SECOND = 1_000_000
 

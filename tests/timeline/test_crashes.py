@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from raftudp.timeline.crashes import with_crashes
 from raftudp.timeline.events import Event
-from tests.timeline.test_story import events
+from tests.timeline.example_logs import events
 
 ELECTION = (
     "0 a started; 0 b started; 0 c started; 1 a become_leader 2; 1.1 b follow 2 a; 1.1 c follow 2 a"

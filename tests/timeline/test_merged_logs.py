@@ -13,13 +13,9 @@ from raftudp.formats.wire.replica_states import NOT_INITIALISED
 from raftudp.server.runtime.log.text_lines import text_line
 from raftudp.timeline.merged_logs.lines import Selection, parsed
 from raftudp.timeline.merged_logs.merger import NEW_WAIT_S, PAST_WAIT_S, LogMerger
+from tests.timeline.example_logs import line
 
 STARTED = datetime(2026, 1, 2, 3, 4, 30, tzinfo=UTC)
-
-
-def line(second: int, **fields: object) -> str:
-    at = f"2026-01-02T03:04:{second:02}Z"
-    return json.dumps({"timestamp": at, "event": "state", "message": f"At {second}."} | fields)
 
 
 def add(merger: LogMerger, now_s: float, *lines: str, with_routine: bool = False) -> LogMerger:

@@ -4,20 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.timeline.events import Event
 from raftudp.timeline.story import Outage, duration_text, story
+from tests.timeline.example_logs import events
 
 A_LEADS = "0 a become_leader 2; 0 b follow 2 a; 0 c follow 2 a"
-
-
-def events(script: str) -> list[Event]:
-    """Events from `SECONDS SERVER NAME [TERM [OTHER]]; ...`."""
-    found = []
-    for line in script.split(";"):
-        seconds, server, name, *rest = line.split()
-        term, other = int(rest[0]) if rest else -1, "".join(rest[1:])
-        found.append(Event(round(float(seconds) * 1e6), server, name, name, term, other=other))
-    return found
 
 
 def sentences(script: str) -> list[str]:

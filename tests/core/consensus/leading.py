@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from raftudp.core.consensus.inputs import Input
-from raftudp.core.consensus.messages import Challenge, ChallengeResponse
+from raftudp.core.consensus.messages import Challenge, ChallengeResponse, MayStop, Stopping
 from raftudp.core.consensus.outputs import Outputs, Refusal
 from raftudp.core.consensus.trace import Action
 from raftudp.core.consensus.vocabulary import Entry, EntryKind, Membership, ServerId
@@ -127,3 +127,11 @@ def vacating(names: str = "abc", is_answered: bool = True) -> Leading:
 def changes(one: Leading) -> list[str]:
     """The memberships that the leader has appended, as stories tell them."""
     return [render_membership(membership) for membership in one.changes()]
+
+
+def asks(one: Leading, name: str) -> bool:
+    """A member asks for permission. Returns whether it gets it."""
+    one.receive(name, Stopping())
+    answers = one.sent(MayStop, name)
+    assert answers in ([], [MayStop(one.state.current_term)])
+    return bool(answers)

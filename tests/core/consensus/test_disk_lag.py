@@ -16,8 +16,7 @@ from raftudp.core.consensus.messages import TimeoutNow
 from raftudp.core.consensus.state import NEVER
 from raftudp.core.consensus.trace import DISK_BEHIND, Action
 from raftudp.core.consensus.vocabulary import EntryKind
-from tests.core.consensus.leading import Leading
-from tests.core.consensus.test_stop_permission import asks
+from tests.core.consensus.leading import Leading, asks
 
 HUNG_MS = 10**9
 

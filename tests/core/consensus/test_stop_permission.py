@@ -17,18 +17,11 @@ from tests.core.consensus.leading import (
     ELECTION_TIMEOUT_MS,
     HEARTBEAT_MS,
     Leading,
+    asks,
     changes,
     vacating,
 )
 from tests.core.consensus.one_server import SECOND_C, OneServer, follower_of, identity
-
-
-def asks(one: Leading, name: str) -> bool:
-    """A member asks for permission. Returns whether it gets it."""
-    one.receive(name, Stopping())
-    answers = one.sent(MayStop, name)
-    assert answers in ([], [MayStop(one.state.current_term)])
-    return bool(answers)
 
 
 def permitting(names: str = "abc") -> Leading:

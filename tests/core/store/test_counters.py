@@ -13,8 +13,8 @@ from raftudp.core.store.keys.times_to_live import TimeToLive
 from raftudp.feature_level import COUNTERS, LASTING_TIMES
 from raftudp.limits import COUNTER_MAXIMUM, KEY_MEMORY_BYTES, LOCK_PREFIX, VALUE_BYTES_MAXIMUM
 from tests.core.store.applying import apply, read_all, write
-from tests.core.store.test_keyspace import through_stream
-from tests.core.store.test_restores import run, state_with
+from tests.core.store.keyspace_programs import through_stream
+from tests.core.store.restoring import run, state_with
 
 ADD = Increment(b"n", 1)
 TIMED = Increment(b"n", 1, 7, 5_000)

@@ -21,8 +21,8 @@ from raftudp.limits import LOCK_PREFIX
 from raftudp.simulation.models.keyspace_model import select
 from raftudp.simulation.models.witness import Model
 from tests.core.store.applying import apply, execute, read_all, write
-from tests.core.store.compat.test_old_limits import machine_at
-from tests.core.store.test_keyspace import (
+from tests.core.store.compat.old_machines import machine_at
+from tests.core.store.keyspace_programs import (
     ALL,
     apply_up_to,
     log_of,

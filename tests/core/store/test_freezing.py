@@ -37,17 +37,10 @@ from tests.core.store.applying import (
     read_all,
     write,
 )
-from tests.core.store.test_state_machine import (
-    CLIENTS,
-    CommandStep,
-    LevelStep,
-    Log,
-    Step,
-    few_sessions,
-    steps,
-)
+from tests.core.store.random_logs import CLIENTS, CommandStep, LevelStep, Log, Step, steps
 
-__all__ = ["few_sessions"]  # this fixture applies here too
+pytestmark = pytest.mark.usefixtures("few_sessions")
+
 
 SLICE_BYTES = 24
 SLICE_RESULTS = 2

@@ -8,9 +8,8 @@ from raftudp.core.store import commands as c
 from raftudp.core.store.commands import Operation, Outcome
 from raftudp.core.store.keys import commands as k
 from raftudp.core.store.restores.commands import Keeping, LeaseRule, Source
-from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.errors import DecodeError
-from raftudp.feature_level import KEPT_LEASES, RESTORES
+from raftudp.feature_level import RESTORES
 from raftudp.formats.encoding.restores import begin_from
 from raftudp.limits import (
     KEY_BYTES_MAXIMUM,
@@ -18,50 +17,9 @@ from raftudp.limits import (
     RESTORE_KEPT_PREFIXES_MAXIMUM,
     TOKEN_RECORD_PREFIX,
 )
-from tests.core.store.applying import apply, read_all
-from tests.core.store.test_keyspace import through_stream
-from tests.core.store.test_restores import (
-    BEGIN,
-    SWITCH,
-    backup_of,
-    numbers,
-    run,
-    state_with,
-    values,
-)
-
-LIVE = Keeping(LeaseRule.LIVE)
-
-
-def lease(number: int, *keys: bytes, value: bytes = b"then") -> list[Operation]:
-    puts = tuple(k.PutKey(key, value, number) for key in keys)
-    return [k.GrantLease(number, 5_000), k.Txn((), puts)]
-
-
-def pending(
-    saved: list[Operation],
-    present: list[Operation],
-    keeping: Keeping = LIVE,
-    source: Source = Source.SAME_CLUSTER,
-) -> ReplicatedState:
-    begin = BEGIN._replace(keeping=keeping, source=source, revision=1_000 * (source is Source.ETCD))
-    return state_with(*present, begin, backup_of(state_with(*saved)), level=KEPT_LEASES)
-
-
-def copied(state: ReplicatedState) -> ReplicatedState:
-    frozen = state.freeze()
-    slices = read_all(frozen)
-    frozen.release()
-    return through_stream(slices, state.last_applied, state.level)
-
-
-def switched(state: ReplicatedState) -> dict[bytes, bytes]:
-    """A replica that has got the pending restore in a snapshot must agree."""
-    copy = copied(state)
-    assert run(state, SWITCH) == run(copy, SWITCH) == [Outcome.DONE]
-    assert state.digest() == copy.digest() == copied(state).digest()
-    assert state.memory_bytes == copied(state).memory_bytes
-    return values(state)
+from tests.core.store.applying import apply
+from tests.core.store.pending_restores import LIVE, lease, pending, switched
+from tests.core.store.restoring import BEGIN, numbers, run, state_with, values
 
 
 @pytest.mark.parametrize("source", Source)

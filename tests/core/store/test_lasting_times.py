@@ -16,8 +16,8 @@ from raftudp.core.store.restores.commands import Keeping, LeaseRule
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.feature_level import COUNTERS, LASTING_TIMES
 from tests.core.store.applying import apply, write
-from tests.core.store.test_kept_leases import copied
-from tests.core.store.test_restores import BEGIN, LOCK, SWITCH, backup_of, run, state_with, values
+from tests.core.store.pending_restores import copied
+from tests.core.store.restoring import BEGIN, LOCK, SWITCH, backup_of, run, state_with, values
 
 MINUTE_US = 60_000_000
 DAY_MS = 86_400_000

@@ -17,7 +17,7 @@ from raftudp.formats.encoding.records import decode_command, encode_command
 from raftudp.limits import TOKEN_PREFIXES_MAXIMUM
 from raftudp.simulation.models.witness import Model
 from tests.core.store.applying import apply, execute, write
-from tests.core.store.test_keyspace import (
+from tests.core.store.keyspace_programs import (
     TINY,
     apply_up_to,
     cleaned,

@@ -7,31 +7,23 @@ import pytest
 from raftudp.core.store import commands as c
 from raftudp.core.store.commands import Operation, Outcome
 from raftudp.core.store.keys import commands as k
-from raftudp.core.store.keys.records import KeyValue, key_value_of, record_of
+from raftudp.core.store.keys.records import KeyValue, record_of
 from raftudp.core.store.keys.revisions import ETCD_LEAD, STEP
 from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
 from raftudp.core.store.keys.times_to_live import TimeToLive
 from raftudp.core.store.login_record import LoginRecord, encode_logins
 from raftudp.core.store.machine_slice import MachineSlice
-from raftudp.core.store.restores.commands import (
-    BeginRestore,
-    CancelRestore,
-    DataSlice,
-    RestoreBlock,
-    Source,
-    SwitchRestore,
-)
+from raftudp.core.store.restores.commands import CancelRestore, DataSlice, RestoreBlock, Source
 from raftudp.core.store.restores.kept_keys import merged_access
 from raftudp.core.store.skip_check import SkipCheck
 from raftudp.core.store.state_machine import ReplicatedState
-from raftudp.core.store.user_machine.runner import MachineOutOfMemory, MachineRunner
+from raftudp.core.store.user_machine.runner import MachineOutOfMemory
 from raftudp.errors import DecodeError
 from raftudp.feature_level import RESTORES, SERVING_LEVEL
 from raftudp.formats.encoding.records import decode_command, encode_command
 from raftudp.limits import (
     CODE_PREFIX,
     KEY_BYTES_MAXIMUM,
-    LOCK_PREFIX,
     LOGIN_RECORD_PREFIX,
     RESTORE_BLOCK_RECORDS_MAXIMUM,
     RESTORE_BLOCK_SLICES_MAXIMUM,
@@ -41,50 +33,23 @@ from raftudp.limits import (
     TOKEN_RECORD_PREFIX,
     VALUE_BYTES_MAXIMUM,
 )
-from tests.core.store.applying import CLIENT, apply, opening, read_all, write
-from tests.core.store.test_keyspace import through_stream
-from tests.core.store.test_own_machine import Words
+from tests.core.store.applying import apply, read_all, write
+from tests.core.store.keyspace_programs import through_stream
+from tests.core.store.restoring import (
+    BEGIN,
+    LOCK,
+    RECORD,
+    SWITCH,
+    backup_of,
+    block,
+    numbers,
+    run,
+    state_with,
+    values,
+)
+from tests.core.store.words_machine import Words
 
-BEGIN = BeginRestore(9, "monday", Source.OTHER_CLUSTER, 1, 200, False, revision=3)
 WITH_MACHINE = BEGIN._replace(machine="Words", machine_version=1)
-SWITCH = SwitchRestore(9, 1, 0)
-RECORD = (2).to_bytes(8) + b"saved"
-LOCK = LOCK_PREFIX + b"a"
-
-
-def block(number: int, *keys: bytes) -> RestoreBlock:
-    return RestoreBlock(9, number, (RecordsSlice(keys, (RECORD,) * len(keys)),))
-
-
-def run(state: ReplicatedState, *operations: Operation) -> list[Outcome]:
-    return [apply(state, write(state.last_applied, one)).outcome for one in operations]
-
-
-def state_with(
-    *operations: Operation, level: int = RESTORES, machine: type[Words] | None = None
-) -> ReplicatedState:
-    state = ReplicatedState(decode_command, machine=machine and MachineRunner(machine()))
-    apply(state, opening(CLIENT))
-    state.apply_level(2, level)
-    if machine:
-        apply(state, c.Command(bytes(16), 0, 0, 0, c.UseMachine("Words", 1)))
-    assert {*run(state, *operations)} <= {Outcome.DONE, Outcome.ANSWERED}
-    return state
-
-
-def backup_of(state: ReplicatedState) -> RestoreBlock:
-    frozen = state.freeze(only_data=True)
-    slices = tuple(one for one in read_all(frozen) if isinstance(one, DataSlice))
-    frozen.release()
-    return RestoreBlock(9, 0, slices)
-
-
-def values(state: ReplicatedState) -> dict[bytes, bytes]:
-    return {item.key: item.value for item in state.store.items()}
-
-
-def numbers(state: ReplicatedState, key: bytes) -> tuple[int, ...]:
-    return key_value_of(key, state.store.records[key])[2:]
 
 
 def test_readers_see_only_the_last_step_of_the_switch() -> None:

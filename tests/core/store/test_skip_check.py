@@ -11,7 +11,7 @@ from raftudp.core.store.commands import Call, Command, OpenSession, Put, Result
 from raftudp.core.store.skip_check import SkipCheck
 from raftudp.formats.encoding.records import encode_command
 from raftudp.limits import KEY_BYTES_MAXIMUM
-from tests.core.store.test_own_machine import in_use
+from tests.core.store.words_machine import in_use
 
 BEFORE, AFTER = 15, 15
 """The numbers of commands before the skipped one, and from it on."""

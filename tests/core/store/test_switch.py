@@ -20,8 +20,8 @@ from raftudp.limits import (
     TOKEN_RECORD_PREFIX,
 )
 from tests.core.store.applying import apply
-from tests.core.store.test_kept_leases import LIVE, lease, pending, switched
-from tests.core.store.test_restores import BEGIN, SWITCH, block, run, state_with
+from tests.core.store.pending_restores import LIVE, lease, pending, switched
+from tests.core.store.restoring import BEGIN, SWITCH, block, run, state_with
 
 
 def timed(key: bytes) -> c.PutWithTtl:

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from raftudp.common.compat.levels import KEYSPACE, MACHINES, ONE_REVISION, TIMES_TO_LIVE
 from raftudp.common.compat.limits import COMMAND_BYTES_OLD, KEY_BYTES_OLD, VALUE_BYTES_OLD
-from raftudp.core.consensus.vocabulary import Member, Membership, SnapshotHead
+from raftudp.core.consensus.vocabulary import Membership, SnapshotHead
 from raftudp.core.store.commands import CallStatus, Outcome
 from raftudp.core.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM
 from raftudp.core.store.keys.records import LONG_HEAD_BYTES, long_start
@@ -48,19 +48,18 @@ from raftudp.limits import (
     TTL_MS_MINIMUM,
     VALUE_BYTES_MAXIMUM,
 )
+from tests.formats.encoding.snapshot_streams import (
+    CLIENT,
+    HEAD,
+    INDEX,
+    indexes,
+    record_of,
+    snapshots,
+    stream_of,
+)
 from tests.formats.wire import strategies
 
-INDEX = 1_000
-CLIENT = b"c" * 16
-MEMBERSHIP = Membership((Member("ss-0", "host:1", CLIENT),), ("ss-9",))
-HEAD = SnapshotHead(INDEX, 7, MEMBERSHIP, 3, 2, None)
 NO_PARTS = PartsSlice(0, 0, b"")
-
-indexes = st.integers(1, INDEX)
-
-
-def record_of(revision: int, value: bytes = b"v") -> bytes:
-    return revision.to_bytes(8) + value
 
 
 @st.composite
@@ -71,43 +70,6 @@ def heads(draw: st.DrawFn) -> SnapshotHead:
     level = draw(st.integers(0, LEVEL_SUPPORTED))
     members = draw(strategies.memberships)
     return SnapshotHead(INDEX, term, members, membership_index, membership_term, opened, level)
-
-
-@st.composite
-def sessions(draw: st.DrawFn, client: bytes) -> FrozenSession:
-    first = draw(st.integers(1, INTEGER_MAXIMUM - SESSION_OUTSTANDING_MAXIMUM))
-    window = st.integers(first, first + SESSION_OUTSTANDING_MAXIMUM - 1)
-    sequences = sorted(draw(st.sets(window, max_size=3)))
-    results = [(each, draw(st.sampled_from(Outcome)), draw(indexes)) for each in sequences]
-    numbers = tuple([int(number) for result in results for number in result])
-    return FrozenSession(client, draw(indexes), first, numbers)
-
-
-@st.composite
-def snapshots(draw: st.DrawFn) -> list[Slice]:
-    """Slices that a state machine could produce, in order."""
-    clients = draw(st.lists(strategies.identifiers, max_size=4, unique=True))
-    slices: list[Slice] = [SessionsSlice((draw(sessions(client)),)) for client in clients]
-    records = draw(st.dictionaries(strategies.keys, st.binary(max_size=20), max_size=6))
-    keys = sorted(records)
-    cut = draw(st.integers(0, len(keys)))
-    slices += [
-        RecordsSlice(part, [record_of(draw(indexes), records[key]) for key in part])
-        for part in (keys[:cut], keys[cut:])
-    ]
-    joined = draw(st.binary(max_size=50))
-    too_long = draw(st.booleans())
-    slices.append(
-        PartsSlice(3, COMMAND_BYTES_MAXIMUM + 1, b"")
-        if too_long
-        else PartsSlice(3, len(joined), joined)
-    )
-    return slices
-
-
-def stream_of(slices: list[Slice], head: SnapshotHead = HEAD) -> bytes:
-    encoder = SnapshotEncoder()
-    return b"".join([encoder.head(head), *map(encoder.slice, slices), encoder.end()])
 
 
 def plain(slices: list[Slice]) -> list[tuple[object, ...]]:

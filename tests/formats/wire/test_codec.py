@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable, Iterator
-from types import NoneType, UnionType
-from typing import Union, get_args, get_origin, get_type_hints
+from typing import get_args
 
 import cbor2
 import pytest
@@ -62,6 +61,7 @@ from raftudp.limits import (
 )
 from raftudp.system.disk.log_records import entry_records
 from tests.formats.wire import strategies
+from tests.formats.wire.checked_decoding import decode_or_refuse, is_exactly
 
 FAMILIES = {
     "message": (encode_message, decode_message, strategies.messages),
@@ -72,42 +72,11 @@ families = pytest.mark.parametrize(
     ("encode", "decode", "valid"), FAMILIES.values(), ids=FAMILIES.keys()
 )
 ID = b"i" * 16
-PLAIN = {int, bool, bytes, str, NoneType, EntryKind, Outcome, w.RefusalReason}
 HINT = w.LeaderHint("ss-0", "host:1")
 NOOP = Entry(1, EntryKind.NOOP, b"")
 FIRST_MEMBER = Member("ss-0", "host:1", ID)
 PIECE = InstallSnapshot(1, 1, 1, 1, 0, 0, b"x")
 PIECES_RECEIVED = PiecesReceived(1, 1, 1, 0, ())
-
-
-hints_of = functools.cache(get_type_hints)
-
-
-def is_exactly(value: object, hint: object) -> bool:
-    """Whether a value has exactly the annotated type. True does not count as int."""
-    if isinstance(hint, UnionType) or get_origin(hint) is Union:
-        return any(is_exactly(value, each) for each in get_args(hint))
-    if get_origin(hint) is tuple:
-        element, _ = get_args(hint)
-        return type(value) is tuple and all(is_exactly(each, element) for each in value)
-    if type(value) is not hint:
-        return False
-    fields = {} if hint in PLAIN else hints_of(hint)
-    return all(
-        is_exactly(getattr(value, name), field)
-        for name, field in fields.items()
-        if not name.startswith("_")
-    )
-
-
-def decode_or_refuse(decode: Callable, encode: Callable, data: bytes) -> None:
-    """Decode to a valid message, or raise nothing but DecodeError."""
-    try:
-        decoded = decode(data)
-    except DecodeError:
-        return
-    assert is_exactly(decoded, type(decoded))
-    assert type(decoded) is w.UnknownRequest or decode(encode(decoded)) == decoded
 
 
 @families

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import subprocess
 import sys
-import zlib
 from itertools import pairwise
 
 import pytest
@@ -25,10 +24,9 @@ from raftudp.formats.wire.envelope import (
 )
 from raftudp.limits import REPLAY_WINDOW_BITS, SENDING_PROCESSES_MAXIMUM
 from tests.formats.wire import strategies
+from tests.formats.wire.envelopes import KEY, KEYS, OTHER_KEY, with_checksum
 
 REASONS = {"short", "version", "unknown-key", "unauthenticated", "replayed", "malformed"}
-KEY, OTHER_KEY = bytes(range(32)), bytes(range(1, 33))
-KEYS = KeyRing([KEY])
 PROCESS = b"p" * 16
 SENDER, RECEIVER = ServerId("ss-0", b"s" * 16), ServerId("ss-1", b"r" * 16)
 CLIENT = ServerId("", PROCESS)
@@ -46,10 +44,6 @@ def reason_of(decryptor: DatagramDecryptor, datagram: bytes) -> str:
         decryptor.decrypt(datagram)
     assert raised.value.reason in REASONS
     return raised.value.reason
-
-
-def with_checksum(content: bytes) -> bytes:
-    return content + zlib.crc32(content).to_bytes(4)
 
 
 FORKING = """

@@ -7,12 +7,7 @@ from hypothesis import strategies as st
 
 from raftudp.formats.wire.replay_window import ReplayWindow
 from raftudp.limits import REPLAY_WINDOW_BITS
-
-steps = st.one_of(
-    st.integers(-3, 12),
-    st.integers(-REPLAY_WINDOW_BITS - 10, REPLAY_WINDOW_BITS + 10),
-    st.integers(0, 2**40),
-)
+from tests.formats.wire.counter_steps import steps
 
 
 @given(st.integers(0, 20_000), st.lists(steps, max_size=60))

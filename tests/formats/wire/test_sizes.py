@@ -43,7 +43,6 @@ from raftudp.formats.wire.codec import encode_answer, encode_message, encode_req
 from raftudp.formats.wire.compat import messages as old_wire
 from raftudp.formats.wire.envelope import DatagramEncryptor, KeyRing, Kind
 from raftudp.limits import (
-    ADDRESS_BYTES_MAXIMUM,
     APPEND_ENTRIES_OVERHEAD_BYTES,
     BODY_BYTES_MINIMUM,
     COMMAND_BYTES_MAXIMUM,
@@ -56,40 +55,30 @@ from raftudp.limits import (
     ENTRY_PIECES_MAXIMUM,
     ENTRY_RUNS_MAXIMUM,
     ENVELOPE_BYTES_MAXIMUM,
-    INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
     LIST_BYTES_MAXIMUM,
     LIST_ITEMS_MAXIMUM,
     MEMBERS_MAXIMUM,
     MESSAGE_BYTES_MAXIMUM,
-    NAME_BYTES_MAXIMUM,
     PART_BYTES_OVERHEAD,
     PARTS_MAXIMUM,
     SNAPSHOT_PIECE_BYTES_MAXIMUM,
     SNAPSHOT_PIECE_OVERHEAD_BYTES,
     SNAPSHOT_PIECES_MAXIMUM,
     SNAPSHOT_RUNS_MAXIMUM,
-    STATUS_TEXT_BYTES_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
+from tests.formats.wire.largest_messages import (
+    ADDRESS,
+    CLUSTER,
+    GREATEST,
+    ID,
+    NAME,
+    largest_status,
+    membership_of,
+)
 
-ID = b"\xff" * 16
-GREATEST = INTEGER_MAXIMUM
-NAME = "n" * NAME_BYTES_MAXIMUM
-ADDRESS = "h" * (ADDRESS_BYTES_MAXIMUM - 6) + ":65535"
 SERVER = ServerId(NAME, ID)
-CLUSTER = Cluster(ID, GREATEST, ID)
-
-
-def membership_of(count: int, dismissed: int = 0) -> Membership:
-    """A membership with this many of the largest slots and of the longest removed names."""
-    return Membership(
-        tuple(
-            Member(f"{number:0{NAME_BYTES_MAXIMUM}}", ADDRESS, ID, vacated=ID)
-            for number in range(count)
-        ),
-        tuple(f"{number:0{NAME_BYTES_MAXIMUM}}" for number in range(dismissed)),
-    )
 
 
 def largest_entry(data: bytes | Membership | Cluster) -> Entry:
@@ -217,32 +206,6 @@ def test_the_largest_answers():
     result = w.GetResult(GREATEST, bytes(VALUE_BYTES_MAXIMUM), GREATEST)
     assert len(encode_answer(w.ReadAnswer(GREATEST, (result,)))) <= MESSAGE_BYTES_MAXIMUM
     assert len(encode_answer(largest_status())) <= MESSAGE_BYTES_MAXIMUM
-
-
-def largest_status() -> w.StatusAnswer:
-    word = "w" * STATUS_TEXT_BYTES_MAXIMUM
-    follower = w.Follower(NAME, GREATEST, GREATEST, GREATEST, GREATEST)
-    return w.StatusAnswer(
-        request=GREATEST,
-        name=NAME,
-        instance_id=ID,
-        role=word,
-        state=word,
-        durability=word,
-        term=GREATEST,
-        leader=w.LeaderHint(NAME, ADDRESS),
-        commit_index=GREATEST,
-        last_applied=GREATEST,
-        last_log_index=GREATEST,
-        last_log_term=GREATEST,
-        cluster=CLUSTER,
-        uptime_s=GREATEST,
-        version=word,
-        membership=membership_of(MEMBERS_MAXIMUM),
-        is_dismissed=True,
-        is_open=True,
-        followers=(follower,) * MEMBERS_MAXIMUM,
-    )
 
 
 @pytest.mark.parametrize("data_bytes", [1, 300, DATAGRAM_BYTES_MAXIMUM])

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from raftudp.core.store.keys.commands import GrantLease
+from tests.gateways.etcd.lock_calls import begin, error
 from tests.gateways.etcd.raw_http2 import RawClient
-from tests.gateways.etcd.test_locks import begin, error
 from tests.gateways.http.world import Served, World
 
 TRUE, FALSE = ([{"key": b"absent", "version": version}] for version in (0, 1))

@@ -25,9 +25,8 @@ from raftudp.gateways.shared.access.tokens import record_key
 from raftudp.gateways.shared.turns import ITERATION_WORK, SMALL_CALL_WORK
 from raftudp.limits import ETCD_GATEWAY_CALLS_MAXIMUM
 from tests.gateways.etcd import raw_http2 as raw
+from tests.gateways.etcd.logins import log_in
 from tests.gateways.etcd.raw_http2 import RawClient
-from tests.gateways.etcd.test_users import log_in
-from tests.gateways.etcd.test_users import users as users  # noqa: PLC0414  # the fixture
 from tests.gateways.http.world import Served, World
 from tests.in_memory_async_client import Pause, failing
 

@@ -23,7 +23,7 @@ from raftudp.gateways.etcd.loading import etcd_api
 from raftudp.gateways.etcd.protocol.messages import pb
 from raftudp.gateways.etcd.services import lease_service
 from raftudp.server.replica.committed_entries import CommittedEntries
-from tests.gateways.etcd.test_connections import Http2, framed
+from tests.gateways.etcd.grpc_caller import Http2, framed
 from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
 from tests.gateways.http.world import Served, World
 

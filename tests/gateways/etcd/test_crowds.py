@@ -26,12 +26,12 @@ from raftudp.gateways.shared.key_ranges import KeyRange, RangeIndex, in_range
 from raftudp.gateways.shared.shared_reads import SharedReads
 from raftudp.gateways.shared.turns import Share, Turns
 from raftudp.limits import ETCD_WATCHES_MAXIMUM
-from tests.client.test_renewals import settle
-from tests.gateways.etcd.test_connections import MEMBERS, Http2, framed, serve
-from tests.gateways.etcd.test_translation import BOUNDS, KEYS
+from tests.gateways.etcd.grpc_caller import MEMBERS, Http2, framed, serve
+from tests.gateways.etcd.key_ranges import BOUNDS, KEYS
 from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
 from tests.gateways.http.world import ADMINISTRATOR_TOKEN, World
-from tests.gateways.shared.test_turns import Iterations
+from tests.gateways.shared.loop_iterations import Iterations
+from tests.ready_tasks import settle
 
 
 @given(st.lists(st.tuples(BOUNDS, BOUNDS), unique=True), st.integers(0, 3))

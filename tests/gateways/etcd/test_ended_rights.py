@@ -18,18 +18,15 @@ from raftudp.gateways.shared.access_housekeeping import FULL_PAUSE_S
 from raftudp.gateways.shared.authentication import CallerNames
 from raftudp.gateways.shared.responses import HttpError
 from raftudp.limits import SYSTEM_PREFIX, USER_MARK_PREFIX
-from tests.core.store.test_restores import BEGIN, SWITCH, block
+from tests.core.store.restoring import BEGIN, SWITCH, block
+from tests.gateways.etcd.client_certificates import RUNNING, settle, with_certificates
+from tests.gateways.etcd.logins import APP, INVALID, WRONG, basic, error_of_put, log_in
 from tests.gateways.etcd.raw_http2 import serve
-from tests.gateways.etcd.test_users import APP, INVALID, WRONG, basic, error_of_put, log_in, users
 from tests.gateways.http.world import Served, World
 from tests.in_memory_async_client import InMemoryAsyncClient, failing, no_fault
 
-__all__ = ["users"]
-
 SILENT = failing(NoAnswer("no answer", "silent"), lambda _: True)
 ALL, REFUSED = (b"",), None
-RUNNING: list[None] = []
-"""One element for each request to the cluster that has no answer yet."""
 
 
 @pytest.fixture(autouse=True)
@@ -45,22 +42,6 @@ def count_requests_and_cache_none(monkeypatch: pytest.MonkeyPatch) -> None:
             RUNNING.pop()
 
     monkeypatch.setattr(InMemoryAsyncClient, "_result_of", counted)
-
-
-def settle(world: World) -> None:
-    """Let the gateways do their work in the background."""
-    for _ in range(3):
-        world.skip(1)
-        for _ in range(10):  # a task needs some iterations to begin its first request
-            world.skip(0)
-            world.until(lambda: not RUNNING)
-
-
-def with_certificates(world: World, anonymous: str | None = None, **settings: Any) -> Served:
-    api = etcd_api(EtcdSettings(anonymous, client_cert_auth=True))
-    served = world.gateway(api=api, tls_client_ca_file=Path("ca"), **settings)
-    settle(world)
-    return served
 
 
 def writable(world: World, served: Served, name: str) -> tuple[bytes, ...] | None:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from raftudp.core.store.keys.commands import GrantLease, PutKey, Txn
-from tests.gateways.etcd.test_ended_rights import with_certificates
-from tests.gateways.etcd.test_users import call, error_of_put
+from tests.gateways.etcd.client_certificates import with_certificates
+from tests.gateways.etcd.logins import call, error_of_put
 from tests.gateways.http.world import Served, World
 
 

@@ -14,9 +14,9 @@ from raftudp.gateways.etcd.protocol.messages import pb
 from raftudp.gateways.shared.responses import HttpError
 from raftudp.limits import HTTP_TRANSFER_TIMEOUT_S, KIB, MIB
 from tests.gateways.etcd import raw_http2 as raw
+from tests.gateways.etcd.lock_calls import begin
 from tests.gateways.etcd.raw_http2 import CREATE, WATCH, RawClient, message
-from tests.gateways.etcd.test_large_answers import ALL, Gateway
-from tests.gateways.etcd.test_locks import begin
+from tests.gateways.etcd.small_gateway import ALL, Gateway
 from tests.gateways.http.world import Served, World
 from tests.in_memory_async_client import Pause
 

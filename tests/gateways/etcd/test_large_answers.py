@@ -16,15 +16,9 @@ from hypothesis import strategies as st
 
 from raftudp import native
 from raftudp.client.requests import ReadRange
-from raftudp.core.store.commands import Put
 from raftudp.core.store.keys.records import KeyValue, record_of
 from raftudp.errors import Compacted, ConfigurationError
-from raftudp.gateways.etcd.etcd_settings import (
-    EtcdSettings,
-    default_answer_bytes,
-    parse_etcd_settings,
-)
-from raftudp.gateways.etcd.loading import etcd_api
+from raftudp.gateways.etcd.etcd_settings import default_answer_bytes, parse_etcd_settings
 from raftudp.gateways.etcd.protocol.answer_formats import (
     JSON,
     PROTOBUF,
@@ -32,14 +26,14 @@ from raftudp.gateways.etcd.protocol.answer_formats import (
     field_of,
 )
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
-from raftudp.gateways.shared.quota import Memory, Reservation
+from raftudp.gateways.shared.quota import Reservation
 from raftudp.gateways.shared.shared_reads import SharedReads
 from raftudp.limits import HTTP_TRANSFER_TIMEOUT_S, INTEGER_MAXIMUM, KIB, MIB
-from tests.client.test_renewals import settle
 from tests.gateways.etcd.raw_http2 import PUT, RawClient, grpc_fields, message, put
-from tests.gateways.etcd.test_connections import Http2, framed
+from tests.gateways.etcd.small_gateway import ALL, Gateway
 from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
-from tests.gateways.http.world import ADMINISTRATOR_TOKEN, World
+from tests.gateways.http.world import World
+from tests.ready_tasks import settle
 
 NUMBERS = st.integers(0, 2) | st.integers(0, INTEGER_MAXIMUM)
 ITEMS = st.builds(
@@ -51,7 +45,6 @@ ITEMS = st.builds(
     NUMBERS,
     st.integers(-INTEGER_MAXIMUM - 1, INTEGER_MAXIMUM),
 )
-ALL = {"key": b"k", "range_end": b"l"}
 
 
 @given(st.lists(ITEMS | st.just(KeyValue(b"short", b"record", 1, 1, 1, 0)), max_size=4))
@@ -106,38 +99,6 @@ def test_ranges_that_arrive_while_an_equal_one_runs_share_the_next_request() -> 
         return await asyncio.gather(*tasks)
 
     assert asyncio.run(main()) == [1, 3, 3, 2]
-
-
-class Gateway:
-    """A gateway with little memory for answers. Its store has values of these sizes."""
-
-    def __init__(self, world: World, maximum: int, sizes: list[int]) -> None:
-        self._world = world
-        self.keys = [b"k%03d" % number for number in range(len(sizes))]
-        for key, size_bytes in zip(self.keys, sizes, strict=True):
-            world.store.write(Put(key, bytes(size_bytes)))
-        self.served = world.gateway(api=etcd_api(EtcdSettings(answer_bytes_maximum=maximum)))
-        self.memory: Memory = self.served.connections.api.shared.answer_memory
-
-    def begin(self, name: str, request: Proto) -> Any:
-        """A call on a new connection. It reads nothing until its result is called."""
-        caller = Http2(self._world, self.served)
-        call = caller.begin(name, framed(request), headers={"token": ADMINISTRATOR_TOKEN})
-        kind = getattr(pb, type(request).__name__.replace("Request", "Response"))
-
-        def result() -> Any:
-            status = caller.status(call)
-            return status if status[0] else kind.FromString(caller.bodies[call][5:])
-
-        return result
-
-    def range(self, **fields: Any) -> Any:
-        return self.begin("KV/Range", pb.RangeRequest(**(ALL | fields)))
-
-    def in_json(self, **fields: Any) -> Any:
-        body = MessageToDict(pb.RangeRequest(**(ALL | fields)))
-        headers = {"Authorization": ADMINISTRATOR_TOKEN}
-        return self.served("POST /v3/kv/range", body, headers)
 
 
 def keys_of(items: Any) -> list[bytes]:

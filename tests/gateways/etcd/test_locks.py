@@ -11,24 +11,14 @@ from raftudp.core.store.commands import Delete
 from raftudp.core.store.keys.commands import DeleteRange, GrantLease, PutKey, RevokeLease, Txn
 from raftudp.errors import Compacted, InvalidRequest, NoAnswer
 from raftudp.gateways.etcd.calls import call_limits
-from raftudp.gateways.etcd.calls.methods import METHODS
 from raftudp.gateways.etcd.context import lock_queues, watch_sources
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
 from raftudp.gateways.etcd.services import lock_service
 from raftudp.gateways.etcd.transport import http2_socket
-from tests.gateways.etcd.raw_http2 import (
-    MAX_STREAMS,
-    RawClient,
-    grpc_fields,
-    json_fields,
-    message,
-    reset,
-    serve,
-)
+from tests.gateways.etcd.lock_calls import begin, error, waiting
+from tests.gateways.etcd.raw_http2 import MAX_STREAMS, RawClient, json_fields, reset, serve
 from tests.gateways.http.world import ADMINISTRATOR_TOKEN, Served, World
 from tests.in_memory_async_client import Pause, failing, no_fault
-
-BY_NAME = {method.name.partition("/")[2]: method for method in METHODS if method.json_paths}
 
 
 @pytest.fixture(autouse=True)
@@ -39,23 +29,8 @@ def leases(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
         world.store.write(GrantLease(lease, 60_000))
 
 
-def begin(client: RawClient, call: str, token: str | None = None, **fields: Any) -> int:
-    method = BY_NAME[call]
-    headers = {":path": method.path} | ({"token": token} if token else {})
-    return client.begin(grpc_fields("", headers), message(method.request(**fields)))
-
-
-def error(client: RawClient, stream: int) -> str | None:
-    response = client.response(stream)
-    return (response.trailers or response.headers).get("grpc-message")
-
-
 def hold(client: RawClient, lease: int) -> None:
     assert error(client, begin(client, "Lock", name=b"n", lease=lease)) is None
-
-
-def waiting(served: Served) -> int:
-    return served.connections.api.shared.lock_queues.waiting_count
 
 
 def wait(client: RawClient, served: Served, lease: int) -> int:

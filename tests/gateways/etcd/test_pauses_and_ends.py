@@ -17,8 +17,8 @@ from raftudp.gateways.etcd.transport.http2.frames import ProtocolViolation
 from raftudp.gateways.shared import connections
 from raftudp.limits import HTTP_IDLE_TIMEOUT_S, MIB
 from tests.gateways.etcd import raw_http2 as raw
+from tests.gateways.etcd.lock_calls import begin
 from tests.gateways.etcd.raw_http2 import RawClient
-from tests.gateways.etcd.test_locks import begin
 from tests.gateways.http.world import Served, World
 from tests.in_memory_async_client import Pause
 

@@ -13,7 +13,7 @@ from raftudp.gateways.etcd.etcd_settings import EtcdSettings
 from raftudp.gateways.etcd.loading import etcd_api
 from raftudp.gateways.etcd.protocol.messages import pb
 from raftudp.gateways.shared.turns import Share
-from tests.gateways.etcd.test_connections import Http2, framed
+from tests.gateways.etcd.grpc_caller import Http2, framed
 from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
 from tests.gateways.http.world import ADMINISTRATOR_TOKEN, Served, World
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from itertools import product
 from typing import Any
 
 import pytest
@@ -19,9 +18,7 @@ from raftudp.gateways.etcd.protocol.messages import pb
 from raftudp.gateways.shared.access.rights import KeySet
 from raftudp.gateways.shared.key_ranges import in_range
 from raftudp.gateways.shared.shared_reads import SharedReads
-
-BOUNDS = st.lists(st.sampled_from(b"\x00\x01\xfe\xff"), max_size=2).map(bytes)
-KEYS = [bytes(key) for size in range(4) for key in product(b"\x00\x01\x02\xfe\xff", repeat=size)]
+from tests.gateways.etcd.key_ranges import BOUNDS, KEYS
 
 
 @given(st.lists(BOUNDS, max_size=4), BOUNDS, BOUNDS)

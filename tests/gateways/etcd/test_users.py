@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import hashlib
 import json
-from base64 import b64encode
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -14,54 +11,21 @@ from raftudp.client.connection import key_file
 from raftudp.gateways.etcd.etcd_settings import EtcdSettings
 from raftudp.gateways.etcd.loading import etcd_api
 from raftudp.gateways.etcd.protocol.messages import pb
-from raftudp.gateways.shared import password_checks
 from raftudp.gateways.shared.access import passwords
 from raftudp.gateways.shared.access.tokens import new_token
 from raftudp.gateways.shared.settings import TokenLimits
 from raftudp.gateways.shared.users import LoginKeys
 from raftudp.gateways.shared.watched_files import CHECK_INTERVAL_S
+from tests.gateways.etcd.logins import APP, INVALID, WRONG, basic, call, error_of_put, log_in
 from tests.gateways.etcd.raw_http2 import RawClient, grpc_fields, json_fields, message, serve
-from tests.gateways.etcd.test_watches import Watches
-from tests.gateways.http.world import ADMINISTRATOR_TOKEN, Served, World
-
-INVALID = "etcdserver: invalid auth token"
-WRONG = "etcdserver: authentication failed, invalid user ID or password"
-APP = '[users.app]\npassword_file = "password"\nread = ["a"]\nwrite = ["a"]\n'
-
-
-@pytest.fixture
-def users(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The file. The slow hash is a quick one here."""
-    for module in (passwords, password_checks):
-        monkeypatch.setattr(module, "slow_hash", lambda a, b: hashlib.sha256(a + b).digest())
-    (tmp_path / "password").write_text("hunter2\n")
-    (tmp_path / "users").write_text(APP)
-    return tmp_path / "users"
-
-
-def call(served: Served, path: str, body: dict[str, str], token: str | None = None) -> Any:
-    return served(f"POST /v3/{path}", body, {"Authorization": token})
-
-
-def log_in(served: Served, name: str = "app", password: str = "hunter2") -> str:
-    """The login, or the error."""
-    answer = call(served, "auth/authenticate", {"name": name, "password": password})
-    return str(answer["token" if answer.status == 200 else "error"])
-
-
-def error_of_put(served: Served, token: str | None, key: str = "YQ==") -> str | None:
-    answer = call(served, "kv/put", {"key": key}, token)
-    return None if answer.status == 200 else answer["error"]
+from tests.gateways.etcd.watch_stream import Watches
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, World
 
 
 def change(world: World, path: Path, text: str, event: str = "users_file_changed") -> None:
     count = len(world.lines(event))
     path.write_text(text)
     world.until(lambda: world.skip(CHECK_INTERVAL_S) or len(world.lines(event)) > count)
-
-
-def basic(pair: str) -> dict[str, str]:
-    return {"Authorization": f"Basic {b64encode(pair.encode()).decode()}"}
 
 
 def test_a_user_logs_in_and_has_its_rights(world: World, users: Path) -> None:

@@ -10,8 +10,8 @@ import pytest
 
 from raftudp.core.store.keys.commands import GrantLease
 from raftudp.gateways.etcd.protocol.messages import pb
+from tests.gateways.etcd.lock_calls import begin, error, waiting
 from tests.gateways.etcd.raw_http2 import WATCH, RawClient, json_fields, message
-from tests.gateways.etcd.test_locks import begin, error, waiting
 from tests.gateways.http.world import Served, World
 
 

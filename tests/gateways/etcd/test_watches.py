@@ -18,12 +18,13 @@ from raftudp.errors import NoAnswer
 from raftudp.gateways.etcd.context import latest_revision, open_streams, watch_sources
 from raftudp.gateways.etcd.etcd_settings import EtcdSettings
 from raftudp.gateways.etcd.loading import etcd_api
-from raftudp.gateways.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.etcd.protocol.messages import pb
 from raftudp.gateways.etcd.services import watch_events, watch_service
 from raftudp.gateways.shared import authentication
 from raftudp.gateways.shared.change_feed import Batch
 from raftudp.limits import MIB
-from tests.gateways.etcd.test_connections import Http2, framed
+from tests.gateways.etcd.grpc_caller import Http2, framed
+from tests.gateways.etcd.watch_stream import Watches
 from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
 from tests.gateways.http.world import ADMINISTRATOR_TOKEN, Served, World
 from tests.in_memory_async_client import Pause, no_fault
@@ -36,39 +37,6 @@ def served(world: World, monkeypatch: pytest.MonkeyPatch) -> Served:
     monkeypatch.setattr(latest_revision, "PATIENCE_S", 0.02)
     monkeypatch.setattr(watch_sources, "RETRY_S", 0.01)
     return world.gateway(api=etcd_api(EtcdSettings()))
-
-
-class Watches:
-    """One stream, on a connection of its own."""
-
-    def __init__(self, world: World, served: Served, **headers: str) -> None:
-        self.caller = Http2(world, served)
-        headers = {"token": ADMINISTRATOR_TOKEN, **headers}
-        self.call = self.caller.begin("Watch/Watch", b"", ends=False, headers=headers)
-
-    def ask(self, **fields: Any) -> Proto:
-        self.caller.send(self.call, framed(pb.WatchRequest(**fields)), ends=False)
-        return self.receive()
-
-    def create(self, key: bytes, **fields: Any) -> Proto:
-        response = self.ask(create_request={"key": key, **fields})
-        assert response.created and not response.canceled
-        return response
-
-    def receive(self) -> Proto:
-        bodies, call = self.caller.bodies, self.call
-
-        def end() -> int:
-            return 5 + int.from_bytes(bodies[call][1:5])
-
-        self.caller.until(lambda: len(bodies[call]) >= end() or self.has_ended)
-        assert len(bodies[call]) >= end(), self.caller.status(call)
-        message, bodies[call] = bodies[call][5 : end()], bodies[call][end() :]
-        return pb.WatchResponse.FromString(message)
-
-    @property
-    def has_ended(self) -> bool:
-        return b"grpc-status" in self.caller.headers[self.call]
 
 
 def recorded(served: Served) -> list[Any]:

@@ -9,7 +9,7 @@ import pytest
 from raftudp.core.store.keys.commands import RevokeLease, Txn
 from raftudp.errors import OutcomeUnknown
 from raftudp.limits import LIST_ITEMS_MAXIMUM
-from tests.gateways.http.test_revisions import pages_of
+from tests.gateways.http.paging import pages_of
 from tests.gateways.http.world import Served, World
 from tests.in_memory_async_client import Pause, failing
 

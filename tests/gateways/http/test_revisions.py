@@ -12,18 +12,10 @@ from raftudp.core.store.commands import Put
 from raftudp.errors import Compacted
 from raftudp.feature_level import FLOOR
 from raftudp.limits import KEY_BYTES_MAXIMUM
+from tests.gateways.http.paging import pages_of
 from tests.gateways.http.world import Answer, Served, World
 from tests.in_memory_async_client import no_fault
 from tests.in_memory_cluster import InMemoryCluster
-
-
-def pages_of(http: Served, path: str, query: str | None, token: str = "") -> list[Answer]:
-    pages = []
-    while query is not None:
-        pages.append(http(f"GET {path}{query}", token=token))
-        query = pages[-1]["next"]
-        assert pages[-1]["more"] == (query is not None)
-    return pages
 
 
 def contents_of(*pages: Answer) -> dict[str, str]:

@@ -13,7 +13,7 @@ from raftudp.core.store.keys.revisions import STEP
 from raftudp.errors import NoAnswer
 from raftudp.gateways.shared.change_feed import LATE_BATCHES_MAXIMUM, Batch, ChangeFeed, FeedReader
 from raftudp.gateways.shared.turns import ITERATION_WORK, Share, Turns
-from tests.client.test_renewals import settle
+from tests.ready_tasks import settle
 
 
 class Replicas:

@@ -19,8 +19,8 @@ from raftudp.gateways.shared.access.tokens import record_key
 from raftudp.gateways.shared.gateway_log import STALLED, GatewayLog
 from raftudp.gateways.shared.log_backlog import LogBacklog
 from raftudp.limits import MIB
+from tests.gateways.etcd.lock_calls import begin, error
 from tests.gateways.etcd.raw_http2 import RawClient, reset, serve
-from tests.gateways.etcd.test_locks import begin, error
 from tests.gateways.http.world import Served, World
 
 ETCD_CHANGES = [

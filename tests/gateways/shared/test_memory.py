@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftudp.gateways.shared.quota import Memory, Reservation
-from tests.client.test_renewals import settle
+from tests.ready_tasks import settle
 
 
 def test_small_callers_pass_a_large_one_but_never_delay_it() -> None:

@@ -7,19 +7,8 @@ from collections import Counter
 
 from raftudp.gateways.shared.turns import ITERATION_WORK, PIECE_WORK, Share, Turns, pieces
 from tests.gateways.http.world import Served, World
+from tests.gateways.shared.loop_iterations import Iterations
 from tests.in_memory_async_client import Pause
-
-
-class Iterations:
-    """Counts the iterations of the running event loop."""
-
-    def __init__(self) -> None:
-        self.count = -1
-        self._next()
-
-    def _next(self) -> None:
-        self.count += 1
-        asyncio.get_running_loop().call_soon(self._next)
 
 
 def test_an_iteration_does_a_bounded_amount_of_work() -> None:

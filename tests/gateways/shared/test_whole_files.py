@@ -15,7 +15,7 @@ from raftudp.gateways.shared.access.users_file import read_users_file
 from raftudp.gateways.shared.client_rules import read_revoked
 from raftudp.gateways.shared.watched_files import WatchedFiles
 from tests.gateways.shared.authority import Authority
-from tests.gateways.shared.test_certificates import Caller, Gateway
+from tests.gateways.shared.tls_peers import Caller, Gateway
 
 
 def body(pem: bytes) -> bytes:

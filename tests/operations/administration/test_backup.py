@@ -5,113 +5,32 @@ from __future__ import annotations
 import io
 import json
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from raftudp.client.results import Fetched
-from raftudp.common.compat.levels import MACHINES
-from raftudp.core.consensus.vocabulary import Cluster, Member, Membership, SnapshotHead
-from raftudp.core.store.keys.items import Item
-from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
-from raftudp.core.store.slices import MachineSlice, PartsSlice
 from raftudp.errors import BackupError, BackupGone, ClientError, NoAnswer, NotDone
-from raftudp.formats.encoding.snapshots import SnapshotEncoder
-from raftudp.formats.wire.client_messages import BackupBlock
 from raftudp.operations.administration import backup_file, backup_places
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.backup import back_up
-from raftudp.operations.administration.backup_file import BackupFacts, items, verify
+from raftudp.operations.administration.backup_file import items, verify
 from raftudp.operations.administration.backup_places import (
-    Destination,
     InMemory,
     NewFile,
     StandardOutput,
     source_at,
 )
-
-CLUSTER = Cluster(b"c" * 16, 2, b"e" * 16)
-ITEMS = [Item(b"key-%d" % number, b"value-%d" % number, 3 + number) for number in range(5)]
-BLOCK_BYTES = 60
-
-
-def stream(
-    opened: Cluster | None = CLUSTER,
-    held: Sequence[Item] = ITEMS,
-    machine: Sequence[MachineSlice] = (),
-    leases: Sequence[TtlsSlice] = (),
-) -> bytes:
-    """A snapshot of some items, and perhaps of a user's own state machine and of times to live."""
-    encoder = SnapshotEncoder()
-    membership = Membership((Member("ss-0", "host:1", b"i" * 16),))
-    level = MACHINES if machine or leases else 0
-    records = [item.revision.to_bytes(8) + item.value for item in held]
-    return b"".join(
-        [
-            encoder.head(SnapshotHead(9, 2, membership, 1, 1, opened, level)),
-            *map(encoder.slice, machine),
-            encoder.slice(RecordsSlice([item.key for item in held], records)),
-            *map(encoder.slice, leases),
-            encoder.slice(PartsSlice(0, 0, b"")),
-            encoder.end(),
-        ]
-    )
-
-
-class Source:
-    """Gives the blocks of a stream. A script can replace some of its answers."""
-
-    def __init__(self, *script: ClientError | bytes | None, data: bytes | None = None) -> None:
-        self.script = list(script)
-        """None: the right answer."""
-        self.data = stream() if data is None else data
-        self.asked: list[tuple[bytes, int, str | None]] = []
-
-    def report_backup(self, *_: object, timeout: float) -> None:
-        pass
-
-    def ask_for_block(self, *_: object, timeout: float) -> None:
-        """Like a replica that gives one block at a time."""
-
-    def fetch_backup(
-        self, token: bytes, number: int, server: str | None, *, timeout: float
-    ) -> Fetched:
-        self.asked.append((token, number, server))
-        scripted = self.script.pop(0) if self.script else None
-        if isinstance(scripted, ClientError):
-            raise scripted
-        data = self.data[number * BLOCK_BYTES : (number + 1) * BLOCK_BYTES]
-        if scripted is not None:
-            data = scripted
-        blocks = -(-len(self.data) // BLOCK_BYTES)
-        return Fetched("host:1", BackupBlock(1, 9, blocks, len(self.data), data))
-
-
-class Pipe(io.BytesIO):
-    def seekable(self) -> bool:
-        return False
-
-
-class Clock:
-    """Time that passes while the test sleeps, and a little with each reading."""
-
-    def __init__(self) -> None:
-        self.now_s = 0.0
-
-    def __call__(self) -> float:
-        self.now_s += 0.001
-        return self.now_s
-
-    def sleep(self, duration_s: float) -> None:
-        self.now_s += duration_s
-
-
-def backed_up(
-    source: Source, path: Path | Destination, tell: Callable[[str], None] = print
-) -> BackupFacts:
-    clock = Clock()
-    return back_up(source, path, CommandSettings(10.0, tell, clock=clock, sleep=clock.sleep))
+from tests.operations.administration.backup_source import (
+    BLOCK_BYTES,
+    CLUSTER,
+    ITEMS,
+    Pipe,
+    Source,
+    backed_up,
+    stream,
+)
 
 
 def test_what_was_backed_up_is_read_back(tmp_path: Path) -> None:

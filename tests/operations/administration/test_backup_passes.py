@@ -19,8 +19,8 @@ from raftudp.operations.administration.etcd_files.snapshot import EtcdSnapshot
 from raftudp.operations.administration.restore_plan import RestoreOptions, RestorePlanner
 from raftudp.system.marker.file_marker import FileMarker
 from tests.operations.administration import etcd_files
-from tests.operations.administration.test_restore import CREATED
-from tests.operations.administration.test_restore_defaults import leased, patroni, restored, save
+from tests.operations.administration.restore_scenarios import leased, patroni, restored, save
+from tests.operations.administration.restore_target import CREATED
 
 
 def decoded_keys(monkeypatch: pytest.MonkeyPatch) -> list[bytes]:

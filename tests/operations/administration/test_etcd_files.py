@@ -37,6 +37,7 @@ from raftudp.operations.administration.backup_formats import open_backup
 from raftudp.operations.administration.backup_places import BackupSource, InMemory, ReadOnce
 from raftudp.operations.administration.etcd_files.snapshot import NAMES_MAXIMUM
 from raftudp.system.marker.file_marker import FileMarker
+from tests.operations.administration.backup_source import Pipe
 from tests.operations.administration.etcd_files import (
     PAGE_BYTES,
     Pairs,
@@ -48,8 +49,7 @@ from tests.operations.administration.etcd_files import (
     put,
     with_checksum,
 )
-from tests.operations.administration.test_backup import Pipe
-from tests.operations.administration.test_restore import CREATED, Target, run_restore
+from tests.operations.administration.restore_target import CREATED, Target, run_restore
 
 CHANGES = [
     put(2, b"z", b"old"),

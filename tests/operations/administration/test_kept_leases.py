@@ -17,22 +17,16 @@ from raftudp.operations.administration.backup_file import BackupFacts, OwnBackup
 from raftudp.operations.administration.comparison import BackupComparison
 from raftudp.operations.administration.omissions import LOCK_QUEUE
 from raftudp.system.marker.file_marker import FileMarker
-from tests.core.store.test_kept_leases import lease
-from tests.operations.administration.test_backup import CLUSTER, Source, backed_up
-from tests.operations.administration.test_restore import CREATED, Asked, Target, run_restore
+from tests.core.store.pending_restores import lease
+from tests.operations.administration.backup_source import CLUSTER, Source, backed_up
+from tests.operations.administration.restore_scenarios import cluster_with
+from tests.operations.administration.restore_target import CREATED, Asked, Target, run_restore
 
 SAVED = [
     *(Put(b"data", b"then"), Put(b"sync", b"then"), PutWithTtl(b"timed", b"", 5_000, None, None)),
     *lease(10, b"lock/a", b"event"),
 ]
 PRESENT = [Put(b"data", b"now"), Put(b"sync", b"now"), *lease(11, b"lock/b")]
-
-
-def cluster_with(operations: list[Operation]) -> Target:
-    target = Target()
-    for operation in operations:
-        target.apply(operation)
-    return target
 
 
 def save(target: Target, file: Path) -> OwnBackup:

@@ -22,8 +22,7 @@ from raftudp.operations.administration.member_backup import MachineChoice, back_
 from raftudp.system.disk.files import RealFiles
 from raftudp.system.disk.inspection import inspect
 from tests.suites.integration.http_gateway.notes import Notes
-from tests.system.disk.test_inspection import contents
-from tests.system.disk.written_instance import KEY, adopt, command, created, write
+from tests.system.disk.written_instance import KEY, adopt, command, contents, created, write
 
 
 def entry(operation: Operation, sequence: int = 0) -> Entry:

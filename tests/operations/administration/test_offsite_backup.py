@@ -10,7 +10,7 @@ from raftudp.errors import BackupError
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.backup_file import verify
 from raftudp.operations.administration.offsite_backup import UploadSettings, back_up_offsite
-from tests.operations.administration.test_backup import CLUSTER, ITEMS, Source
+from tests.operations.administration.backup_source import CLUSTER, ITEMS, Source
 
 
 @pytest.mark.parametrize(

@@ -28,8 +28,8 @@ from raftudp.operations.administration.backup_places import InMemory, StandardOu
 from raftudp.operations.administration.comparison import BackupComparison
 from raftudp.operations.administration.replacement import new_name
 from raftudp.system.marker.file_marker import FileMarker
-from tests.operations.administration.test_backup import CLUSTER, ITEMS, Source, backed_up, stream
-from tests.operations.administration.test_restore import (
+from tests.operations.administration.backup_source import CLUSTER, ITEMS, Source, backed_up, stream
+from tests.operations.administration.restore_target import (
     CREATED,
     HERE,
     LEASED,

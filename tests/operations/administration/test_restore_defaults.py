@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -10,36 +9,28 @@ from click.testing import CliRunner
 
 from raftudp.cli.inspect import inspect_command
 from raftudp.core.store.commands import Operation, Put
-from raftudp.core.store.keys.commands import GrantLease, PutKey, Txn
-from raftudp.core.store.keys.records import key_value_of
 from raftudp.core.store.restores.commands import LeaseRule, SwitchRestore
 from raftudp.errors import BackupError, NoAnswer
 from raftudp.formats.wire.admin_messages import RestoreAnswer
-from raftudp.operations.administration.backup_file import BackupFacts, BackupWriter
-from raftudp.operations.administration.backup_places import NewFile
+from raftudp.operations.administration.backup_file import BackupFacts
 from raftudp.system.marker.file_marker import FileMarker
 from tests.operations.administration import etcd_files
-from tests.operations.administration.test_backup import CLUSTER
-from tests.operations.administration.test_kept_leases import cluster_with
-from tests.operations.administration.test_restore import CREATED, HERE, Asked, Target, run_restore
+from tests.operations.administration.restore_scenarios import (
+    cluster_with,
+    leased,
+    patroni,
+    restored,
+    save,
+    values,
+)
+from tests.operations.administration.restore_target import CREATED, Asked, Target, run_restore
 
 HOUR_S = 3_600
 IN_USE = [Put(b"data", b"now")]
 LEASE_OBJECT = b"k8s\0\n\x1f\n\x16coordination.k8s.io/v1\x12\x05Lease"
 
 
-def leased(number: int, ttl_s: int, key: bytes) -> list[Operation]:
-    return [GrantLease(number, 1_000 * ttl_s), Txn((), (PutKey(key, b"", number),))]
-
-
 LEASES = [*leased(1, HOUR_S, b"hour"), *leased(2, 24 * HOUR_S, b"day")]
-
-
-def patroni(leader: bytes, folder: bytes = b"/service/db/") -> list[Put]:
-    return [
-        Put(folder + b"initialize", b"7450000000000000001"),
-        Put(folder + b"sync", b'{"leader":"%b","sync_standby":null}' % leader),
-    ]
 
 
 def guard(folder: bytes = b"/service/db/") -> dict[bytes, bytes]:
@@ -49,33 +40,10 @@ def guard(folder: bytes = b"/service/db/") -> dict[bytes, bytes]:
     }
 
 
-def values(target: Target) -> dict[bytes, bytes]:
-    return {key: key_value_of(key, one).value for key, one in target.state.store.records.items()}
-
-
 @pytest.fixture
 def place(tmp_path: Path) -> Path:
     assert FileMarker(tmp_path / "marker").create(CREATED)
     return tmp_path
-
-
-def save(
-    place: Path, operations: list[Operation], hours: int = 0, member: str = "", is_own: bool = False
-) -> None:
-    source = cluster_with(operations)
-    source.cluster = HERE if is_own else CLUSTER
-    made_at = datetime.now(UTC) - timedelta(hours=hours)
-    writer = BackupWriter(NewFile(place / "backup"), member, made_at)
-    writer.write(source.fetch_backup(b"", 0, None, timeout=1).block.data)
-    writer.finish()
-
-
-def restored(place: Path, present: list[Operation], **options: object) -> tuple[dict, str]:
-    """The values afterwards, and all that was shown."""
-    target, confirm, told = cluster_with(present), Asked(), []
-    (place / "saved").unlink(missing_ok=True)
-    done = run_restore(place, target, confirm, tell=told.append, **options)
-    return values(target), "\n".join([*told, *confirm.lines, *done.next_steps])
 
 
 @pytest.mark.parametrize("present", [[], IN_USE], ids=["empty", "in use"])

@@ -20,7 +20,7 @@ from raftudp.operations.administration.restore_steps import (
     SendBlocks,
     ShowPreview,
 )
-from tests.operations.administration.test_backup import CLUSTER, Source, backed_up, stream
+from tests.operations.administration.backup_source import CLUSTER, Source, backed_up, stream
 
 
 @pytest.fixture

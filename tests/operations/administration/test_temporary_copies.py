@@ -18,7 +18,7 @@ from raftudp.limits import KIB, MIB
 from raftudp.operations.administration import backup_places
 from raftudp.operations.administration.backup_places import ReadOnce
 from raftudp_shell.printing.output import Output
-from tests.operations.administration.test_backup import Pipe
+from tests.operations.administration.backup_source import Pipe
 
 DATA = os.urandom(8 * MIB)
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from raftudp.operations.systemd.machine_files import UNITS, machine_files
-from tests.operations.systemd.test_setup import WANTED
+from tests.operations.systemd.wanted_setup import WANTED
 
 ALL_PARTS = WANTED._replace(has_gateway=True, has_etcd=True, has_backups=True)
 

@@ -13,11 +13,11 @@ from raftudp.cli.setup import setup
 from raftudp.errors import RaftudpError
 from raftudp.formats.wire.keys import application_key_text
 from raftudp.operations.systemd import installation
-from raftudp.operations.systemd.machine_files import KEY, TOKEN, MachineSettings, machine_files
+from raftudp.operations.systemd.machine_files import KEY, TOKEN, machine_files
 from raftudp.server.runtime.key_files.key_creation import new_key_text
+from tests.operations.systemd.wanted_setup import WANTED
 
 SERVERS = "ss-0=10.0.0.1:6000,ss-1=10.0.0.2:6001,ss-2=10.0.0.3:6000"
-WANTED = MachineSettings("ss-0", {"ss-0": "h:1"}, Path("/opt/x/bin"), may_create_key=True)
 
 
 def set_up(root: Path, *options: str, name: str = "ss-1", servers: str = SERVERS) -> Result:

@@ -28,7 +28,7 @@ from raftudp.limits import (
 from raftudp.server.replica.guards.data_limit import DataLimit
 from raftudp.server.replica.received import ReceivedRequest
 from raftudp.server.runtime.log.data_warnings import DataWarnings, Fullness
-from tests.core.store.test_restores import state_with
+from tests.core.store.restoring import state_with
 from tests.in_memory_cluster import CLUSTER, InMemoryCluster
 
 LIMIT = 20_000

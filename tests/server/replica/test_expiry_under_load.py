@@ -17,7 +17,7 @@ from raftudp.limits import ITERATION_SHARE_WORK, LOCK_PREFIX
 from raftudp.server.replica.expiry.ttl_expiry import LeaseExpiry, TtlExpiry
 from raftudp.server.replica.scheduling.log_work import LogWork
 from tests.core.store.applying import execute
-from tests.core.store.test_keyspace import enabled
+from tests.core.store.keyspace_programs import enabled
 from tests.server.replica import metered_cluster
 from tests.server.replica.metered_cluster import MeteredCluster, key
 

@@ -21,7 +21,7 @@ from raftudp.server.replica.requests.keyspace_requests import RETRY_US, Keyspace
 from raftudp.server.replica.requests.watch_answers import find, search_of
 from raftudp.server.replica.scheduling.log_work import LogWork
 from tests.core.store.applying import SHORT_HISTORY, execute
-from tests.core.store.test_keyspace import enabled
+from tests.core.store.keyspace_programs import enabled
 from tests.in_memory_cluster import (
     CLUSTER,
     ELECTION_US,
@@ -30,11 +30,8 @@ from tests.in_memory_cluster import (
     Node,
     only,
 )
-from tests.server.replica.test_one_revision import recover_without_advance, upgraded
-
-SECOND = 1_000_000
-GRANT = k.GrantLease(7, 10_000)
-LEASED = k.Txn((), tuple(k.PutKey(key, b"", 7, False, False) for key in (b"a", b"b")), ())
+from tests.server.replica.leased_keys import GRANT, LEASED, SECOND, keys_count
+from tests.server.replica.upgraded_cluster import recover_without_advance, upgraded
 
 
 @pytest.fixture(autouse=True)
@@ -51,10 +48,6 @@ def receipt(client: InMemoryClient, operation: k.KeyspaceWrite) -> k.Receipt:
 def events_of(machine: ReplicatedState, watch: w.Watch) -> w.EventsAnswer:
     search = search_of(watch, Origin(("a", 1), bytes(16)), machine.store.revisions, 0)
     return only([finish(find(machine, search, watch.place)).answer], w.EventsAnswer)
-
-
-def keys_count(cluster: InMemoryCluster) -> int:
-    return cluster.leader().replica.keys_count
 
 
 def test_a_lease_lasts_as_long_as_in_etcd(cluster: InMemoryCluster, client: InMemoryClient) -> None:

@@ -9,7 +9,7 @@ from raftudp.core.store.commands import CompareMachines
 from raftudp.formats.encoding.records import decode_command
 from raftudp.limits import MACHINE_COMPARED_BYTES_MAXIMUM
 from raftudp.server.replica.admin.machine_comparison import INTERVAL_US, MachineComparison
-from tests.core.store.test_own_machine import in_use
+from tests.core.store.words_machine import in_use
 
 
 class AloneReplica:

@@ -14,24 +14,10 @@ from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.compat import messages as old_wire
 from raftudp.limits import ADVANCES_KEPT
 from raftudp.server.replica.compat.changes import decode_changes
-from tests.in_memory_cluster import (
-    ELECTION_US,
-    InMemoryClient,
-    InMemoryCluster,
-    Node,
-    only,
-)
+from tests.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster, Node, only
+from tests.server.replica.upgraded_cluster import recover, recover_without_advance, upgraded
 
 HIGH = 10**12
-
-
-def upgraded(level: int) -> InMemoryClient:
-    """A client of an upgraded cluster with this feature level."""
-    cluster = InMemoryCluster(3).run_version(level).create_cluster()
-    cluster.run_version(ONE_REVISION).run(ELECTION_US)
-    client = cluster.connect()
-    assert client.replicas.leader().state.level == level
-    return client
 
 
 @pytest.fixture
@@ -70,23 +56,6 @@ def lose_writes(client: InMemoryClient) -> tuple[Node, list[int]]:
     lost = [client.result(Put(b"a", b"lost")).revision for _ in range(30)]
     cluster.cut_off = set(cluster.nodes) - {survivor.name}
     return survivor, lost
-
-
-def recover(client: InMemoryClient, survivor: Node) -> None:
-    """The steps of `raftudp recover`."""
-    assert client.cluster is not None
-    client.cluster = client.cluster._replace(epoch=client.cluster.epoch + 1)
-    client.command(survivor, admin_wire.RecoverEpoch(client.cluster))
-    client.replicas.run(ELECTION_US)
-    client.command(survivor, admin_wire.OpenCluster(client.cluster))
-
-
-def recover_without_advance(client: InMemoryClient, survivor: Node) -> None:
-    """As earlier releases did below the floor. The next request causes the advance."""
-    service = survivor.replica.service
-    service.administration._advance_for = lambda _: client.encoded(98, Delete(b"absent"))
-    recover(client, survivor)
-    service._keyspace.is_advance_wanted = False
 
 
 def test_a_new_cluster_has_the_newest_level(cluster: InMemoryCluster) -> None:

@@ -17,10 +17,10 @@ from raftudp.server.replica.received import ReceivedRequest
 from raftudp.server.replica.requests import read_requests
 from raftudp.server.replica.scheduling.log_work import LogWork
 from tests.core.store.applying import execute
-from tests.core.store.test_keyspace import enabled
+from tests.core.store.keyspace_programs import enabled
 from tests.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
-from tests.server.replica.test_keyspace_requests import GRANT, LEASED, SECOND, keys_count
-from tests.server.replica.test_ttl_expiry import proposals
+from tests.server.replica.leader_proposals import proposals
+from tests.server.replica.leased_keys import GRANT, LEASED, SECOND, keys_count
 
 RENEWAL = w.renewal_of(lease_name(7))
 END_US = 10 * SECOND + LEASE_MARGIN_US

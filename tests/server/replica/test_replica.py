@@ -26,14 +26,8 @@ from raftudp.formats.wire.client_messages import (
 )
 from raftudp.formats.wire.compat.messages import WatchRequest
 from raftudp.server.replica.snapshots.compaction import Compaction
-from tests.core.store.test_own_machine import Words
-from tests.in_memory_cluster import (
-    ELECTION_US,
-    InMemoryClient,
-    InMemoryCluster,
-    Node,
-    only,
-)
+from tests.core.store.words_machine import Words
+from tests.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster, Node, only
 
 
 @pytest.mark.parametrize("size", [1, 3, 5])

@@ -20,7 +20,7 @@ from raftudp.formats.wire import client_messages as w
 from raftudp.limits import MIB, VALUE_BYTES_MAXIMUM
 from raftudp.server.replica.guards.data_limit import UNLIMITED
 from raftudp.server.replica.snapshots.compaction import Compaction
-from tests.core.store.test_restores import BEGIN, LOCK, SWITCH, backup_of, block, state_with
+from tests.core.store.restoring import BEGIN, LOCK, SWITCH, backup_of, block, state_with
 from tests.in_memory_cluster import InMemoryCluster, only
 
 SECOND = 1_000_000

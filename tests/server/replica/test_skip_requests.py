@@ -10,7 +10,7 @@ from raftudp.core.store import sessions
 from raftudp.core.store.commands import Call, Outcome, Put
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
-from tests.core.store.test_own_machine import Words
+from tests.core.store.words_machine import Words
 from tests.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster
 
 

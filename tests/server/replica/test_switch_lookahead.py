@@ -17,8 +17,8 @@ from raftudp.formats.encoding.records import encode_command
 from raftudp.limits import LOCK_PREFIX, TOKEN_RECORD_PREFIX
 from raftudp.server.replica.expiry.switch_lookahead import SwitchLookahead
 from tests.core.store.applying import apply, write
-from tests.core.store.test_kept_leases import lease, pending
-from tests.core.store.test_restores import LOCK, SWITCH
+from tests.core.store.pending_restores import lease, pending
+from tests.core.store.restoring import LOCK, SWITCH
 
 RENEW, KEEP = c.RenewTtl(LOCK, b"v", 5_000), k.KeepLease(7)
 WITHOUT_TTL = LOCK_PREFIX + b"plain"

@@ -14,10 +14,10 @@ from raftudp.feature_level import KEPT_LEASES
 from raftudp.formats.encoding.records import encode_command
 from raftudp.formats.wire import client_messages as w
 from tests.core.store.applying import opening
-from tests.core.store.test_restores import BEGIN, LOCK, SWITCH, block
+from tests.core.store.restoring import BEGIN, LOCK, SWITCH, block
 from tests.in_memory_cluster import InMemoryClient, only
-from tests.server.replica.test_budget import iterate_until
-from tests.server.replica.test_urgent_reads import GET_TOKEN, TOKEN, BusyLeader
+from tests.server.replica.busy_leader import GET_TOKEN, TOKEN, BusyLeader
+from tests.server.replica.long_commands import iterate_until
 
 RENEW = c.RenewTtl(LOCK, b"1 holder", 5_000)
 GET_LOCK = w.Read(False, (w.GetRequest(1, LOCK),))

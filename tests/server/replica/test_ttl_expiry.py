@@ -33,7 +33,7 @@ from raftudp.limits import LOCK_PREFIX, SMALL_WORK, SYSTEM_PREFIX
 from raftudp.server.replica.expiry import ttl_expiry
 from raftudp.server.replica.scheduling.log_work import LogWork
 from tests.core.store.applying import execute
-from tests.core.store.test_keyspace import enabled
+from tests.core.store.keyspace_programs import enabled
 from tests.in_memory_cluster import (
     ELECTION_US,
     TIME_OF_DAY_US,
@@ -42,6 +42,7 @@ from tests.in_memory_cluster import (
     Node,
     one_replica,
 )
+from tests.server.replica.leader_proposals import proposals
 
 SECOND = 1_000_000
 TTL_MS = 10_000
@@ -55,10 +56,6 @@ LEASED = PutWithTtl(b"k", b"me", TTL_MS, None, None)
 def feature_level(client: InMemoryClient, leader: Node) -> None:
     """The cluster may have times to live."""
     client.command(leader, RaiseLevel(2))
-
-
-def proposals(expiry: ttl_expiry.TtlExpiry, now_us: int) -> list[Input]:
-    return expiry.step(now_us)[0]
 
 
 def stored(node: Node) -> Item | None:

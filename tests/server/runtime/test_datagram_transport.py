@@ -5,8 +5,7 @@ where messages are sent.
 from __future__ import annotations
 
 import hmac
-from collections.abc import Sequence
-from typing import Any, cast
+from typing import Any
 
 import pytest
 
@@ -18,12 +17,7 @@ from raftudp.core.consensus.messages import (
     TimeoutNow,
 )
 from raftudp.core.consensus.replication_messages import EntryPiece
-from raftudp.core.consensus.vocabulary import (
-    ANY_INSTANCE,
-    Cluster,
-    MembershipPosition,
-    ServerId,
-)
+from raftudp.core.consensus.vocabulary import ANY_INSTANCE, Cluster, MembershipPosition, ServerId
 from raftudp.formats.wire.admin_messages import (
     AdminAnswer,
     DiagnosisAnswer,
@@ -48,70 +42,22 @@ from raftudp.formats.wire.codec import decode_answer, encode_message, encode_req
 from raftudp.formats.wire.compat.parts import PartsReceived
 from raftudp.formats.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
 from raftudp.server.replica.received import AnswerTo, Origin, ReceivedRequest
-from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
-from raftudp.system.network.addresses import AddressBook
-from raftudp.system.network.udp import Datagram, Datagrams, SocketAddress, UdpSocket
+from raftudp.system.network.udp import Datagram, SocketAddress
 from tests.in_memory_cluster import CLUSTER
+from tests.server.runtime.fake_socket import (
+    HOME,
+    KEYS,
+    ME,
+    OTHER_CLUSTER,
+    OTHER_KEYS,
+    PEER,
+    STRANGER,
+    Place,
+)
 
-ME, PEER = ServerId("me", b"m" * 16), ServerId("peer", b"p" * 16)
-STRANGER = ServerId("stranger", b"s" * 16)
 ANYBODY = ServerId("", ANY_INSTANCE)
-OTHER_CLUSTER = Cluster(b"another-cluster!", 1, b"another-epoch-id")
-KEYS, OTHER_KEYS = KeyRing([b"k" * 32]), KeyRing([b"o" * 32])
-HOME: SocketAddress = ("10.0.0.1", 6000)
 MOVED: SocketAddress = ("10.0.0.2", 6000)
 CLIENT: SocketAddress = ("10.0.0.9", 50_000)
-
-
-class Wire:
-    """A socket that records what is sent."""
-
-    def __init__(self) -> None:
-        self.sent: list[Datagram] = []
-        self.whole: list[Datagram] = []
-        """The datagrams that must not be split into fragments."""
-
-    def send_batch(self, datagrams: Sequence[Datagrams]) -> None:
-        self.sent += split_segments(datagrams)
-
-    def route_bytes(self, _address: SocketAddress) -> int:
-        return 8_900
-
-    def send_whole(self, data: bytes, address: SocketAddress) -> bool:
-        self.whole.append((data, address))
-        return True
-
-
-class Place:
-    """A replica's transport with such a socket."""
-
-    def __init__(
-        self,
-        identity: ServerId,
-        peer: ServerId,
-        keys: KeyRing | None = KEYS,
-        process: bytes = b"",
-    ) -> None:
-        self.identity, self.wire = identity, Wire()
-        book = AddressBook(identity.name, lambda host, port: [(host, port)])
-        book.learn([(peer.name, "10.0.0.1:6000")], 0)
-        self.process = process or identity.instance_id[::-1][:15] + b"!"
-        udp_socket = cast("UdpSocket", self.wire)
-        self.transport = DatagramTransport(self.process, keys, udp_socket, book)
-        self.transport.take_identity(identity)
-        self.transport.cluster = CLUSTER
-        for known in (ME, PEER, STRANGER):  # the meeting has tests of its own
-            self.transport.versions.accepted.add(known.instance_id[:15] + b"!")
-
-    def send(self, receiver: ServerId) -> Datagram:
-        """Send any message, and take its datagram from the socket."""
-        message = AddressedMessage(self.identity, receiver, self.transport.cluster, TimeoutNow(1))
-        self.transport.send_messages([message])
-        return self.wire.sent.pop()
-
-    def hear(self, sender: Place, address: SocketAddress, now_us: int) -> None:
-        """Such a message arrives from this address."""
-        self.transport.open_batch([(sender.send(self.identity)[0], address)], now_us)
 
 
 @pytest.fixture

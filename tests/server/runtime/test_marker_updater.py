@@ -16,7 +16,7 @@ from raftudp.server.runtime.stopping.stop_intent import at_once
 from raftudp.system.marker.content import MarkerContent, MarkerState
 from raftudp.system.marker.file_marker import FileMarker
 from tests.server.runtime.server_statuses import LEADER
-from tests.system.marker.test_marker import CREATED, CREATING
+from tests.system.marker.example_markers import CREATED, CREATING
 
 RECOVERED = CREATED.cluster._replace(epoch=2)
 

@@ -15,7 +15,7 @@ from raftudp.server.runtime.marker_file.marker_watch import INTERVAL_US, MISMATC
 from raftudp.server.runtime.stopping.stop_intent import at_once
 from raftudp.system.marker.content import MarkerContent
 from raftudp.system.marker.file_marker import FileMarker
-from tests.system.marker.test_marker import CREATED, CREATING
+from tests.system.marker.example_markers import CREATED, CREATING
 
 
 class FarMarker:

@@ -19,9 +19,9 @@ from raftudp.server.runtime.transport.peer_versions import (
     WATCH_INTERVAL_US,
 )
 from raftudp.version import reported_version
-from tests.formats.wire.test_sizes import largest_status
+from tests.formats.wire.largest_messages import largest_status
 from tests.in_memory_cluster import CLUSTER
-from tests.server.runtime.test_datagram_transport import HOME, KEYS, ME, OTHER_CLUSTER, PEER, Place
+from tests.server.runtime.fake_socket import HOME, KEYS, ME, OTHER_CLUSTER, PEER, Place
 
 
 class Meeting:

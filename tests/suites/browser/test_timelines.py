@@ -14,7 +14,7 @@ from raftudp.timeline.events import Event
 from raftudp.timeline.page import Note, Timeline
 from raftudp.timeline.page import page as page_text
 from tests.suites.browser.screens import MARKUP, check_screens
-from tests.timeline.test_story import events
+from tests.timeline.example_logs import events
 
 SHORT_FAILURE = events(
     "0 ss-0 become_leader 2; 0 ss-1 follow 2 ss-0; 0 ss-2 follow 2 ss-0;"

@@ -19,6 +19,7 @@ from raftudp import __version__
 from raftudp.common.machine_memory import default_data_bytes_maximum
 from raftudp.common.sizes import parse_size
 from raftudp.gateways.etcd.etcd_settings import default_answer_bytes
+from tests.suites.deployment.chart import CHART, by_name, parent_chart, templated
 from tests.suites.deployment.manifests import (
     DEPLOY,
     ROOT,
@@ -33,7 +34,6 @@ from tests.suites.deployment.manifests import (
 from tests.suites.manual import GUIDES, block, blocks
 
 pytestmark = pytest.mark.skipif(shutil.which("helm") is None, reason="helm is not installed")
-CHART = DEPLOY / "chart"
 EVERYTHING = (
     "persistence.enabled=true,persistence.storageClass=fast,backup.enabled=true",
     "serviceMonitor.enabled=true,gateway.tlsSecret=tls,applicationKey.namespaces={shop}",
@@ -47,20 +47,6 @@ EVERYTHING = (
     "etcd.tlsSecret=tls,etcd.clientCertAuth=true,etcd.clientCrlSecret=crl",
     "backup.restic.existingSecret=restic,backup.restic.caSecret=ca,backup.restic.repository=s3:x",
 )
-
-
-def templated(
-    *values: str, release: str = "a", chart: Path = CHART, version: str = "1.37"
-) -> list[dict[str, Any]]:
-    """The objects of a release, for this version of Kubernetes."""
-    options = (f"--kube-version={version}", *(f"--set={each}" for each in values))
-    done = run("helm", "template", release, str(chart), *options)
-    assert done.returncode == 0, done.stderr
-    return objects(done.stdout)
-
-
-def by_name(among: list[dict[str, Any]]) -> dict[tuple[str, str], dict[str, Any]]:
-    return {(one["kind"], one["metadata"]["name"]): one for one in among}
 
 
 def test_the_files_are_up_to_date() -> None:
@@ -339,15 +325,6 @@ def test_an_own_account_and_own_volumes_are_used() -> None:
         pod = pod_specs(found)[name]
         assert pod["serviceAccountName"] == account
         assert pod["volumes"][-1] == pod["containers"][0]["volumeMounts"][-1] == {"name": "extra"}
-
-
-def parent_chart(directory: Path, chart: Path = CHART) -> Path:
-    """A chart that has this one twice, as `orders` and `users`."""
-    shutil.copytree(chart, directory / "charts" / "raftudp")
-    both = [{"name": "raftudp", "version": "*", "alias": name} for name in ("orders", "users")]
-    content = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": both}
-    (directory / "Chart.yaml").write_text(json.dumps(content))
-    return directory
 
 
 def test_two_aliases_never_share_a_cluster(tmp_path: Path) -> None:

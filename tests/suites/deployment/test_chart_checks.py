@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 
 from raftudp.version import __version__
+from tests.suites.deployment.chart import CHART, by_name, parent_chart, templated
 from tests.suites.deployment.manifests import run
-from tests.suites.deployment.test_chart import CHART, by_name, parent_chart, templated
 from tests.suites.released.sources import COMPATIBLE, PREVIOUS, TOO_OLD
 
 pytestmark = pytest.mark.skipif(shutil.which("helm") is None, reason="helm is not installed")

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 import yaml
 
+from tests.suites.deployment.chart import templated
 from tests.suites.deployment.manifests import DEPLOY, ROOT, find, run
-from tests.suites.deployment.test_chart import templated
 
 MONITORING = DEPLOY / "chart" / "monitoring"
 (GROUP,) = yaml.safe_load((MONITORING / "alerts.yaml").read_text())["groups"]

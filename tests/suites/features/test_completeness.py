@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import pkgutil
 from importlib import import_module
 
@@ -10,16 +11,21 @@ import pytest
 import raftudp
 from raftudp.cli.main import COMMANDS
 from raftudp_shell.parsing.command_table import command_tree
-from tests.client import test_session_outcomes as outcomes
-from tests.operations.administration import test_quorum_recovery as recovery
 from tests.suites import features
-from tests.suites.features.test_shell import WITH_ONE_REPLICA, WITH_THREE_REPLICAS
-from tests.suites.features.test_subcommands import subcommand
+from tests.suites.features.shell_steps import WITH_ONE_REPLICA, WITH_THREE_REPLICAS
+from tests.suites.features.subcommands import subcommand
 from tests.suites.features.tried import TRIED, methods_of
+from tests.suites.repository.files import ROOT
 
 IN_UNIT_TESTS = {
-    "SessionExpired": outcomes.test_an_expired_session_with_an_earlier_attempt_is_unknown,
-    "RecoveryError": recovery.test_an_old_server_is_not_shut_out,
+    "SessionExpired": (
+        "client/test_session_outcomes.py",
+        "test_an_expired_session_with_an_earlier_attempt_is_unknown",
+    ),
+    "RecoveryError": (
+        "operations/administration/test_quorum_recovery.py",
+        "test_an_old_server_is_not_shut_out",
+    ),
 }
 """Errors that only a long history or an internal function causes, with their unit tests."""
 
@@ -31,8 +37,10 @@ def _all_tests_are_declared() -> None:
 
 
 def test_each_exported_name() -> None:
-    for name, test in IN_UNIT_TESTS.items():
-        assert name in test.__code__.co_names
+    for name, (file, test) in IN_UNIT_TESTS.items():
+        module = ast.parse((ROOT / "tests" / file).read_text())
+        (function,) = (node for node in module.body if getattr(node, "name", None) == test)
+        assert name in {node.id for node in ast.walk(function) if isinstance(node, ast.Name)}
     missing = {*raftudp.__all__} - TRIED - {*IN_UNIT_TESTS}
     assert not missing, "use these names in a test, and give them to @tries"
 
@@ -55,7 +63,7 @@ def test_each_command_of_the_shell() -> None:
     # `lease show` does not count for `lease`.
     tried = {next(one for one in commands if line.startswith(f"{one} ")) for line in lines}
     missing = [one for one in commands if one not in tried and f"raftudp {one}" not in TRIED]
-    assert not missing, "add a step for these commands to test_shell.py"
+    assert not missing, "add a step for these commands to shell_steps.py"
 
 
 def test_each_subcommand() -> None:

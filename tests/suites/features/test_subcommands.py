@@ -15,14 +15,12 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-import click
 import pytest
 from click.testing import Result
 
 import raftudp
 from raftudp import LocalCluster
 from raftudp.cli import sync_secrets
-from raftudp.cli.main import main
 from raftudp.formats.wire.keys import application_key_text
 from raftudp.gateways.shared.access.token_file import create_token_file, read_token_file
 from raftudp.server.runtime.key_files.key_creation import new_key_text
@@ -30,15 +28,11 @@ from raftudp.system.kubernetes.api import KubernetesApi
 from raftudp.system.kubernetes.secret_fields import Secret, SecretName
 from tests.command_runner import CommandRunner
 from tests.suites.features.both_clients import LONG_S
+from tests.suites.features.subcommands import subcommand
 from tests.suites.features.tried import TRIED, Test, tries
 from tests.suites.fork_server import LAUNCHER
 from tests.suites.integration.http_gateway.callers import Http
-from tests.suites.integration.replicas import (
-    TIMEOUT_S,
-    clean_environment,
-    free_ports,
-    wait_until,
-)
+from tests.suites.integration.replicas import TIMEOUT_S, clean_environment, free_ports, wait_until
 from tests.system.kubernetes.api_server import ApiServer, running_api_server
 
 
@@ -83,12 +77,6 @@ class Program:
         self.lines.append(line)
         name, *words = shlex.split(line)
         return CommandRunner().invoke(subcommand(name), words)
-
-
-def subcommand(name: str) -> click.Command:
-    command = main.get_command(click.Context(main), name)
-    assert command is not None
-    return command
 
 
 def runs(*commands: str) -> Callable[[Test], Test]:

@@ -22,8 +22,8 @@ from raftudp.formats.wire.client_messages import UnknownRequest
 from raftudp.formats.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
 from raftudp.gateways.etcd.protocol.answer_formats import encode_key_values
 from raftudp.system.network.udp import Datagrams, UdpSocket
-from tests.core.store import test_state_machine
-from tests.native import test_batches, test_commands, test_messages, test_runs, test_small_writes
+from tests.core.store import random_logs
+from tests.native import both_modes, command_cases, message_cases, random_runs, store_pair
 from tests.suites.fuzz.examples import examples
 
 Change: TypeAlias = Callable[[bytes], bytes]
@@ -33,14 +33,14 @@ Run: TypeAlias = Callable[[random.Random, Change], None]
 def decode() -> Run:
     """Bodies of datagrams."""
     bodies = {
-        kind: [encode(message) for common, message in test_messages.COMMON if common is kind] * 20
+        kind: [encode(message) for common, message in message_cases.COMMON if common is kind] * 20
         + examples(messages.map(encode))
-        for kind, (encode, _, messages) in test_messages.FAMILIES.items()
+        for kind, (encode, _, messages) in message_cases.FAMILIES.items()
     }
 
     def run(chance: random.Random, change: Change) -> None:
         kind = chance.choice(list(Kind))
-        test_messages.check(kind, change(chance.choice(bodies[kind])))
+        message_cases.check(kind, change(chance.choice(bodies[kind])))
 
     return run
 
@@ -51,12 +51,12 @@ def encode() -> Run:
     encode_natively = batches.CODEC.encode
     bodies = {
         kind: examples(messages.map(encode))
-        for kind, (encode, _, messages) in test_messages.FAMILIES.items()
+        for kind, (encode, _, messages) in message_cases.FAMILIES.items()
     }
 
     def run(chance: random.Random, change: Change) -> None:
         kind = chance.choice(list(Kind))
-        encode, decode, _ = test_messages.FAMILIES[kind]
+        encode, decode, _ = message_cases.FAMILIES[kind]
         try:
             message = decode(change(chance.choice(bodies[kind])))
         except codec.DecodeError:
@@ -73,7 +73,7 @@ def decrypt() -> Run:
     """Datagrams, without encryption so that most are authentic, and with it."""
     encryptors = [DatagramEncryptor(None, bytes([number]) * 16) for number in range(1, 4)]
     decryptors = DatagramDecryptor(None), DatagramDecryptor(None)
-    bodies = examples(test_messages.FAMILIES[Kind.REQUEST][2].map(codec.encode_request))
+    bodies = examples(message_cases.FAMILIES[Kind.REQUEST][2].map(codec.encode_request))
 
     def run(chance: random.Random, change: Change) -> None:
         batch = []
@@ -83,13 +83,13 @@ def decrypt() -> Run:
             if chance.random() < 0.5:
                 body = change(body)
             datagram = encryptor.encrypt(
-                Kind.REQUEST, test_batches.ANYBODY, test_batches.ANYBODY, None, body
+                Kind.REQUEST, both_modes.ANYBODY, both_modes.ANYBODY, None, body
             )
             batch += [datagram if chance.random() < 0.7 else change(datagram)]
             if chance.random() < 0.1:
                 batch.append(datagram)
         with_native, without = (
-            test_batches.decrypt(decryptor, batch, native=is_native)
+            both_modes.decrypt(decryptor, batch, native=is_native)
             for decryptor, is_native in zip(decryptors, (True, False), strict=True)
         )
         assert with_native == without
@@ -99,12 +99,12 @@ def decrypt() -> Run:
 
 def runs() -> Run:
     """Runs that the network has changed, and authentic pieces with damaged bodies."""
-    comparisons = [test_runs.Comparison(keys) for keys in (None, KeyRing([test_batches.KEY]))]
+    comparisons = [random_runs.Comparison(keys) for keys in (None, KeyRing([both_modes.KEY]))]
 
     def run(chance: random.Random, change: Change) -> None:
         comparison = chance.choice(comparisons)
         batch = comparison.random_batch(chance) if chance.random() < 0.5 else []
-        for piece in list(cut(test_runs.random_run(chance)))[-6:]:
+        for piece in list(cut(random_runs.random_run(chance)))[-6:]:
             body = cbor.encode((codec.code_of(type(piece)), *piece))
             batch += comparison.send(change(body) if chance.random() < 0.3 else body, like=piece)
         comparison.receive(batch)
@@ -143,11 +143,11 @@ def sockets() -> Run:
 def store() -> Run:
     """Commands of the log, valid and damaged ones."""
     puts = [(0, 0, b"key", b"value"), (1, 2, b"", b""), (0, 1, b"other", b"v" * 700)] * 4
-    entries = test_state_machine.entries_of([*puts, None])
+    entries = random_logs.entries_of([*puts, None])
     with_native, without = ReplicatedState(decode_command), ReplicatedState(decode_command)
     for machine in with_native, without:
         for entry in entries:
-            test_state_machine.apply_plainly(machine, entry)
+            random_logs.apply_plainly(machine, entry)
 
     def run(chance: random.Random, change: Change) -> None:
         batch = []
@@ -157,14 +157,12 @@ def store() -> Run:
             batch.append((term, kind, change(changed) if chance.random() < 0.5 else changed))
         position = 0
         while position < len(batch):
-            position += with_native.apply_small_writes(batch, position, test_state_machine.COMMAND)[
-                0
-            ]
+            position += with_native.apply_small_writes(batch, position, random_logs.COMMAND)[0]
             for entry in batch[position : position + 1]:
-                test_state_machine.apply_plainly(with_native, entry)
+                random_logs.apply_plainly(with_native, entry)
             position += 1
         for entry in batch:
-            test_state_machine.apply_plainly(without, entry)
+            random_logs.apply_plainly(without, entry)
         assert with_native.digest() == without.digest()
 
     return run
@@ -172,13 +170,13 @@ def store() -> Run:
 
 def small_writes() -> Run:
     """Small writes of all kinds, valid and damaged ones."""
-    pair = test_small_writes.Pair()
+    pair = store_pair.Pair()
 
     def run(chance: random.Random, change: Change) -> None:
         nonlocal pair
         if pair.plain.last_applied > 200:  # a damaged number can make the session useless
-            pair = test_small_writes.Pair()
-        writes = [test_small_writes.random_write(chance, pair.plain.revision) for _ in range(3)]
+            pair = store_pair.Pair()
+        writes = [store_pair.random_write(chance, pair.plain.revision) for _ in range(3)]
         *valid, last = map(pair.encode, writes)
         pair.apply(*valid, change(last))
 
@@ -202,7 +200,7 @@ def key_values() -> Run:
 
 def transactions() -> Run:
     """Their decoding, and the encoding of the CBOR values that damaged ones contain."""
-    example = keyspace.encode_operation(test_commands.TXN)
+    example = keyspace.encode_operation(command_cases.TXN)
 
     def decoded(data: bytes) -> object:
         with suppress(codec.DecodeError):

@@ -21,11 +21,11 @@ with atheris.instrument_imports(include=["raftudp"]):
     from raftudp.errors import DecodeError, EnvelopeError
     from raftudp.formats.encoding import cbor, records, snapshots
     from raftudp.formats.wire import codec, envelope
-    from tests.formats.encoding import test_snapshots as streams
+    from tests.formats.encoding import snapshot_streams as streams
     from tests.formats.wire import strategies
-    from tests.formats.wire.test_codec import decode_or_refuse
-    from tests.formats.wire.test_envelope import KEYS, with_checksum
-    from tests.gateways.etcd import test_http2_machine as http2
+    from tests.formats.wire.checked_decoding import decode_or_refuse
+    from tests.formats.wire.envelopes import KEYS, with_checksum
+    from tests.gateways.etcd import http2_checks as http2
     from tests.suites.fuzz.examples import INPUT_BYTES_MAXIMUM, examples
 
 DEFAULTS = [

@@ -50,6 +50,8 @@ RESERVED_PORTS = len(PORTS) // (4 * max(2, int(os.environ.get("PYTEST_XDIST_WORK
 _NEXT_PORTS = islice(cycle(PORTS), random.randrange(len(PORTS)), None)
 _RESERVATIONS = Path(tempfile.gettempdir(), f"raftudp-test-ports-{os.getuid()}")
 _reserved: deque[int] = deque()
+LONG_S = 600
+"""For leases that must not expire during a test."""
 
 
 def free_ports(count: int, kind: socket.SocketKind = socket.SOCK_DGRAM) -> list[int]:
@@ -438,3 +440,14 @@ def execute(client: Client, operations: Iterable[ClientOperation]) -> None:
     for begun in [(one, TIMEOUT_S, client._begin(one, TIMEOUT_S)) for one in operations]:
         if isinstance(outcome := client._thread.wait(*begun), Exception):
             raise outcome
+
+
+def id_of(cluster: RealCluster) -> str:
+    return FileMarker(cluster.marker_file).read().cluster.cluster_id.hex()
+
+
+def cluster_id(cluster: RealCluster) -> str:
+    """The cluster ID in the marker file."""
+    content = cluster.marker.read()
+    assert content is not None
+    return content.cluster.cluster_id.hex()

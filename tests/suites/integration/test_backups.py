@@ -8,7 +8,6 @@ import subprocess
 import sys
 import threading
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -19,6 +18,7 @@ from raftudp.limits import TOKEN_MINIMUM_MAXIMUM
 from raftudp.operations.administration import backup_file
 from raftudp.operations.administration.restore_lock import LATEST_COMMAND
 from raftudp.system.marker.file_marker import FileMarker
+from tests.suites.integration.backup_commands import INTERRUPTED, answer, on
 from tests.suites.integration.commands import call
 from tests.suites.integration.replicas import (
     ROOT,
@@ -29,34 +29,6 @@ from tests.suites.integration.replicas import (
 )
 
 pytestmark = pytest.mark.timeout(180)
-INTERRUPTED = """
-import os, runpy, sys
-from raftudp.client.restore_requests import RestoreRequests
-
-process, number = int(sys.argv.pop(1)), int(sys.argv.pop(1))
-
-def send_blocks(*arguments, send_blocks=RestoreRequests.send_blocks, **options):
-    for block, result in send_blocks(*arguments, **options):
-        if block.number == 1:
-            os.kill(process or os.getpid(), number)
-        yield block, result
-
-RestoreRequests.send_blocks = send_blocks
-runpy.run_module("raftudp", run_name="__main__")
-"""
-"""`raftudp`, which sends a signal after two blocks. Arguments: process (0: itself) and signal."""
-
-
-def answer(done: subprocess.CompletedProcess[str]) -> dict[str, Any]:
-    assert "Traceback" not in done.stderr
-    (line,) = done.stdout.splitlines()
-    return json.loads(line)
-
-
-def on(cluster: RealCluster, *words: str) -> subprocess.CompletedProcess[str]:
-    """Run a command on this cluster."""
-    cluster.wait_until_started()
-    return call(*words, "--json", "--servers", cluster.servers, "--key-file", cluster.key_file)
 
 
 def test_a_backup_is_of_one_moment_and_comes_back_elsewhere(tmp_path: Path) -> None:

@@ -6,10 +6,8 @@ import json
 from pathlib import Path
 
 import pytest
-from click.testing import Result
 
 from raftudp import LocalCluster
-from raftudp.cli.backup import backup_command
 from raftudp.cli.inspect import inspect_command
 from raftudp.client.restore_requests import RestoreRequests
 from raftudp.client.steps import AdminSteps
@@ -19,6 +17,7 @@ from raftudp.limits import MIB
 from raftudp.operations.administration import member_backup
 from raftudp.operations.administration.backup_file import OwnBackup, items, verify
 from tests.command_runner import CommandRunner
+from tests.suites.integration.backup_commands import backup, where
 from tests.suites.integration.commands import call
 from tests.suites.integration.released_version import cluster_of
 from tests.suites.integration.replicas import TIMEOUT_S
@@ -26,15 +25,6 @@ from tests.suites.integration.replicas import TIMEOUT_S
 pytestmark = pytest.mark.timeout(180)
 BEGIN = BeginRestore(1, "monday", Source.SAME_CLUSTER, 1, 100, expects_empty=False)
 NOTES = "tests.suites.integration.http_gateway.notes:Notes"
-
-
-def backup(*words: object) -> Result:
-    return CommandRunner().invoke(backup_command, [*map(str, words)], catch_exceptions=False)
-
-
-def where(cluster: LocalCluster) -> list[str]:
-    servers = ",".join(map("=".join, cluster.addresses.items()))
-    return [f"--servers={servers}", f"--key-file={cluster.key_file}"]
 
 
 def directory_of(cluster: LocalCluster, name: str) -> Path:

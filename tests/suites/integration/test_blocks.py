@@ -15,13 +15,9 @@ from typing import Any
 import pytest
 
 from raftudp import AsyncClient, Client, ClientError, InvalidRequest, LockHeld
-from tests.suites.integration import test_lease_calls
-from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
-from tests.suites.integration.test_lease_calls import LONG_S
-from tests.suites.real_time.client.test_keeper import FIRST_STEP_OF_EXIT, interrupt_at
+from tests.suites.integration.replicas import LONG_S, TIMEOUT_S, RealCluster, wait_until
+from tests.suites.real_time.client.interruptions import FIRST_STEP_OF_EXIT, interrupt_at
 
-cluster = test_lease_calls.cluster
-client = test_lease_calls.client
 BLOCKS: dict[str, Callable[[Any], Any]] = {
     "lock": lambda client: client.lock("n", ttl=LONG_S),
     "present": lambda client: client.present("k", "", ttl=LONG_S),

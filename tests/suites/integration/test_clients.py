@@ -43,8 +43,8 @@ from raftudp.formats.wire.client_messages import (
 )
 from raftudp.limits import MIB
 from tests.client.world import CLUSTER, NOBODY, refuses
+from tests.machine import has_ipv6
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
-from tests.system.network.test_binding import has_ipv6
 
 OTHER_ID = b"\xee" * 16
 PAST_RETRIES_S = 1.5

@@ -12,13 +12,11 @@ from pathlib import Path
 import pytest
 
 from raftudp import Client, LocalCluster
-from tests.suites.integration import test_recipes
+from tests.suites.integration.example_project import write_project
+from tests.suites.integration.recipes import Start, paused
 from tests.suites.integration.replicas import TIMEOUT_S, wait_until
-from tests.suites.integration.test_pytest_plugin import write_project
-from tests.suites.integration.test_recipes import Start, paused
 from tests.suites.manual import DOCS, blocks
 
-start = test_recipes.start
 PAGE = "guides/python/django.md"
 URLS = """
 from django.urls import include, path

@@ -19,15 +19,21 @@ from raftudp.client.keys import Keyspace
 from raftudp.limits import VALUE_BYTES_MAXIMUM
 from raftudp_shell.running.commands import export
 from tests.shell.fakes import as_at_a_terminal
-from tests.suites.integration import test_shell_revisions
+from tests.suites.integration.captured_shell import Shell
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment
-from tests.suites.integration.test_shell_revisions import Shell
 
 pytestmark = pytest.mark.timeout(120)
-cluster = test_shell_revisions.cluster
-client = test_shell_revisions.client
-shell = test_shell_revisions.shell
 Call = Callable[..., Any]
+
+
+@pytest.fixture(scope="module")
+def cluster(advanced_cluster: RealCluster) -> RealCluster:
+    return advanced_cluster
+
+
+@pytest.fixture
+def client(emptied_client: Client) -> Client:
+    return emptied_client
 
 
 @pytest.fixture(params=["blocking", "asyncio"])

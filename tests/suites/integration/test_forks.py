@@ -9,10 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.suites.integration import test_lease_calls
 from tests.suites.integration.replicas import RealCluster, clean_environment
 
-cluster = test_lease_calls.cluster
 FORKS = {
     "os.fork": ("os.fork", "1"),
     "in C": ("ctypes.PyDLL(None).fork", "1"),

@@ -6,11 +6,9 @@ from importlib.util import find_spec
 
 import pytest
 
-from tests.suites.integration import test_lease_calls
 from tests.suites.integration.replicas import RealCluster, clean_environment
 
 pytestmark = pytest.mark.skipif(find_spec("gevent") is None, reason="gevent is not installed")
-cluster = test_lease_calls.cluster
 PRELOAD = "from raftudp import *; import raftudp.client.locks.leader_loop"
 PROGRAM = """
 from gevent import monkey

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from raftudp import LocalCluster
+from tests.suites.integration.backup_commands import answer
+from tests.suites.integration.bank_example import BANK
 from tests.suites.integration.commands import call
-from tests.suites.integration.test_backups import answer
-from tests.suites.integration.test_own_machines import BANK
 
 pytestmark = pytest.mark.timeout(180)
 FAILING = """

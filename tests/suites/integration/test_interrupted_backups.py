@@ -12,8 +12,8 @@ from raftudp.client.steps import AdminSteps
 from raftudp.operations.administration import backup_file
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.backup import back_up
+from tests.suites.integration.backup_commands import answer, on
 from tests.suites.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment
-from tests.suites.integration.test_backups import answer, on
 
 pytestmark = pytest.mark.timeout(180)
 

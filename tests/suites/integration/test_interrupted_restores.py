@@ -21,13 +21,12 @@ from raftudp.feature_level import FLOOR
 from raftudp.formats.encoding.snapshots import SnapshotEncoder
 from raftudp.operations.administration import backup_file
 from raftudp.operations.administration.backup_places import NewFile
-from raftudp.system.marker.file_marker import FileMarker
-from tests.operations.administration.test_backup import CLUSTER
-from tests.operations.administration.test_restore import CREATED
+from tests.operations.administration.backup_source import CLUSTER
+from tests.operations.administration.restore_target import CREATED
+from tests.suites.integration.backup_commands import INTERRUPTED
 from tests.suites.integration.commands import COMMAND_TIMEOUT_S, at_a_terminal, places, raftudp
 from tests.suites.integration.released_version import NEW, cluster_of, python_of, start
-from tests.suites.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment
-from tests.suites.integration.test_backups import INTERRUPTED
+from tests.suites.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment, id_of
 from tests.suites.released.sources import PREVIOUS
 
 pytestmark = pytest.mark.timeout(300)
@@ -78,10 +77,6 @@ def with_signal(
 
 def data_of(client: Client) -> dict[bytes, bytes]:
     return {item.key: item.value for item in client.list("key-")}
-
-
-def id_of(cluster: RealCluster) -> str:
-    return FileMarker(cluster.marker_file).read().cluster.cluster_id.hex()
 
 
 def test_nobody_reads_half_a_restore(tmp_path: Path, file: Path) -> None:

@@ -12,8 +12,8 @@ import pytest
 
 from raftudp import AsyncClient
 from raftudp.client.keys import Compacted, Keyspace, KeyValue, PutKey, Range
+from tests.suites.integration.backup_commands import answer, on
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
-from tests.suites.integration.test_backups import answer, on
 
 pytestmark = pytest.mark.timeout(300)
 T = TypeVar("T")

@@ -11,8 +11,8 @@ import pytest
 from raftudp import Client, LocalCluster, NotDone
 from raftudp.operations.administration.backup_file import verify
 from raftudp.operations.administration.command_skipping import skip_command
+from tests.suites.integration.backup_commands import backup, where
 from tests.suites.integration.replicas import TIMEOUT_S
-from tests.suites.integration.test_backups_without_quorum import backup, where
 
 
 @pytest.fixture(scope="module")

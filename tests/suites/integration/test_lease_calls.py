@@ -6,7 +6,6 @@ import asyncio
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
@@ -17,25 +16,15 @@ from raftudp import AsyncClient, Client, InvalidRequest, Lease, LeaseExists, Lea
 from raftudp.client.keys import PutKey, ReservedKey, blocking
 from raftudp.formats.wire.keys import application_key_text
 from raftudp.limits import KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
-from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment, wait_until
+from tests.suites.integration.replicas import (
+    LONG_S,
+    TIMEOUT_S,
+    RealCluster,
+    clean_environment,
+    wait_until,
+)
 
 pytestmark = pytest.mark.timeout(300)
-LONG_S = 600
-"""For leases that must not expire during a test."""
-
-
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
-    with RealCluster(tmp_path_factory.mktemp("leases"), 1) as cluster:
-        yield cluster
-
-
-@pytest.fixture
-def client(cluster: RealCluster) -> Iterator[Client]:
-    """Each test leaves no lease and no key."""
-    with cluster.client(timeout=TIMEOUT_S) as client:
-        yield client
-        assert client.leases() == client.list() == []
 
 
 def test_leases_outlive_their_time_and_the_leader(tmp_path: Path) -> None:

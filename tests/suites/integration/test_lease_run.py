@@ -14,22 +14,13 @@ from pathlib import Path
 import pytest
 
 from raftudp import Client
-from tests.suites.integration import test_shell_revisions
-from tests.suites.integration.replicas import (
-    TIMEOUT_S,
-    RealCluster,
-    clean_environment,
-    wait_until,
-)
-from tests.suites.integration.test_shell_revisions import Shell
+from tests.suites.integration.captured_shell import Shell
+from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment, wait_until
 from tests.suites.integration.up_process import replicas_of, wait_until_gone
 from tests.suites.manual import block
 from tests.suites.terminal_process import TerminalProcess
 
 pytestmark = pytest.mark.timeout(120)
-cluster = test_shell_revisions.cluster
-client = test_shell_revisions.client
-shell = test_shell_revisions.shell
 SCRIPT = block("guides/use/shell.md", "raftudp lease run").text
 SHELLS = ("dash", "bash")
 WORKER = """#!/bin/sh
@@ -41,6 +32,16 @@ exit $status
 """
 """Its background process ignores Ctrl-C."""
 PATH = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
+
+
+@pytest.fixture(scope="module")
+def cluster(advanced_cluster: RealCluster) -> RealCluster:
+    return advanced_cluster
+
+
+@pytest.fixture
+def client(emptied_client: Client) -> Client:
+    return emptied_client
 
 
 @contextmanager

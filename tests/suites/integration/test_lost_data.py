@@ -21,7 +21,7 @@ from raftudp.core.store.keys.revisions import STEP
 from raftudp.formats.wire.client_messages import StatusAnswer
 from tests.suites.integration.cluster_status import wait_for, wait_for_voters
 from tests.suites.integration.commands import at_a_terminal, raftudp, shell
-from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
+from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, cluster_id
 
 pytestmark = pytest.mark.timeout(300)
 LONG_S = 240.0
@@ -39,13 +39,6 @@ def watching(cluster: RealCluster, timeout_s: float = LONG_S) -> Iterator[tuple[
     with cluster.client(on_recovery=told.append, timeout=timeout_s) as client:
         client.put("a", "1")
         yield client, told
-
-
-def cluster_id(cluster: RealCluster) -> str:
-    """The cluster ID in the marker file."""
-    content = cluster.marker.read()
-    assert content is not None
-    return content.cluster.cluster_id.hex()
 
 
 def return_empty(cluster: RealCluster, *names: str) -> None:

@@ -12,8 +12,8 @@ import pytest
 
 from raftudp import Client, LocalCluster
 from raftudp.common.connection import recorded
+from tests.suites.integration.recipes import RECIPES
 from tests.suites.integration.replicas import ROOT, TIMEOUT_S, clean_environment
-from tests.suites.integration.test_recipes import RECIPES
 from tests.suites.manual import DOCS, block, blocks
 
 pytestmark = pytest.mark.timeout(300)

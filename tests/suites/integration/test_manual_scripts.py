@@ -18,32 +18,15 @@ from typing import NamedTuple
 import pytest
 
 from raftudp import Client
+from tests.suites.integration.manual_scripts import SCRIPTS
 from tests.suites.integration.replicas import TIMEOUT_S, free_ports
 from tests.suites.integration.up_process import free_base_port, started_up
 from tests.suites.integration.user_shell import Ports, UserShell, missing_lines
-from tests.suites.manual import GUIDES, CodeBlock, block, blocks
+from tests.suites.manual import block
 
 pytestmark = pytest.mark.timeout(300)
-OTHER_PAGES = re.compile(
-    "tutorials/|hosts/|kubernetes|etcd/(move|patroni)|secure/cluster-key"
-    "|operate/(create-cluster|members|recover)"
-)
-OTHER_SECTIONS = {"On Kubernetes", "With systemd", "Off-site backups"}
-OTHER_PROGRAMS = re.compile(
-    r"\b(kubectl|helm|git|pip|consul|celery|gunicorn|uvicorn) |--kubernetes"
-)
 
 
-def needs_only_a_cluster(step: CodeBlock) -> bool:
-    return OTHER_SECTIONS.isdisjoint(step.headings) and not OTHER_PROGRAMS.search(step.commands)
-
-
-SCRIPTS = {
-    page: steps
-    for page in GUIDES
-    if not OTHER_PAGES.search(page)
-    and (steps := [one for one in blocks(page) if one.commands and needs_only_a_cluster(one)])
-} | {"guides/hosts/gateways.md": [block("guides/hosts/gateways.md", "raftudp http --listen")]}
 CHANGES = {
     # The user goes on in another terminal, presses Ctrl-C, or answers a question.
     r"^raftudp (http|etcd) --listen (\S+)": r"until_it_serves \2 \g<0>",

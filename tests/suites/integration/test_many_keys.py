@@ -23,12 +23,11 @@ from raftudp.limits import (
     VALUE_BYTES_MAXIMUM,
 )
 from raftudp.operations.local import replica_processes
-from raftudp_shell.program.session import run_shell
 from raftudp_shell.running.key_files.formats import FORMATS
+from tests.suites.integration.bank_example import BANK
+from tests.suites.integration.captured_shell import Captured, last_object, shell
 from tests.suites.integration.replicas import RealCluster
-from tests.suites.integration.test_own_machines import BANK
 
-Captured = pytest.CaptureFixture[str]
 TOKEN = SYSTEM_PREFIX + b"tokens/a"
 LOCK = b"raftudp/lock/a"
 
@@ -53,16 +52,8 @@ def client(cluster: LocalCluster, tmp_path: Path) -> Iterator[Client]:
         yield client
 
 
-def shell(client: Client, *lines: str) -> int:
-    return run_shell(client, named={}, commands=lines, as_json=False, timeout_s=30)
-
-
 def contents(client: Client) -> dict[bytes, bytes]:
     return {item.key: item.value for item in client.list()}
-
-
-def last_object(capsys: Captured) -> Any:
-    return json.loads(capsys.readouterr().out.splitlines()[-1])
 
 
 @pytest.mark.parametrize("name", FORMATS)

@@ -22,7 +22,7 @@ from raftudp.errors import BackupError
 from raftudp.operations.administration.restic import backups
 from tests.suites.integration.replicas import free_ports, wait_until
 from tests.suites.integration.s3_store import STALL_BYTES, S3Store, guide, needs_restic, s3_store
-from tests.suites.integration.test_machines_with_systemd import NAMES, Machines
+from tests.suites.integration.systemd_machines import NAMES, Machines
 
 pytestmark = [pytest.mark.timeout(600), needs_restic]
 LARGE = random.Random(1).randbytes(3 * STALL_BYTES)

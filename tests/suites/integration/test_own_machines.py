@@ -14,12 +14,10 @@ from raftudp import LocalCluster, NotDone, RaftudpError
 from raftudp.client.session.request_transport import RequestTransport
 from raftudp.formats.wire.admin_messages import ChallengeRequest
 from raftudp.formats.wire.client_messages import Write
+from tests.suites.integration.bank_example import BANK, USAGE
 from tests.suites.integration.commands import call
 from tests.suites.integration.replicas import wait_until
 from tests.suites.integration.up_process import run_up
-from tests.suites.manual import blocks
-
-BANK, USAGE = (one.text for one in blocks("guides/python/state-machines.md", "python"))
 
 
 @pytest.fixture(autouse=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 import pexpect
@@ -14,18 +15,34 @@ from raftudp import Client
 from raftudp.client.inspection.explanation import gather
 from raftudp.diagnosis.judgement import judge
 from raftudp.diagnosis.places import Places
+from tests.suites.integration.backup_commands import on
+from tests.suites.integration.bank_example import BANK
+from tests.suites.integration.blocked_restores import LARGE, blocked
 from tests.suites.integration.commands import COMMAND_TIMEOUT_S, places, raftudp, shell
-from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment, wait_until
-from tests.suites.integration.test_backups import on
-from tests.suites.integration.test_interrupted_restores import id_of
-from tests.suites.integration.test_own_machines import BANK
-from tests.suites.integration.test_stuck_restores import LARGE, blocked, client, cluster, file
+from tests.suites.integration.replicas import (
+    TIMEOUT_S,
+    RealCluster,
+    clean_environment,
+    id_of,
+    wait_until,
+)
 from tests.suites.terminal_process import TerminalProcess
 
-__all__ = ["client", "cluster", "file"]  # fixtures
 pytestmark = pytest.mark.timeout(300)
 KUBECTL = 'kubectl() {{ while [ "$1" != -- ]; do shift; done; shift; env {settings} "$@"; }}'
 """Runs the command of `kubectl exec` on this machine, with the settings that a pod has."""
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Iterator[RealCluster]:
+    with RealCluster(tmp_path, 1) as running:
+        yield running
+
+
+@pytest.fixture
+def client(cluster: RealCluster) -> Iterator[Client]:
+    with cluster.client(timeout=TIMEOUT_S) as connected:
+        yield connected
 
 
 def command_in(message: str, words: str) -> str:

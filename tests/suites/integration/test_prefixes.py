@@ -10,9 +10,9 @@ import pytest
 
 from raftudp import LocalCluster
 from raftudp.limits import KEY_MEMORY_BYTES
+from tests.suites.integration.backup_commands import backup, where
 from tests.suites.integration.commands import call
 from tests.suites.integration.replicas import TIMEOUT_S
-from tests.suites.integration.test_backups_without_quorum import backup, where
 
 pytestmark = pytest.mark.timeout(180)
 FLAT = {b"id_%04d" % number: b"" for number in range(1_500)}

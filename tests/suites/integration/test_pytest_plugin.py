@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from raftudp import LocalCluster
+from tests.suites.integration.example_project import write_project
 from tests.suites.manual import block
 
-PAGE = "guides/python/testing.md"
 MORE_TESTS = """
 import asyncio
 import subprocess
@@ -78,13 +78,6 @@ def test_a_test_can_choose_its_cluster(raftudp_client, raftudp_cluster, monkeypa
 def test_the_end():
     asyncio.run(waiting.close())
 """
-
-
-def write_project(folder: Path, *names: str) -> None:
-    for name in names:
-        (folder / name).write_text(block(PAGE, f"# {name}\n").text)
-    if "conftest.py" in names:
-        (folder / "pytest.ini").write_text(block(PAGE, "# pytest.ini").text)
 
 
 def run_pytest(folder: Path, real: LocalCluster | None, *options: str) -> None:

@@ -16,8 +16,8 @@ from typing import Any
 import pytest
 
 from raftudp import Client, Job
+from tests.suites.integration.captured_shell import Captured, last_object, shell
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
-from tests.suites.integration.test_many_keys import Captured, last_object, shell
 
 
 @pytest.fixture(scope="module")

@@ -6,33 +6,22 @@ A recipe is a program in a guide whose first line has the name of its file.
 from __future__ import annotations
 
 import asyncio
-import os
 import re
 import shlex
 import signal
-import subprocess
-import sys
-from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
-from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
 
 from raftudp import AsyncClient, Client, InvalidRequest, LocalCluster, LockLost, NoAnswer
-from tests.suites.integration.replicas import TIMEOUT_S, until_timeout
-from tests.suites.manual import DOCS, block, blocks
+from tests.suites.integration.recipes import RECIPES, Program, Start, paused, wait_until
+from tests.suites.integration.replicas import TIMEOUT_S
+from tests.suites.manual import block
 
 pytest_plugins = ["raftudp.testing"]
 
-RECIPES = {
-    name[1]: program
-    for page in [*sorted(DOCS.glob("guides/**/*.md")), DOCS / "reference/watches.md"]
-    for program in blocks(page, "python")
-    if (name := re.match(r"# (\w+\.py)\n", program.text))
-}
 COMMANDS = {
     "raftudp": block("guides/use/cron-jobs.md", "--forever").text,
     "uvicorn": block("guides/python/asyncio.md", "uvicorn").text,
@@ -42,84 +31,9 @@ TTL_S = 5
 """For keys that must not expire. They are renewed after a third, so a stall of 3 s does no harm."""
 
 
-def wait_until(condition: Callable[[], object]) -> None:
-    assert any(condition() for _ in until_timeout())
-
-
-@contextmanager
-def paused(cluster: LocalCluster) -> Iterator[None]:
-    """No replica answers."""
-    for name in cluster.names:
-        cluster.pause(name)
-    yield
-    for name in cluster.names:
-        cluster.resume(name)
-
-
-class Program(subprocess.Popen[bytes]):
-    """A process whose output goes into a file."""
-
-    def __init__(self, command: str, log: Path) -> None:
-        self._log = log
-        with log.open("ab") as file:
-            super().__init__(
-                shlex.split(command),
-                cwd=log.parent,
-                stdout=file,
-                stderr=file,
-                start_new_session=True,
-            )
-
-    @property
-    def output(self) -> str:
-        return self._log.read_text()
-
-    def expect(self, pattern: str, times: int = 1) -> str:
-        wait_until(lambda: len(re.findall(pattern, self.output)) >= times)
-        return re.findall(pattern, self.output)[-1]
-
-    def stop(self) -> int:
-        self.terminate()
-        return self.wait(TIMEOUT_S)
-
-    def fetch(self, method: str = "GET", path: str = "/") -> bytes:
-        port = int(self.expect(r"http://127.0.0.1:(\d+) "))
-        connection = HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_S)
-        try:
-            connection.request(method, path)
-            return connection.getresponse().read()
-        finally:
-            connection.close()
-
-
-Start = Callable[[str], Program]
-
-
 @pytest.fixture
 def client(raftudp_client: Client) -> Client:
     return raftudp_client
-
-
-@pytest.fixture
-def start(client: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
-    """Starts a command in a folder that has all programs."""
-    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
-    monkeypatch.setenv("PYTHONUNBUFFERED", "1")
-    monkeypatch.setenv("HOME", str(tmp_path))
-    for name, recipe in RECIPES.items():
-        (tmp_path / name).write_text(recipe.text)
-    started: list[Program] = []
-
-    def start(command: str) -> Program:
-        started.append(Program(command, tmp_path / f"{len(started)}.log"))
-        return started[-1]
-
-    yield start
-    for program in started:
-        if program.poll() is None:
-            os.killpg(program.pid, signal.SIGKILL)
-        program.wait()
-        print(program.args, program.output)
 
 
 def test_the_pages_need_no_internal_terms() -> None:

@@ -4,26 +4,11 @@ from __future__ import annotations
 
 import json
 import re
-import shlex
 import subprocess
-import sys
 from pathlib import Path
 
 from tests.suites.integration.replicas import until_timeout
-from tests.suites.integration.up_process import DEADLINE_S, environment, run_up, started_up
-
-
-def run_command(directory: Path, text: str, *more: str) -> subprocess.CompletedProcess[str]:
-    """Run a command as the shell printed it, with more options and without a terminal."""
-    return subprocess.run(
-        [sys.executable, "-m", *shlex.split(text), *more],
-        env=environment(directory),
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        timeout=DEADLINE_S,
-        check=False,
-    )
+from tests.suites.integration.up_process import run_command, run_up, started_up
 
 
 def told_by_log(directory: Path, words: str) -> str:

@@ -15,7 +15,7 @@ from raftudp import LocalCluster
 from raftudp.errors import BackupError
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.offsite_backup import UploadSettings, back_up_offsite
-from tests.operations.administration.test_backup import CLUSTER, Source
+from tests.operations.administration.backup_source import CLUSTER, Source
 from tests.suites.integration.commands import call
 from tests.suites.integration.rest_store import RestStore
 from tests.suites.integration.s3_store import guide

@@ -10,12 +10,17 @@ from pathlib import Path
 import pytest
 
 from raftudp import ChangesLost, Client
+from tests.suites.integration.backup_commands import on
 from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.commands import raftudp
 from tests.suites.integration.released_version import NEW, cluster_of, released_source, roll
-from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment, wait_until
-from tests.suites.integration.test_backups import on
-from tests.suites.integration.test_lost_data import cluster_id
+from tests.suites.integration.replicas import (
+    TIMEOUT_S,
+    RealCluster,
+    clean_environment,
+    cluster_id,
+    wait_until,
+)
 
 pytestmark = pytest.mark.timeout(300)
 HIGH = 10**13

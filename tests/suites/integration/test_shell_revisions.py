@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import json
 import re
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
-from contextlib import chdir
 from pathlib import Path
 from typing import Any
 
@@ -18,55 +15,21 @@ from raftudp import Client, Compacted
 from raftudp.client.keys.watches import Position
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import LIST_ITEMS_MAXIMUM
-from raftudp_shell.program.session import run_shell
 from raftudp_shell.running.commands import watch
+from tests.suites.integration.captured_shell import Shell
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment, wait_until
 
 pytestmark = pytest.mark.timeout(300)
-Captured = pytest.CaptureFixture[str]
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
-    """Its revisions are far above its log indexes, as after a restore."""
-    with RealCluster(tmp_path_factory.mktemp("shell"), 1) as cluster:
-        with cluster.client(timeout=TIMEOUT_S) as client:
-            client.advance_revision(10**9, timeout=TIMEOUT_S)
-        yield cluster
+def cluster(advanced_cluster: RealCluster) -> RealCluster:
+    return advanced_cluster
 
 
 @pytest.fixture
-def client(cluster: RealCluster, tmp_path: Path) -> Iterator[Client]:
-    """A client of the emptied cluster, in an empty working directory."""
-    with chdir(tmp_path), cluster.client(timeout=TIMEOUT_S) as client:
-        yield client
-        client.delete_prefix("")
-        for lease in client.leases():
-            client.revoke_lease(lease)
-
-
-class Shell:
-    """Runs lines, and checks their exit status."""
-
-    def __init__(self, client: Client, capsys: Captured) -> None:
-        self._client, self._capsys = client, capsys
-        self.errors = ""
-        """Standard error of the latest lines."""
-
-    def __call__(self, *lines: str, status: int = 0) -> str:
-        self._capsys.readouterr()
-        ended = run_shell(self._client, named={}, commands=lines, as_json=False)
-        out, self.errors = self._capsys.readouterr()
-        assert ended == status, self.errors
-        return out
-
-    def json(self, line: str, status: int = 0) -> Any:
-        return json.loads(self(f"{line} --json", status=status))
-
-
-@pytest.fixture
-def shell(client: Client, capsys: Captured) -> Shell:
-    return Shell(client, capsys)
+def client(emptied_client: Client) -> Client:
+    return emptied_client
 
 
 def test_reads_at_a_revision(client: Client, shell: Shell) -> None:

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import fcntl
 import signal
-import subprocess
 import sys
 import termios
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pexpect
@@ -17,6 +15,8 @@ import pytest
 
 from raftudp import Client
 from raftudp.errors import RestoreInProgress
+from tests.suites.integration.backup_commands import on
+from tests.suites.integration.blocked_restores import LARGE, SOONER, blocked, started
 from tests.suites.integration.commands import COMMAND_TIMEOUT_S, places, raftudp
 from tests.suites.integration.released_version import released_source
 from tests.suites.integration.replicas import (
@@ -24,23 +24,13 @@ from tests.suites.integration.replicas import (
     TIMEOUT_S,
     RealCluster,
     clean_environment,
+    id_of,
     wait_until,
 )
-from tests.suites.integration.test_backups import on
-from tests.suites.integration.test_interrupted_restores import id_of
 from tests.suites.released.sources import PREVIOUS
 from tests.suites.terminal_process import TerminalProcess
 
 pytestmark = pytest.mark.timeout(300)
-SOONER = """
-import runpy
-from raftudp.operations.administration import restore_lock
-restore_lock.STALL_S = 1.0
-runpy.run_module("raftudp", run_name="__main__")
-"""
-"""`raftudp`, which notices sooner that it is blocked."""
-LARGE = bytes(2**20)
-"""More than a pipe holds."""
 
 
 @pytest.fixture
@@ -53,38 +43,6 @@ def cluster(tmp_path: Path) -> Iterator[RealCluster]:
 def client(cluster: RealCluster) -> Iterator[Client]:
     with cluster.client(timeout=TIMEOUT_S) as connected:
         yield connected
-
-
-@pytest.fixture
-def file(cluster: RealCluster, client: Client) -> str:
-    """A backup, after which the key `a` was changed."""
-    client.put("large", LARGE)
-    client.put("a", "saved")
-    path = str(cluster.directory / "backup")
-    assert on(cluster, "backup", path).returncode == 0
-    client.put("a", "later")
-    return path
-
-
-@contextmanager
-def started(cluster: RealCluster, *words: str) -> Iterator[subprocess.Popen[bytes]]:
-    """A confirmed restore. Nobody reads its output."""
-    command = [sys.executable, "-c", SOONER, "restore", *places(cluster), f"--yes={id_of(cluster)}"]
-    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
-    with subprocess.Popen([*command, *words], cwd=ROOT, env=clean_environment(), **pipes) as one:
-        try:
-            yield one
-        finally:
-            one.kill()
-
-
-@contextmanager
-def blocked(cluster: RealCluster, *words: str) -> Iterator[subprocess.Popen[bytes]]:
-    """A restore that has begun, and can't write the present data. The cluster reports it."""
-    with started(cluster, *words, "--save-current=-") as process, cluster.client() as client:
-        assert process.stdout.peek(1), process.stderr.read()
-        wait_until(lambda: client.explain().cause == "restore-interrupted")
-        yield process
 
 
 @pytest.mark.parametrize("way_out", ["cancel", "restore"])

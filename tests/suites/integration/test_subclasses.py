@@ -11,10 +11,8 @@ from unittest.mock import patch
 import pytest
 
 from raftudp import AsyncClient, Client, Item
-from tests.suites.integration import test_lease_calls
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
 
-cluster = test_lease_calls.cluster
 Done = Callable[[Any], Any]
 TAKEN_NAMES = """
     _abandon _ask_servers _begin _begin_anew _begin_for _cancel _close_link _cluster _complete

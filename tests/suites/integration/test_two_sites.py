@@ -9,7 +9,7 @@ import pytest
 
 from raftudp import Client, LocalCluster, RaftudpError
 from tests.suites.integration.replicas import until_timeout
-from tests.suites.integration.test_recovery import run_command
+from tests.suites.integration.up_process import run_command
 from tests.suites.manual import block
 
 RECOVER = block("guides/operate/recover.md", "--gone ss-1").text.strip()

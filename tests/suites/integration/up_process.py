@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import shlex
 import signal
 import subprocess
 import sys
@@ -111,3 +112,16 @@ def _is_alive(process: int) -> bool:
 def files_left(directory: Path) -> list[str]:
     """The files that `raftudp up` left in its temporary directory."""
     return sorted(path.name for path in directory.glob("raftudp-*"))
+
+
+def run_command(directory: Path, text: str, *more: str) -> subprocess.CompletedProcess[str]:
+    """Run a command as the shell printed it, with more options and without a terminal."""
+    return subprocess.run(
+        [sys.executable, "-m", *shlex.split(text), *more],
+        env=environment(directory),
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        timeout=DEADLINE_S,
+        check=False,
+    )

@@ -8,10 +8,10 @@ import pytest
 
 from raftudp.core.consensus.trace import Action
 from raftudp.simulation.planted_bugs.planting import planted
+from tests.suites.model.needed_rules import BUGS
 from tests.suites.model.replay import Difference, ModelScript, script_of
 from tests.suites.model.searches import RUNS, SEEDS
 from tests.suites.model.spin import random_run
-from tests.suites.model.test_rules import BUGS
 
 
 @pytest.mark.parametrize("name", RUNS)

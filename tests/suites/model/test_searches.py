@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from tests.suites.model import spin
+from tests.suites.model.needed_rules import NEEDED
 from tests.suites.model.rules import WITHOUT
 from tests.suites.model.searches import RECOVERY, SEARCHES
 from tests.suites.model.spin import Bounds, SearchError, search
-from tests.suites.model.test_rules import NEEDED
 
 SMALL = Bounds(spares="C", losses=1, removable="AB")
 NOT_NEEDED = {

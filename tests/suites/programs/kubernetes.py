@@ -23,6 +23,7 @@ from tests.suites.integration.etcd.servers import program, running, tcp_ports
 from tests.suites.integration.http_gateway.callers import TIMEOUT_S
 from tests.suites.integration.replicas import ROOT, until_timeout
 from tests.suites.integration.up_process import wait_until_gone
+from tests.suites.manual import block
 
 SCRIPTS = Path(os.environ.get("RAFTUDP_TEST_KUBE", ROOT.parent / "shared" / "kube"))
 """The folder of `up-current` and `down-current`, which start and stop a whole Kubernetes."""
@@ -31,6 +32,7 @@ COMPLAINT = r'[EWF]\d{4} .*(etcdserver|mvcc|compact|cacher|watcher\.go)|.*"logge
 ON_LOOPBACK = ("--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none")
 """Options for an API server. The reconciler would refuse this address."""
 CONTENT_TYPES = {"PATCH": "application/merge-patch+json"}
+RESTORE_OLDER = block("guides/etcd/kubernetes-store.md", "raftudp restore").text
 
 
 class Refused(Exception):

@@ -17,8 +17,7 @@ from raftudp import Client, LocalCluster
 from tests.suites.integration import up_process
 from tests.suites.integration.etcd.servers import accepts, running, tcp_ports
 from tests.suites.integration.http_gateway.callers import until
-from tests.suites.programs.kubernetes import Kubernetes, Refused, any_kubernetes
-from tests.suites.programs.test_move_of_kubernetes import RESTORE_OLDER
+from tests.suites.programs.kubernetes import RESTORE_OLDER, Kubernetes, Refused, any_kubernetes
 from tests.suites.programs.workloads import (
     CONFIG_MAPS,
     EVENTS,

@@ -27,7 +27,7 @@ from raftudp.server.replica.response_batcher import ResponseBatcher
 from raftudp.server.runtime.log.telemetry import Telemetry
 from raftudp.system.network.addresses import AddressBook
 from tests.in_memory_cluster import CLUSTER
-from tests.server.runtime.test_loop import ME, WAIT_S, Running
+from tests.server.runtime.running_replica import ME, WAIT_S, Running
 
 
 class Scene(NamedTuple):

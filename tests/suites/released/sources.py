@@ -30,6 +30,7 @@ COMPATIBLE = RELEASES[RELEASES.index(PREVIOUS) :]
 LATEST = RELEASES[-1]
 TOO_OLD = RELEASES[RELEASES.index(PREVIOUS) - 1]
 COMPILER = ("cc", "-std=c11", "-fPIC", "-shared", "-fvisibility=hidden")
+FILES = Path(__file__).parent / "files"
 
 
 def unpack(release: str, directory: Path, *paths: str) -> None:

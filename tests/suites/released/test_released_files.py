@@ -41,8 +41,8 @@ from raftudp.system.marker.content import MarkerState
 from raftudp.system.marker.file_marker import FileMarker
 from tests.suites.released.content import CLUSTER, LONG_KEY, plain, replayed
 from tests.suites.released.replay import apply
+from tests.suites.released.sources import FILES
 
-FILES = Path(__file__).parent / "files"
 MESSAGES: list[dict[str, Any]] = json.loads((FILES / "messages.json").read_text())
 ITEMS = [
     Item(bytes.fromhex(key), bytes.fromhex(value), revision)

@@ -9,7 +9,7 @@ from configparser import ConfigParser
 import pytest
 
 from tests.changed_folders import folders_for
-from tests.suites.repository.test_references import ROOT
+from tests.suites.repository.files import ROOT
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
 TOX = ConfigParser(interpolation=None)

@@ -8,7 +8,8 @@ import tomllib
 from collections.abc import Iterator
 from graphlib import TopologicalSorter
 
-from tests.suites.repository.test_style import ROOT, SOURCES, statements, tree_of
+from tests.suites.repository.files import ROOT
+from tests.suites.repository.source_code import GROUPS, SOURCES, statements, tree_of
 
 MODULES = {
     ".".join(path.relative_to(ROOT).with_suffix("").parts)
@@ -16,7 +17,6 @@ MODULES = {
     .removesuffix(".__init__"): path
     for path in SOURCES
 }
-GROUPS = ("core", "formats", "gateways", "operations", "server", "system")
 LOADED_BY_NAME = {
     "raftudp": "the exported names, which it also imports for type checkers",
     "raftudp.cli.main": "a subcommand",

@@ -10,8 +10,8 @@ from raftudp.cli.main import COMMANDS
 from raftudp.core.consensus.trace import Action
 from raftudp.server.runtime.log.telemetry import snake_case
 from tests.suites.manual import DOCS
-from tests.suites.repository.test_imports import GROUPS
-from tests.suites.repository.test_references import LINK, without_code
+from tests.suites.repository.markdown import LINK, without_code
+from tests.suites.repository.source_code import GROUPS
 
 ROOT = Path(__file__).resolve().parents[3]
 PAGES = {str(page.relative_to(DOCS)): page.read_text() for page in DOCS.rglob("*.md")}

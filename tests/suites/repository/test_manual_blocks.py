@@ -15,9 +15,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.suites.integration.manual_scripts import SCRIPTS
 from tests.suites.integration.replicas import ROOT
 from tests.suites.integration.s3_store import guide_blocks
-from tests.suites.integration.test_manual_scripts import SCRIPTS
 from tests.suites.manual import DOCS, GUIDES, CodeBlock, block, blocks
 
 NOT_RUN = {

@@ -17,20 +17,14 @@ import pytest
 
 from tests.suites.manual import DOCS, GUIDES, blocks
 from tests.suites.repository.files import ROOT, text_files
+from tests.suites.repository.markdown import LINK, without_code
 
 REFERENCE = re.compile(r"(?<![\w./-])(?<!\]\()((?:[\w-]+/)*[\w-]+\.md)(#[\w-]*)?")
 """A page in code, with its heading. A link in code is checked on the page that it generates."""
-LINK = re.compile(r"\[[^\]]*\]\(([^)\s]+)\)")
-"""A link on a page."""
 FILE = re.compile(r"`((?:[\w.-]+/)*[\w-]+\.(?:ini|py|sh|toml|txt|yaml))`")
 """A file of the repository on a page."""
 NUMBERED = re.compile(r"\bsection \d+ of the design|\bdesign, section|\bschedule \d", re.IGNORECASE)
 """Section numbers, which no page has."""
-
-
-def without_code(text: str) -> str:
-    """The page without its code blocks, in which `#` starts a comment."""
-    return re.sub(r"^ *```.*?^ *```$", "", text, flags=re.MULTILINE | re.DOTALL)
 
 
 @cache

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.skip_check import VARIABLE
-from tests.suites.repository.test_style import ROOT
+from tests.suites.repository.files import ROOT
 
 pytestmark = pytest.mark.release
 

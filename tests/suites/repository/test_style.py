@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import ast
-import gc
 import re
 import shutil
 import subprocess
 from collections.abc import Iterable, Iterator
-from functools import cache
 from pathlib import Path
 
 import pytest
@@ -17,20 +15,13 @@ import raftudp
 from tests.suites.released.names import COMMANDS
 from tests.suites.repository.files import ROOT, TOP_LEVEL
 from tests.suites.repository.generated import api_reference
+from tests.suites.repository.source_code import SOURCES, statements, tree_of
 
-SOURCES = sorted([*ROOT.glob("raftudp/**/*.py"), *ROOT.glob("shell/**/*.py")])
 TESTS = sorted(ROOT.glob("tests/**/*.py"))
 
 
 FUNCTION_LINES_MAXIMUM = 70
 Function = ast.FunctionDef | ast.AsyncFunctionDef
-
-
-@cache
-def tree_of(path: Path) -> ast.Module:
-    tree = ast.parse(path.read_text())
-    gc.freeze()  # otherwise each later garbage collection would scan all trees
-    return tree
 
 
 def nodes(paths: Iterable[Path]) -> Iterator[tuple[str, ast.AST]]:
@@ -39,14 +30,6 @@ def nodes(paths: Iterable[Path]) -> Iterator[tuple[str, ast.AST]]:
         name = path.relative_to(ROOT)
         for node in ast.walk(tree_of(path)):
             yield f"{name}:{getattr(node, 'lineno', 1)}", node
-
-
-def statements(node: ast.AST) -> Iterator[ast.AST]:
-    """At any depth. `ast.walk` would spend most of its time in expressions."""
-    for field in ("body", "orelse", "finalbody", "handlers", "cases"):
-        for inner in getattr(node, field, ()):
-            yield inner
-            yield from statements(inner)
 
 
 def functions(paths: Iterable[Path]) -> Iterator[tuple[str, Function]]:

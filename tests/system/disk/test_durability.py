@@ -17,8 +17,8 @@ from raftudp.system.disk.disk_log import set_aside
 from raftudp.system.disk.durability import sync_descriptor
 from raftudp.system.disk.files import RealFiles
 from raftudp.system.marker.file_marker import FileMarker
-from tests.operations.administration.test_backup import Source, backed_up
-from tests.system.marker.test_marker import CREATED, CREATING
+from tests.operations.administration.backup_source import Source, backed_up
+from tests.system.marker.example_markers import CREATED, CREATING
 
 
 @pytest.fixture

@@ -21,12 +21,13 @@ from raftudp.formats.encoding.snapshots import SnapshotEncoder
 from raftudp.system.disk.files import RealFiles
 from raftudp.system.disk.snapshot_file import snapshot_name
 from tests.command_runner import CommandRunner
-from tests.operations.administration.test_backup import Source, backed_up
+from tests.operations.administration.backup_source import Source, backed_up
 from tests.system.disk.written_instance import (
     ME,
     OTHER,
     adopt,
     command,
+    contents,
     created,
     creation,
     head_at,
@@ -48,10 +49,6 @@ def directory(tmp_path: Path) -> Path:
             write(log, Outputs(first_index=index, entries=[command(1, b"secret")]))
         adopt(RealFiles(path), log, 5)
     return path
-
-
-def contents(directory: Path) -> dict[str, bytes]:
-    return {path.name: path.read_bytes() for path in directory.iterdir()}
 
 
 def inspect(path: Path, *options: str) -> Result:

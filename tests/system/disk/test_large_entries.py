@@ -27,11 +27,11 @@ from raftudp.system.disk.snapshot_file import SnapshotWriter
 from tests.core.store.applying import empty_machine
 from tests.suites.released.content import apply_entries
 from tests.system.disk.crash_points import after_crash, before_sync
-from tests.system.disk.test_recovery import begun
 from tests.system.disk.written_instance import (
     ASIDE,
     ME,
     NAME,
+    begun,
     command,
     creation,
     head_at,

@@ -52,6 +52,7 @@ from tests.system.disk.written_instance import (
     SEGMENT_BYTES,
     Kept,
     adopt,
+    begun,
     command,
     creation,
     head_at,
@@ -60,15 +61,6 @@ from tests.system.disk.written_instance import (
     save_snapshot,
     write,
 )
-
-
-def begun() -> tuple[SimulatedFiles, DiskLog]:
-    """An instance that joined a new cluster."""
-    files = SimulatedFiles()
-    log = reopen(files).log
-    log.begin(ME)
-    write(log, creation())
-    return files, log
 
 
 def grow(log: DiskLog, first: int, count: int, term: int = 1) -> list[Entry]:

@@ -23,6 +23,7 @@ from raftudp.core.consensus.vocabulary import (
 from raftudp.core.store.keys.slices import RecordsSlice
 from raftudp.core.store.slices import PartsSlice
 from raftudp.formats.encoding.snapshots import SnapshotEncoder
+from raftudp.simulation.environment.disk import SimulatedFiles
 from raftudp.system.disk.data_directory import DataDirectory
 from raftudp.system.disk.disk_log import DiskLog
 from raftudp.system.disk.files import Files
@@ -134,3 +135,16 @@ def kept_of(recovery: Recovery) -> Kept | None:
         item = life.state_machine.get(KEY)
         assert item is not None and item.value == VALUE
     return Kept(state.cluster, state.hard_state, state.base.index, tuple(state.entries))
+
+
+def contents(directory: Path) -> dict[str, bytes]:
+    return {path.name: path.read_bytes() for path in directory.iterdir()}
+
+
+def begun() -> tuple[SimulatedFiles, DiskLog]:
+    """An instance that joined a new cluster."""
+    files = SimulatedFiles()
+    log = reopen(files).log
+    log.begin(ME)
+    write(log, creation())
+    return files, log

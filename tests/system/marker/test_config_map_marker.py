@@ -16,7 +16,7 @@ from raftudp.system.marker.content import Marker, content_to_json
 from raftudp.system.marker.file_marker import FileMarker
 from raftudp.system.marker.locations import marker_at
 from tests.system.kubernetes.api_server import ApiServer, running_api_server
-from tests.system.marker.test_marker import CREATED, CREATING
+from tests.system.marker.example_markers import CREATED, CREATING
 
 PATH = "/api/v1/namespaces/here/configmaps/marker"
 EMPTY = {"kind": "ConfigMap", "metadata": {"name": "marker"}}

@@ -8,18 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.core.consensus.vocabulary import Cluster, Member, Membership
+from raftudp.core.consensus.vocabulary import Cluster, Membership
 from raftudp.errors import ConfigurationError, FoundingError
 from raftudp.limits import MARKER_BYTES_MAXIMUM
 from raftudp.system.marker.content import MarkerContent, MarkerState, content_read, content_to_json
 from raftudp.system.marker.file_marker import FileMarker
 from raftudp.system.marker.locations import marker_at
-
-MEMBERS = (Member("ss-0", "a:1", b"0" * 16), Member("ss-1", "b:2", b"1" * 16))
-CREATING = MarkerContent(
-    MarkerState.CREATING, Cluster(b"c" * 16, 1, b"e" * 16), Membership(MEMBERS)
-)
-CREATED = CREATING._replace(state=MarkerState.CREATED)
+from tests.system.marker.example_markers import CREATED, CREATING, MEMBERS
 
 
 @pytest.mark.parametrize("state", list(MarkerState))

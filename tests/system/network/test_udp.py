@@ -21,10 +21,10 @@ from raftudp.system.network.udp import (
     count_datagrams,
     segments_length,
 )
+from tests.system.network.receiving import WAIT_S, take
 
 PEER = ("127.0.0.1", 9)
 OTHER = ("127.0.0.1", 10)
-WAIT_S = 10
 
 
 @pytest.fixture(autouse=True, params=["native", "python"])
@@ -50,16 +50,6 @@ def host(request: pytest.FixtureRequest) -> str:
 def pair(host: str) -> Iterator[tuple[UdpSocket, UdpSocket]]:
     with closing(UdpSocket(host, 0)) as sender, closing(UdpSocket(host, 0)) as receiver:
         yield sender, receiver
-
-
-def take(server: UdpSocket, count: int) -> list[Datagram]:
-    """Take `count` datagrams with the addresses that they came from."""
-    taken: list[Datagram] = []
-    with selectors.DefaultSelector() as selector:
-        selector.register(server, selectors.EVENT_READ)
-        while len(taken) < count and selector.select(WAIT_S):
-            taken += server.receive_batch(count - len(taken))
-    return taken
 
 
 def receive(receiver: UdpSocket, count: int) -> list[bytes]:

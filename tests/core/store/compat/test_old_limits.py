@@ -12,10 +12,10 @@ from raftudp.core.store import commands as c
 from raftudp.core.store.commands import Operation, Outcome
 from raftudp.core.store.keys import commands as k
 from raftudp.core.store.keys.times_to_live import TimeToLive
-from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.formats.encoding.records import encode_command
 from raftudp.limits import TOKEN_BYTES_MAXIMUM
-from tests.core.store.applying import apply, machine_with_session, write
+from tests.core.store.applying import apply, write
+from tests.core.store.compat.old_machines import machine_at
 
 
 def nested(*compares: k.Compare, step: k.Step | None = None) -> k.Txn:
@@ -69,12 +69,6 @@ VALUES: list[Field] = [
 def three_values(last: bytes) -> Operation:
     value = bytes(VALUE_BYTES_OLD)
     return c.Transaction((), ((b"a", value), (b"b", value), (b"c", bytes(256) + last)), ())
-
-
-def machine_at(level: int) -> ReplicatedState:
-    machine = machine_with_session()
-    machine.apply_level(2, level)
-    return machine
 
 
 @pytest.mark.parametrize(

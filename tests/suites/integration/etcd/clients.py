@@ -18,6 +18,7 @@ from tests.suites.integration.http_gateway.callers import TIMEOUT_S
 
 BY_NAME = {one.name.partition("/")[2]: one for one in METHODS if one.json_paths}
 BY_NAME |= {one.name: one for one in METHODS if not one.json_paths}
+DENIED = "etcdserver: permission denied"
 
 
 def as_fields(message: Proto) -> dict[str, Any]:

@@ -9,7 +9,7 @@ from pathlib import Path
 from raftudp.core.store.restores.switch import Switch
 from raftudp.core.store.work import Stepwise
 from raftudp.limits import ITERATION_SHARE_WORK
-from tests.core.store.test_own_machine import Words
+from tests.core.store.words_machine import Words
 
 _carry_over = Switch._carry_over
 

@@ -17,7 +17,7 @@ from tests.suites.integration.cluster_status import answers
 from tests.suites.integration.etcd.servers import accepts, program
 from tests.suites.integration.http_gateway.callers import until
 from tests.suites.integration.replicas import until_timeout
-from tests.suites.integration.test_machines_with_systemd import NAMES, Machines
+from tests.suites.integration.systemd_machines import NAMES, Machines
 from tests.suites.integration.user_shell import Ports, UserShell
 from tests.suites.manual import CodeBlock
 

@@ -23,10 +23,9 @@ from raftudp.gateways.shared.certificate import Certificate
 from raftudp.gateways.shared.settings import GatewaySettings
 from tests.command_runner import CommandRunner
 from tests.gateways.shared.authority import Authority
-from tests.suites.integration.etcd.clients import BY_NAME, Grpc, Json
+from tests.suites.integration.etcd.clients import BY_NAME, DENIED, Grpc, Json
 from tests.suites.integration.etcd.servers import administrator_token, etcdctl, log_of, server
 
-DENIED = "etcdserver: permission denied"
 NO_USER = "etcdserver: user name is empty"
 EVERYTHING = {"key": b"\0", "range_end": b"\0"}
 

@@ -4,23 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.suites.integration.commands import call, raftudp
+from tests.suites.integration.commands import call
+from tests.suites.integration.etcd.administering import lose_data, run
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.etcd.servers import OPEN, server
 from tests.suites.integration.http_gateway.callers import cluster_options, until
 from tests.suites.integration.replicas import RealCluster
-
-
-def lose_data(cluster: RealCluster, *names: str) -> None:
-    for name in names:
-        cluster.kill(name)
-    for name in names:
-        cluster.start(name)
-
-
-def run(cluster: RealCluster, *words: str) -> None:
-    done = raftudp(cluster, *words)
-    assert done.returncode == 0, done.stderr
 
 
 def test_revisions_rise_and_watches_end_after_recover_and_restore(tmp_path: Path) -> None:

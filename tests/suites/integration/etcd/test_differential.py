@@ -20,7 +20,7 @@ import pytest
 
 from raftudp.gateways.etcd.protocol.messages import pb
 from raftudp.limits import KEY_BYTES_MAXIMUM
-from tests.gateways.etcd.test_json import ACCEPTED, REFUSED
+from tests.gateways.etcd.json_cases import ACCEPTED, REFUSED
 from tests.suites.integration.etcd.clients import Grpc, Json, as_fields
 from tests.suites.integration.etcd.random_requests import FUTURE, LEASES, Fields, RandomRequests
 from tests.suites.integration.etcd.servers import real_etcd
@@ -285,7 +285,7 @@ def test_json_with_bytes_that_may_not_be_base64(etcd_port: int, port: int, text:
 
 
 def test_json_is_accepted_and_refused_as_by_etcd(etcd_port: int, port: int) -> None:
-    """This checks the tables of `test_json.py`. The requests change nothing."""
+    """This checks the tables of `json_cases.py`. The requests change nothing."""
     for kind, body, *_ in (*ACCEPTED, *REFUSED):
         path = "/v3/kv/range" if kind is pb.RangeRequest else "/v3/kv/txn"
         theirs, ours = (Json(each).answer(path, body)[0] for each in (etcd_port, port))

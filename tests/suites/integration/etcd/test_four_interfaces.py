@@ -12,6 +12,7 @@ from random import Random
 import pytest
 
 from tests.suites.integration import commands
+from tests.suites.integration.etcd.administering import lose_data, run
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.etcd.interfaces import (
     PREFIX,
@@ -23,7 +24,6 @@ from tests.suites.integration.etcd.interfaces import (
     Shell,
 )
 from tests.suites.integration.etcd.servers import OPEN, server
-from tests.suites.integration.etcd.test_administration import lose_data, run
 from tests.suites.integration.http_gateway.callers import cluster_options, gateway_process, until
 from tests.suites.integration.replicas import RealCluster
 

@@ -12,8 +12,8 @@ import pytest
 
 from raftudp import LocalCluster
 from raftudp.gateways.shared.access import management
+from tests.suites.integration.etcd.administrator import Administrator
 from tests.suites.integration.etcd.servers import OPEN, etcdctl, etcdctl_command, running, server
-from tests.suites.integration.etcd.test_programs_across_restores import Administrator
 from tests.suites.integration.http_gateway.callers import Http, gateway_process, until
 
 LOCK = {"name": "bG9jaw=="}

@@ -14,7 +14,7 @@ from tests.suites.integration.etcd.databases import Database
 from tests.suites.integration.etcd.hosts import Hosts
 from tests.suites.integration.etcd.servers import etcdctl, real_etcd
 from tests.suites.integration.http_gateway.callers import TIMEOUT_S, until
-from tests.suites.integration.test_machines_with_systemd import NAMES
+from tests.suites.integration.systemd_machines import NAMES
 from tests.suites.integration.up_process import started_up
 from tests.suites.integration.user_shell import Ports, UserShell
 from tests.suites.manual import CodeBlock, block, blocks

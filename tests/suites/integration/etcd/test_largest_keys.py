@@ -13,10 +13,10 @@ import pytest
 from raftudp import Client, InvalidRequest, LocalCluster
 from raftudp.client.inspection.json_fields import lease_text
 from raftudp.limits import KEY_BYTES_MAXIMUM, LOCK_PREFIX, VALUE_BYTES_MAXIMUM
+from tests.suites.integration.captured_shell import shell
 from tests.suites.integration.commands import call
 from tests.suites.integration.etcd.clients import Grpc, Json
 from tests.suites.integration.http_gateway.callers import TIMEOUT_S, Http, gateway_process
-from tests.suites.integration.test_many_keys import shell
 
 pytestmark = pytest.mark.timeout(300)
 PREFIX = b"\xff" * (KEY_BYTES_MAXIMUM - 1)

@@ -16,7 +16,7 @@ import pytest
 from tests.suites.integration.etcd.clients import Json
 from tests.suites.integration.etcd.servers import accepts, tcp_ports
 from tests.suites.integration.http_gateway.callers import TIMEOUT_S, until
-from tests.suites.integration.test_machines_with_systemd import NAMES, Machines
+from tests.suites.integration.systemd_machines import NAMES, Machines
 from tests.system.kubernetes.api_server import write_certificate
 
 UNIT = "raftudp-etcd"

@@ -13,15 +13,9 @@ import pytest
 from raftudp.limits import TOKEN_RECORD_PREFIX
 from tests.operations.administration.etcd_files import member_file, put
 from tests.suites.integration.commands import raftudp
+from tests.suites.integration.etcd.administering import restore, without_cluster
 from tests.suites.integration.etcd.clients import Grpc
-from tests.suites.integration.etcd.servers import (
-    OPEN,
-    etcdctl,
-    etcdctl_command,
-    real_etcd,
-    server,
-)
-from tests.suites.integration.etcd.test_restores import restore, without_cluster
+from tests.suites.integration.etcd.servers import OPEN, etcdctl, etcdctl_command, real_etcd, server
 from tests.suites.integration.http_gateway.callers import until
 from tests.suites.integration.replicas import RealCluster, clean_environment
 

@@ -3,52 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator
-from pathlib import Path
+from collections.abc import Iterator
 
 import pytest
 
 from raftudp import AsyncClient, ChangesLost, Held, LocalCluster, NotDone, RestoreInProgress
 from raftudp.gateways.shared.access import management
 from raftudp.gateways.shared.access.tokens import hash_of
-from raftudp.operations.administration.administrative_command import CommandSettings
-from raftudp.operations.administration.backup import back_up
-from raftudp.operations.administration.replacement import Replacement, new_name
-from raftudp.operations.administration.restore import restore
-from raftudp.operations.administration.restore_plan import RestoreOptions
-from raftudp.system.marker.file_marker import FileMarker
 from raftudp_shell.running.commands.del_prefix import delete_prefix
 from tests.shell.fakes import context_for
+from tests.suites.integration.etcd.administrator import Administrator
 from tests.suites.integration.http_gateway.callers import TIMEOUT_S
-
-
-class Administrator:
-    def __init__(self, cluster: LocalCluster, file: Path) -> None:
-        self.cluster, self.client, self._file = cluster, cluster.client(timeout=TIMEOUT_S), file
-
-    def back_up(self) -> None:
-        """The key `a` changes afterwards."""
-        self.client.put("a", "saved")
-        back_up(self.client, self._file, CommandSettings(TIMEOUT_S))
-        self.client.put("a", "later")
-
-    def restore(
-        self, before_switch: Callable[[], object] = tuple, keep: tuple[bytes, ...] = ()
-    ) -> None:
-        def show_work(work: str, _share: float | None) -> None:
-            if work.startswith("switching"):
-                before_switch()
-
-        restore(
-            self._file,
-            [*self.cluster.addresses.items()],
-            FileMarker(self.cluster.marker_file),
-            self.client,
-            CommandSettings(TIMEOUT_S, show_work=show_work),
-            replacement=Replacement(lambda *_: None, new_name(self._file)),
-            options=RestoreOptions(kept_prefixes=keep),
-        )
-        assert self.client.get("a").value == b"saved"
 
 
 @pytest.fixture(scope="module")

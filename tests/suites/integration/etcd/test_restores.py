@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -11,38 +9,19 @@ import pytest
 from raftudp import Client
 from raftudp.limits import LOCK_PREFIX
 from raftudp.operations.administration import backup_file
+from tests.suites.integration.backup_commands import answer, on
 from tests.suites.integration.commands import raftudp, shell
+from tests.suites.integration.etcd.administering import restore, without_cluster
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.etcd.servers import OPEN, server
 from tests.suites.integration.http_gateway.callers import until
 from tests.suites.integration.released_version import released_source, run_program
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
-from tests.suites.integration.test_backups import answer, on
-from tests.suites.released.test_released_files import FILES
+from tests.suites.released.sources import FILES
 
 pytestmark = pytest.mark.timeout(300)
 FORMATS = FILES / "formats"
 HOUR_S = 3_600
-
-
-@contextmanager
-def without_cluster(directory: Path) -> Iterator[RealCluster]:
-    """One empty server."""
-    directory.mkdir(exist_ok=True)
-    cluster = RealCluster(directory, 1)
-    cluster.marker_file.unlink(missing_ok=True)
-    try:
-        cluster.start("ss-0")
-        yield cluster
-    finally:
-        cluster.end()
-
-
-def restore(cluster: RealCluster, file: Path, *words: str) -> str:
-    """Returns the messages."""
-    done = raftudp(cluster, "restore", str(file), *words)
-    assert done.returncode == 0, done.stderr
-    return done.stderr
 
 
 def check_restored(client: Client, file: Path) -> None:

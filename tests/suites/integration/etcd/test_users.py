@@ -9,9 +9,9 @@ import grpc
 from raftudp import LocalCluster
 from raftudp.gateways.shared.access.passwords import new_hash
 from raftudp.gateways.shared.access.token_file import create_token_file
-from tests.suites.integration.etcd.clients import Grpc
+from tests.gateways.shared.authority import Authority
+from tests.suites.integration.etcd.clients import DENIED, Grpc
 from tests.suites.integration.etcd.servers import etcdctl, server
-from tests.suites.integration.etcd.test_access import DENIED, Authority
 
 
 def test_users_with_passwords_and_certificates(cluster: LocalCluster, tmp_path: Path) -> None:

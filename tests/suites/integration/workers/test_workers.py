@@ -19,13 +19,11 @@ from urllib.request import urlopen
 
 import pytest
 
-from tests.suites.integration import test_lease_calls
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment, wait_until
 from tests.suites.integration.workers.capture import capture, key_and_nonce
 from tests.suites.manual import DOCS, blocks
 
 pytestmark = pytest.mark.timeout(300)
-cluster = test_lease_calls.cluster
 Work = Callable[[list[str]], list[dict[str, Any]]]
 """Runs these requests at the same time."""
 WORKERS = 3

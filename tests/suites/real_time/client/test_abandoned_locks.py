@@ -21,10 +21,9 @@ from raftudp.client.connection import session_thread
 from raftudp.client.locks.held_lock import Lock
 from raftudp.client.locks.lock_progress import key_of
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
+from tests.suites.real_time.client.taken_locks import TTL_S, taken, wait_until_free
 
 pytestmark = pytest.mark.every_python
-TTL_S = 600.0
-"""Longer than a test may take."""
 WAIT_S = 60
 TRIES = 40
 TERMINATED = """
@@ -69,18 +68,6 @@ def long_waits_for_releases(monkeypatch: pytest.MonkeyPatch) -> None:
     ):
         monkeypatch.setattr(f"raftudp.client.{name}", WAIT_S)
     monkeypatch.setattr(session_thread, "LOCKS_END_US", WAIT_S * 1_000_000)
-
-
-def taken(servers: ScriptedServers) -> list[bytes]:
-    """The locks that are taken."""
-    items = [one for one in servers.state.machine.store.items() if one.key.startswith(key_of("n"))]
-    return [item.key for item in items]
-
-
-def wait_until_free(servers: ScriptedServers) -> None:
-    """A lock that stays taken fails the test by its time limit."""
-    with Client(servers.addresses, key=KEY) as client, client.lock("n", timeout=TTL_S):
-        pass
 
 
 async def use(client: AsyncClient, name: str) -> None:

@@ -7,9 +7,7 @@ from __future__ import annotations
 import asyncio
 import pickle
 import threading
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from typing import Any
 
 import pytest
@@ -21,6 +19,7 @@ from raftudp.client.connection.link import Link
 from raftudp.client.locks import held_lock
 from raftudp.errors import RaftudpError
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
+from tests.suites.real_time.client.interruptions import thread_paused
 
 LONG_S = 600.0
 """Longer than a test may take."""
@@ -126,19 +125,6 @@ def test_calls_end_while_a_test_has_stopped_the_time(silent_server: str) -> None
         with pytest.raises(NoAnswer):
             client.update("a", lambda _: "1", timeout=0.05)
         assert client.explain(timeout=0.05).cause
-
-
-@contextmanager
-def thread_paused(monkeypatch: pytest.MonkeyPatch) -> Iterator[threading.Event]:
-    """Hold the thread of the session in its next turn, as a debugger can. The event is set then."""
-    is_held, goes_on, turn = threading.Event(), threading.Event(), Link.turn
-    monkeypatch.setattr(Link, "turn", lambda link: is_held.set() or (goes_on.wait() and turn(link)))
-    monkeypatch.setattr("raftudp.client.connection.session_thread.STANDSTILL_CHECK_S", 0.01)
-    try:
-        yield is_held
-    finally:
-        goes_on.set()
-        monkeypatch.undo()
 
 
 def test_calls_end_while_the_thread_stands_still(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import itertools
 import logging
 import subprocess
 import sys
@@ -12,7 +11,6 @@ from collections.abc import Callable
 from contextlib import AsyncExitStack, ExitStack, suppress
 from functools import partial
 from queue import SimpleQueue
-from types import FrameType
 from unittest.mock import Mock
 
 import pytest
@@ -26,8 +24,12 @@ from raftudp.core.store.commands import PutWithTtl, RenewTtl
 from tests.in_memory_async_client import Pause
 from tests.suites.integration.replicas import wait_until
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
-from tests.suites.real_time.client.test_hanging_calls import thread_paused
-from tests.suites.real_time.client.test_kept_leases import TTL_S, Holder, with_holder
+from tests.suites.real_time.client.interruptions import (
+    FIRST_STEP_OF_EXIT,
+    interrupt_at,
+    thread_paused,
+)
+from tests.suites.real_time.client.lease_holder import TTL_S, Holder, with_holder
 
 BLOCKING = """
 import sys
@@ -191,21 +193,6 @@ def test_a_block_can_end_in_the_keeper(
         block.enter_context(client.lock("n", ttl=TTL_S))
         client._keeper._post(block.close)
         wait_until(lambda: client.holder("n") is None)
-
-
-FIRST_STEP_OF_EXIT = 2
-"""Earlier steps come before the first line of `__exit__`, where no code can handle Ctrl-C."""
-
-
-def interrupt_at(step: int) -> None:
-    """Raise KeyboardInterrupt at one of the next places where Python handles signals."""
-    steps = itertools.count()
-
-    def count(_frame: FrameType, event: str, _argument: object) -> None:
-        if event in {"call", "c_return"} and next(steps) == step:
-            raise KeyboardInterrupt
-
-    sys.setprofile(count)
 
 
 def test_an_interrupted_wait_for_a_loss_does_not_block_the_keeper() -> None:

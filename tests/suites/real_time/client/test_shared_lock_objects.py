@@ -17,7 +17,7 @@ import pytest
 
 from raftudp import AsyncClient, AsyncLock, Client, InvalidRequest, Lock, LockHeld
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
-from tests.suites.real_time.client.test_abandoned_locks import TTL_S, taken, wait_until_free
+from tests.suites.real_time.client.taken_locks import TTL_S, taken, wait_until_free
 
 pytestmark = pytest.mark.every_python
 

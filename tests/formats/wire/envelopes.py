@@ -1,0 +1,14 @@
+"""Keys and checksums for datagrams that a test builds itself."""
+
+from __future__ import annotations
+
+import zlib
+
+from raftudp.formats.wire.envelope import KeyRing
+
+KEY, OTHER_KEY = bytes(range(32)), bytes(range(1, 33))
+KEYS = KeyRing([KEY])
+
+
+def with_checksum(content: bytes) -> bytes:
+    return content + zlib.crc32(content).to_bytes(4)

@@ -1,0 +1,17 @@
+"""Counts the iterations of an event loop."""
+
+from __future__ import annotations
+
+import asyncio
+
+
+class Iterations:
+    """Counts the iterations of the running event loop."""
+
+    def __init__(self) -> None:
+        self.count = -1
+        self._next()
+
+    def _next(self) -> None:
+        self.count += 1
+        asyncio.get_running_loop().call_soon(self._next)

@@ -1,0 +1,10 @@
+"""Lets the tasks of the event loop run, without waiting for a timer."""
+
+from __future__ import annotations
+
+import asyncio
+
+
+async def settle() -> None:
+    for _ in range(10):
+        await asyncio.sleep(0)

@@ -1,0 +1,72 @@
+"""A replica's transport on a socket that the test controls."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import cast
+
+from raftudp.core.congestion.runs import split_segments
+from raftudp.core.consensus.messages import AddressedMessage, TimeoutNow
+from raftudp.core.consensus.vocabulary import Cluster, ServerId
+from raftudp.formats.wire.envelope import KeyRing
+from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
+from raftudp.system.network.addresses import AddressBook
+from raftudp.system.network.udp import Datagram, Datagrams, SocketAddress, UdpSocket
+from tests.in_memory_cluster import CLUSTER
+
+ME, PEER = ServerId("me", b"m" * 16), ServerId("peer", b"p" * 16)
+STRANGER = ServerId("stranger", b"s" * 16)
+OTHER_CLUSTER = Cluster(b"another-cluster!", 1, b"another-epoch-id")
+KEYS, OTHER_KEYS = KeyRing([b"k" * 32]), KeyRing([b"o" * 32])
+HOME: SocketAddress = ("10.0.0.1", 6000)
+
+
+class Wire:
+    """A socket that records what is sent."""
+
+    def __init__(self) -> None:
+        self.sent: list[Datagram] = []
+        self.whole: list[Datagram] = []
+        """The datagrams that must not be split into fragments."""
+
+    def send_batch(self, datagrams: Sequence[Datagrams]) -> None:
+        self.sent += split_segments(datagrams)
+
+    def route_bytes(self, _address: SocketAddress) -> int:
+        return 8_900
+
+    def send_whole(self, data: bytes, address: SocketAddress) -> bool:
+        self.whole.append((data, address))
+        return True
+
+
+class Place:
+    """A replica's transport with such a socket."""
+
+    def __init__(
+        self,
+        identity: ServerId,
+        peer: ServerId,
+        keys: KeyRing | None = KEYS,
+        process: bytes = b"",
+    ) -> None:
+        self.identity, self.wire = identity, Wire()
+        book = AddressBook(identity.name, lambda host, port: [(host, port)])
+        book.learn([(peer.name, "10.0.0.1:6000")], 0)
+        self.process = process or identity.instance_id[::-1][:15] + b"!"
+        udp_socket = cast("UdpSocket", self.wire)
+        self.transport = DatagramTransport(self.process, keys, udp_socket, book)
+        self.transport.take_identity(identity)
+        self.transport.cluster = CLUSTER
+        for known in (ME, PEER, STRANGER):  # the meeting has tests of its own
+            self.transport.versions.accepted.add(known.instance_id[:15] + b"!")
+
+    def send(self, receiver: ServerId) -> Datagram:
+        """Send any message, and take its datagram from the socket."""
+        message = AddressedMessage(self.identity, receiver, self.transport.cluster, TimeoutNow(1))
+        self.transport.send_messages([message])
+        return self.wire.sent.pop()
+
+    def hear(self, sender: Place, address: SocketAddress, now_us: int) -> None:
+        """Such a message arrives from this address."""
+        self.transport.open_batch([(sender.send(self.identity)[0], address)], now_us)

@@ -1,0 +1,13 @@
+"""Finds a subcommand of `raftudp` by its name."""
+
+from __future__ import annotations
+
+import click
+
+from raftudp.cli.main import main
+
+
+def subcommand(name: str) -> click.Command:
+    command = main.get_command(click.Context(main), name)
+    assert command is not None
+    return command
