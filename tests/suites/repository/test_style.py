@@ -78,6 +78,19 @@ def test_unit_tests_do_not_import_time() -> None:
     assert not [path for path in units if imports.search(path.read_text())]
 
 
+def test_nothing_imports_a_test_file() -> None:
+    """So each one can be changed or deleted alone. Programs inside of strings count too."""
+    imports = re.compile(
+        r"^ *(?:from (?:tests|\.)\S* import (?:\([^)]*|.*)|import tests.*)", re.MULTILINE
+    )
+    assert not [
+        f"{path.relative_to(ROOT)}: {statement}"
+        for path in TESTS
+        for statement in imports.findall(path.read_text())
+        if re.search(r"\btest_", statement)
+    ], "move what is shared into a support module, or a fixture into conftest.py"
+
+
 def lacks_a_reason(line: str) -> bool:
     if re.search(r"# *((ruff|flake8): *(noqa|disable)|mypy:)", line):
         return True  # exceptions for whole files belong into pyproject.toml
