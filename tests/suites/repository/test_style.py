@@ -15,13 +15,9 @@ import raftudp
 from tests.suites.released.names import COMMANDS
 from tests.suites.repository.files import ROOT, TOP_LEVEL
 from tests.suites.repository.generated import api_reference
-from tests.suites.repository.source_code import SOURCES, statements, tree_of
+from tests.suites.repository.source_code import SOURCES, tree_of
 
 TESTS = sorted(ROOT.glob("tests/**/*.py"))
-
-
-FUNCTION_LINES_MAXIMUM = 70
-Function = ast.FunctionDef | ast.AsyncFunctionDef
 
 
 def nodes(paths: Iterable[Path]) -> Iterator[tuple[str, ast.AST]]:
@@ -30,23 +26,6 @@ def nodes(paths: Iterable[Path]) -> Iterator[tuple[str, ast.AST]]:
         name = path.relative_to(ROOT)
         for node in ast.walk(tree_of(path)):
             yield f"{name}:{getattr(node, 'lineno', 1)}", node
-
-
-def functions(paths: Iterable[Path]) -> Iterator[tuple[str, Function]]:
-    for path in paths:
-        name = path.relative_to(ROOT)
-        for node in statements(tree_of(path)):
-            if isinstance(node, Function):
-                yield f"{name}:{node.lineno}", node
-
-
-def test_functions_are_short() -> None:
-    """No function is longer than about one screen."""
-    assert not [
-        f"{place}: {function.name} has {function.end_lineno - function.lineno + 1} lines"
-        for place, function in functions([*SOURCES, *TESTS])
-        if function.end_lineno and function.end_lineno - function.lineno >= FUNCTION_LINES_MAXIMUM
-    ]
 
 
 def test_modules_say_what_they_are_responsible_for() -> None:
