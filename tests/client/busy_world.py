@@ -22,14 +22,14 @@ from raftudp.formats.wire.client_messages import (
     Write,
 )
 from raftudp.formats.wire.codec import encode_answer
-from tests.client.world import MS, SECOND, Replica, World, watch_page
+from tests.client.world import MS, SECOND, Replica, SessionWorld, watch_page
 
 KEPT_US: Final = 2_500 * MS
 """A request that waits this long without being repeated is dropped."""
 STEP_US: Final = 10 * MS
 
 
-class BusyWorld(World):
+class BusyWorld(SessionWorld):
     """Each replica serves `rate` writes, gets or watches in a second. It handles Hello, Status and
     a Write with one command that is no put at once.
 

@@ -12,21 +12,21 @@ import pytest
 from raftudp.client.session.client_session import Session
 from raftudp.client.session.fast_path import FastPathSession
 from raftudp.system.network.udp import UdpSocket
-from tests.client.world import World
+from tests.client.world import SessionWorld
 from tests.suites.integration.scripted_servers import ScriptedServers
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
-    """Run each test that has a `World` once with each kind of session."""
-    if hasattr(metafunc.module, "World"):
+    """Run each test that has a `SessionWorld` once with each kind of session."""
+    if hasattr(metafunc.module, "SessionWorld"):
         kinds = [Session, FastPathSession]
         metafunc.parametrize("session_class", kinds, scope="module", indirect=True)
 
 
 @pytest.fixture(scope="module", autouse=True)
 def session_class(request: pytest.FixtureRequest) -> None:
-    """The class of the session in each `World`."""
-    World.session_class = getattr(request, "param", FastPathSession)
+    """The class of the session in each `SessionWorld`."""
+    SessionWorld.session_class = getattr(request, "param", FastPathSession)
 
 
 @pytest.fixture

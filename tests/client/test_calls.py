@@ -13,7 +13,7 @@ from raftudp.errors import ClientError, InvalidRequest, NotDone
 from raftudp.formats.wire.admin_messages import Admin
 from raftudp.formats.wire.client_messages import LeaderHint, RefusalReason
 from raftudp.limits import CALL_BYTES_MAXIMUM
-from tests.client.world import RECOVERED, SECOND, World, expect, ignores, refuses
+from tests.client.world import RECOVERED, SECOND, SessionWorld, expect, ignores, refuses
 
 
 def result(outcome: Value | ClientError) -> bytes:
@@ -24,7 +24,7 @@ def result(outcome: Value | ClientError) -> bytes:
 @pytest.mark.parametrize("loss", [0.0, 0.3])
 def test_a_call_runs_once(loss: float) -> None:
     """Also if its answer is lost, and it is sent again."""
-    world = World(loss=loss, seed=3)
+    world = SessionWorld(loss=loss, seed=3)
     results = [result(world.ask(calls.call("2"))) for _ in range(8)]
     assert results == [b"%d" % (2 * number) for number in range(1, 9)]
     assert result(world.ask(calls.ask("?", stale=False))) == b"16?"
@@ -33,12 +33,12 @@ def test_a_call_runs_once(loss: float) -> None:
 def test_a_rejected_call_was_not_done() -> None:
     """The error has the text of the state machine."""
     with pytest.raises(NotDone, match=r"^not a number$"):
-        result(World().ask(calls.call("two")))
+        result(SessionWorld().ask(calls.call("two")))
 
 
 def test_a_leader_without_the_machine_never_gets_a_call() -> None:
     """Versions without state machines would drop the request, and all other writes in it."""
-    world = World()
+    world = SessionWorld()
     world["ss-0"].script = ignores(Admin)
     assert isinstance(world.ask(calls.call("2")), NotDone)
     assert not any(isinstance(each.operation, Call) for each in world.state.applied)
@@ -47,7 +47,7 @@ def test_a_leader_without_the_machine_never_gets_a_call() -> None:
 @pytest.mark.parametrize("reason", [RefusalReason.NO_MACHINE, RefusalReason.OTHER_MACHINE])
 def test_the_error_names_the_member_with_another_machine(reason: RefusalReason) -> None:
     """It also says how to start that member."""
-    world = World()
+    world = SessionWorld()
     member = LeaderHint("ss-2", "host-2:6000")
     world["ss-0"].script = refuses(reason, Admin, hint=member)
     outcome = expect(world.ask(calls.call("2")), NotDone)
@@ -58,7 +58,7 @@ def test_the_error_names_the_member_with_another_machine(reason: RefusalReason) 
 @pytest.mark.parametrize("build", [calls.call, lambda data: calls.ask(data, stale=True)])
 def test_commands_and_queries_are_limited(build) -> None:
     """The largest ones are sent. One byte more is refused at once."""
-    world = World()
+    world = SessionWorld()
     world.submit(build(bytes(CALL_BYTES_MAXIMUM)))
     with pytest.raises(InvalidRequest, match="at most"):
         world.submit(build(bytes(CALL_BYTES_MAXIMUM + 1)))
@@ -66,7 +66,7 @@ def test_commands_and_queries_are_limited(build) -> None:
 
 def test_a_state_is_restored_in_pieces() -> None:
     """The last piece loads it, if the machine is new."""
-    world = World()
+    world = SessionWorld()
     pieces = [
         RestoreMachine("Counter", 0, 0, b"", b"1"),
         RestoreMachine("Counter", 1, 1, b"", b"2" + sha256(b"12").digest()),
@@ -78,7 +78,7 @@ def test_a_state_is_restored_in_pieces() -> None:
 
 def test_a_call_that_waits_for_a_leader_runs_once_after_a_recovery() -> None:
     """It was never sent, and names no revision of the old epoch."""
-    world = World()
+    world = SessionWorld()
     assert result(world.ask(calls.call("2"))) == b"2"
     world.state.leader = None
     handle = world.submit(calls.call("3"))

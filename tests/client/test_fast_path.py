@@ -21,7 +21,9 @@ from raftudp.formats.wire.client_messages import (
     WriteAnswer,
     WriteResult,
 )
-from tests.client import world as worlds  # with the name `World`, conftest tries both sessions
+from tests.client import (
+    world as worlds,  # with the name `SessionWorld`, conftest tries both sessions
+)
 from tests.client.world import CLUSTER, RECOVERED, SECOND, expect, opened
 
 PUT, INCREMENT = Put(b"k", b"v"), Increment(b"n", 1)
@@ -31,7 +33,7 @@ WRITTEN = WriteAnswer(OWN, (RESULT,))
 CALLED = Called(OWN, 2, 9, CallStatus.DONE, encode_result(Receipt(Failure.NONE, 8, 9), ()))
 
 
-def sent(operation: ClientOperation) -> tuple[worlds.World, Any]:
+def sent(operation: ClientOperation) -> tuple[worlds.SessionWorld, Any]:
     """A world whose fast path waits for an answer, and the request. No replica gets it."""
     world = opened()
     world.submit(operation)
@@ -39,7 +41,7 @@ def sent(operation: ClientOperation) -> tuple[worlds.World, Any]:
     return world, world.session.take_request(world.now_us)[2]
 
 
-def accepts_only(world: worlds.World, right: Answer, *wrong: Answer) -> bool:
+def accepts_only(world: worlds.SessionWorld, right: Answer, *wrong: Answer) -> bool:
     take, leader = world.session.take_usual_answer, world["ss-0"]
     sender = (leader.identity, leader.process, CLUSTER)
     for answer in wrong:
@@ -108,7 +110,7 @@ def test_a_further_operation_ends_the_quiet() -> None:
 
 
 def test_a_write_needs_an_open_session() -> None:
-    world = worlds.World()
+    world = worlds.SessionWorld()
     world.ask(Get(b"k"))
     expect(world.ask(PUT), Written)
     assert [command.sequence for command in world.state.applied] == [0, 1]

@@ -8,7 +8,7 @@ from raftudp.errors import ClientError, NotDone
 from raftudp.feature_level import RESTORES
 from raftudp.formats.wire.admin_messages import Admin, RaiseLevel
 from raftudp.formats.wire.client_messages import Hello, LeaderHint, RefusalReason
-from tests.client.world import RECOVERED, SECOND, World, expect, ignores, refuses
+from tests.client.world import RECOVERED, SECOND, SessionWorld, expect, ignores, refuses
 
 CANCEL = CancelRestore()
 MEMBER = LeaderHint("ss-2", "host-2:6000")
@@ -16,7 +16,7 @@ MEMBER = LeaderHint("ss-2", "host-2:6000")
 
 def test_the_level_is_requested_once() -> None:
     """After the first write of a session, others are sent at once."""
-    world = World()
+    world = SessionWorld()
     world.state.level = RESTORES - 1
     handles = [world.submit(CANCEL), world.submit(CANCEL)]
     outcomes = [world.outcome(handle) for handle in handles]
@@ -26,7 +26,7 @@ def test_the_level_is_requested_once() -> None:
 
 def test_the_error_names_the_member_with_the_old_version() -> None:
     """The leader has been updated, and another member has not."""
-    world = World()
+    world = SessionWorld()
     world.state.level = RESTORES - 1
     world["ss-0"].script = refuses(RefusalReason.NOT_SUPPORTED, Admin, hint=MEMBER)
     outcome = expect(world.ask(CANCEL), NotDone)
@@ -37,7 +37,7 @@ def test_a_member_that_is_down_may_come_back_in_time() -> None:
     """Its version is not known, so the session asks again. If that takes too long, the error says
     what to do.
     """
-    world = World()
+    world = SessionWorld()
     world.state.level = RESTORES - 1
     world["ss-0"].script = refuses(RefusalReason.VERSION_UNKNOWN, Admin, hint=MEMBER)
     expect(world.ask(CANCEL, SECOND), NotDone, "ss-2 has not answered the leader")
@@ -49,7 +49,7 @@ def test_a_member_that_is_down_may_come_back_in_time() -> None:
 
 def test_a_lost_quorum_ends_a_write_that_was_not_sent() -> None:
     """The leader may have raised the level, but the write was certainly not done."""
-    world = World()
+    world = SessionWorld()
     world.state.level = RESTORES - 1
     world["ss-0"].script = ignores(Admin)
     handle = world.submit(CANCEL, 60 * SECOND)
@@ -62,7 +62,7 @@ def test_a_lost_quorum_ends_a_write_that_was_not_sent() -> None:
 
 def test_after_a_recovery_the_level_is_requested_again() -> None:
     """The surviving replica may have a log with a lower level."""
-    world = World()
+    world = SessionWorld()
     world.state.level = RESTORES - 1
     world.ask(CANCEL)
     world.change(cluster=RECOVERED)

@@ -12,7 +12,7 @@ from raftudp.client.results import Deleted, Found, Swapped, Written
 from raftudp.client.session.roster import AnswerSource
 from raftudp.core.store.commands import CompareAndSet, Delete, Put
 from raftudp.errors import ClientError
-from tests.client.world import CLUSTER, MS, World
+from tests.client.world import CLUSTER, MS, SessionWorld
 
 pytestmark = pytest.mark.thorough
 
@@ -21,7 +21,7 @@ DISTURBED_SHARE = 0.1
 """How often something happens before an operation."""
 
 
-class RepeatingWorld(World):
+class RepeatingWorld(SessionWorld):
     """Earlier answers arrive again and again, with the process and recovery epoch that they had."""
 
     def __init__(self, seed: int, repetitions: int) -> None:
@@ -37,17 +37,17 @@ class RepeatingWorld(World):
             super()._travel_back(*self.random.choice(self._earlier))
 
 
-def restart(world: World, number: int) -> None:
+def restart(world: SessionWorld, number: int) -> None:
     """Restart the process of a replica."""
     world[f"ss-{number % 3}"].restart()
 
 
-def change_leader(world: World, number: int) -> None:
+def change_leader(world: SessionWorld, number: int) -> None:
     """Make a replica the leader."""
     world.state.leader = f"ss-{number % 3}"
 
 
-def recover(world: World, number: int) -> None:
+def recover(world: SessionWorld, number: int) -> None:
     """Recover the cluster, without a loss of data."""
     world.change(cluster=CLUSTER._replace(epoch=number + 2, epoch_id=b"%016d" % number))
 
@@ -59,7 +59,7 @@ def recover(world: World, number: int) -> None:
     [(None, 20), (restart, 20), (change_leader, 20), (recover, 2)],
 )
 def test_no_earlier_answer_completes_an_operation(
-    disturb: Callable[[World, int], None] | None, repetitions: int, seed: int
+    disturb: Callable[[SessionWorld, int], None] | None, repetitions: int, seed: int
 ) -> None:
     """Each result is that of the operation itself: it has the revision and value that are in the
     store afterwards.

@@ -13,30 +13,30 @@ from raftudp.core.store.commands import Command, Delete, OpenSession, PutWithTtl
 from raftudp.errors import ClientError, NotDone, OutcomeUnknown
 from raftudp.formats.encoding.records import encode_command
 from raftudp.formats.wire.client_messages import Write
-from tests.client.world import CLUSTER, MS, RECOVERED, SECOND, World, expect, ignores
+from tests.client.world import CLUSTER, MS, RECOVERED, SECOND, SessionWorld, expect, ignores
 
 KEY = key_of("nightly")
 ATTEMPT = PutWithTtl(KEY, b"me", 15_000, 0, 0)
 
 
-def opened() -> World:
+def opened() -> SessionWorld:
     """A world in which the session has taken a lock before."""
-    world = World()
+    world = SessionWorld()
     assert not isinstance(world.ask(calls.put("first", "1", 5)), ClientError)
     return world
 
 
-def is_free(world: World) -> bool:
+def is_free(world: SessionWorld) -> bool:
     return world.state.machine.get(KEY) is None
 
 
-def ends_free(world: World) -> bool:
+def ends_free(world: SessionWorld) -> bool:
     """Whether the lock is free when the session has done all that it does for it."""
     world.run(lambda: not world.session.is_ending_locks)
     return is_free(world)
 
 
-def another_takes_it(world: World) -> None:
+def another_takes_it(world: SessionWorld) -> None:
     """Another client gets the lock, which is free or has expired."""
     client = b"another client.."
     opening = Command(client, 0, 0, 0, OpenSession())
@@ -46,7 +46,7 @@ def another_takes_it(world: World) -> None:
         world.state.commit(encode_command(command))
 
 
-def start(world: World, operation: ClientOperation) -> int:
+def start(world: SessionWorld, operation: ClientOperation) -> int:
     """Send a request, and return before its answer has come."""
     handle = world.submit(operation)
     world.run_for(0)
@@ -54,7 +54,7 @@ def start(world: World, operation: ClientOperation) -> int:
     return handle
 
 
-def cancel(world: World, handle: int) -> None:
+def cancel(world: SessionWorld, handle: int) -> None:
     world.session.cancel(handle)
     assert isinstance(world.outcome(handle), OutcomeUnknown)
 

@@ -34,7 +34,7 @@ from raftudp.errors import ChangesLost, ClientError, InvalidRequest, LockHeld, L
 from raftudp.formats.wire.client_messages import LockWait
 from raftudp.limits import KEY_BYTES_MAXIMUM, OWNER_BYTES_MAXIMUM, TTL_MS_MINIMUM
 from tests.client.lock_attempts import attempt_at
-from tests.client.world import CLUSTER, RECOVERED, SECOND, World, expect
+from tests.client.world import CLUSTER, RECOVERED, SECOND, SessionWorld, expect
 from tests.suites.integration import scripted_servers
 
 TTL_MS = 9_000
@@ -46,7 +46,7 @@ def progress(seed: int = 1, hold_ms: int = 0) -> LockProgress:
     return LockProgress(KEY, b"me", TTL_MS, Random(seed), hold_ms=hold_ms)
 
 
-def step(world: World, lock: LockProgress) -> LockRequest:
+def step(world: SessionWorld, lock: LockProgress) -> LockRequest:
     """Make the next request. Returns it."""
     request = lock.next_request(world.now_us, world.session.roster.cluster)
     value = world.ask(request)
@@ -57,7 +57,7 @@ def step(world: World, lock: LockProgress) -> LockRequest:
     return request
 
 
-def held(world: World) -> LockProgress:
+def held(world: SessionWorld) -> LockProgress:
     lock = progress()
     for _ in range(2):
         step(world, lock)
@@ -67,7 +67,7 @@ def held(world: World) -> LockProgress:
 
 def test_the_token_is_read_if_the_result_lacks_it() -> None:
     """One request writes the key, the other reads the token of exactly this write."""
-    world = World()
+    world = SessionWorld()
     lock = progress()
     sent_us = world.now_us
     assert isinstance(step(world, lock), PutWithTtl)
@@ -81,7 +81,7 @@ def test_the_token_is_read_if_the_result_lacks_it() -> None:
 
 def test_a_renewal_counts_from_before_it_was_sent() -> None:
     """The answer may take long. By then, the leader has already counted a part of the time."""
-    world = World(delay_us=(SECOND // 2, SECOND // 2))
+    world = SessionWorld(delay_us=(SECOND // 2, SECOND // 2))
     lock = held(world)
     until_us = lock.until_us
     assert until_us - TTL_US < lock.due_us < until_us - TTL_US // 2
@@ -94,7 +94,7 @@ def test_a_renewal_counts_from_before_it_was_sent() -> None:
 
 def test_a_failed_renewal_does_not_extend_the_lock() -> None:
     """It is tried again soon."""
-    world = World()
+    world = SessionWorld()
     lock = held(world)
     until_us = lock.until_us
     lock.next_request(lock.due_us, CLUSTER)
@@ -105,7 +105,7 @@ def test_a_failed_renewal_does_not_extend_the_lock() -> None:
 
 def test_a_deleted_key_ends_the_lock() -> None:
     """The next renewal fails. There is nothing to release."""
-    world = World()
+    world = SessionWorld()
     lock = held(world)
     world.ask(Delete(KEY))
     step(world, lock)
@@ -115,7 +115,7 @@ def test_a_deleted_key_ends_the_lock() -> None:
 
 def test_a_client_that_waits_tries_after_the_release_only() -> None:
     """It writes nothing until then. It also notices a release that comes before its watch."""
-    world = World()
+    world = SessionWorld()
     first, second = held(world), progress(2)
     assert isinstance(step(world, second), PutWithTtl)
     assert second.is_waiting
@@ -128,7 +128,7 @@ def test_a_client_that_waits_tries_after_the_release_only() -> None:
 
 
 def test_a_lock_with_a_longer_name_does_not_hide_a_release() -> None:
-    world = World()
+    world = SessionWorld()
     first, second = held(world), progress(2)
     step(world, second)
     step(world, LockProgress(KEY + b"-1", b"me", TTL_MS, Random(1)))
@@ -152,7 +152,7 @@ def test_after_a_recovery_a_client_waits_from_a_revision_of_the_new_epoch() -> N
 def test_each_ending_leaves_the_holder_no_time(
     ending: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    world = World()
+    world = SessionWorld()
     monkeypatch.setattr(held_lock, "boot_us", lambda: world.now_us)
     lock = held(world)
     holder = Held("nightly", lock)
@@ -174,7 +174,7 @@ def test_each_ending_leaves_the_holder_no_time(
 
 def test_a_release_never_ends_the_lock_of_another_client() -> None:
     """The key has another revision then."""
-    world = World()
+    world = SessionWorld()
     first = held(world)
     world.ask(Delete(KEY))
     second = held(world)
@@ -189,7 +189,7 @@ def test_a_revision_can_be_that_of_another_lock() -> None:
     """After a recovery that lost data. A client neither renews nor releases the other's lock, and
     changes nothing under its condition.
     """
-    first, recovered = held(World()), World()
+    first, recovered = held(SessionWorld()), SessionWorld()
     other = LockProgress(KEY, b"other", TTL_MS, Random(2))
     early = progress()
     early.next_request(0, CLUSTER)
@@ -209,7 +209,7 @@ def test_a_revision_of_an_earlier_epoch_means_nothing() -> None:
     """The cluster is recovered between the write and the reading of its token. There, another
     client with the same name has the lock, and its key has the same revision.
     """
-    lock, recovered = progress(), World()
+    lock, recovered = progress(), SessionWorld()
     lock.next_request(0, CLUSTER)
     other = held(recovered)
     lock.receive(Swapped(True, other.revision, ""), 0, CLUSTER)
@@ -236,7 +236,7 @@ def test_a_client_that_waits_notices_a_recovery(known: Cluster | None) -> None:
 
 def test_a_lock_is_renewed_first_if_the_answers_took_too_long() -> None:
     """For example because there was no leader. Otherwise the block would begin without the lock."""
-    world = World()
+    world = SessionWorld()
     lock = progress()
     step(world, lock)
     world.run_for(TTL_US)
@@ -257,7 +257,7 @@ def test_a_lock_is_renewed_first_if_the_answers_took_too_long() -> None:
 
 def test_a_lock_that_expired_before_its_token_was_read_is_not_held() -> None:
     """The key may already belong to another client. This one tries again."""
-    world = World()
+    world = SessionWorld()
     lock = progress()
     step(world, lock)
     world.ask(Delete(KEY))
@@ -270,7 +270,7 @@ def test_a_lock_that_expired_before_its_token_was_read_is_not_held() -> None:
 
 def test_lost_changes_lead_to_another_attempt() -> None:
     """The release may have been among them."""
-    world = World()
+    world = SessionWorld()
     held(world)
     lock = progress(2)
     step(world, lock)
@@ -306,7 +306,7 @@ def test_clients_that_wait_spread_their_attempts() -> None:
 
 def test_a_hold_begins_when_the_lock_is_used() -> None:
     """Just before, with a renewal. A client that fails before that blocks others for `ttl` only."""
-    world = World()
+    world = SessionWorld()
     lock = progress(hold_ms=60_000)
     taken = step(world, lock)
     assert isinstance(taken, PutWithTtl) and taken.ttl_ms == TTL_MS
@@ -323,7 +323,7 @@ def test_a_hold_begins_when_the_lock_is_used() -> None:
 
 def test_renewals_never_shorten_a_hold() -> None:
     """They ask for the rest of it, and in the end for the time to live."""
-    world = World()
+    world = SessionWorld()
     lock = progress(hold_ms=20_000)
     for _ in range(2):
         step(world, lock)
@@ -339,7 +339,7 @@ def test_renewals_never_shorten_a_hold() -> None:
 
 def test_a_lock_with_a_hold_is_not_released_before() -> None:
     """It gets the time that is left, and is released as usual after that."""
-    world = World()
+    world = SessionWorld()
     lock = progress(hold_ms=20_000)
     for _ in range(3):
         step(world, lock)
@@ -454,7 +454,7 @@ def test_a_key_that_is_no_lock_has_no_holder(value: bytes) -> None:
 
 def test_an_expected_value_may_be_empty() -> None:
     """It is not the same as an absent key."""
-    world = World()
+    world = SessionWorld()
     swapped = [
         world.ask(calls.compare_and_set("k", expected, "", ttl=5)) for expected in ("", None, "")
     ]
@@ -463,7 +463,7 @@ def test_an_expected_value_may_be_empty() -> None:
 
 def test_results_say_what_happened() -> None:
     """Results of a write with a time to live, of a renewal and of a deletion."""
-    world = World()
+    world = SessionWorld()
     written = world.ask(calls.put("k", "1", 5))
     renewed = world.ask(calls.renew("k", getattr(written, "revision", 0), 5))
     assert isinstance(renewed, Renewed) and renewed
@@ -474,7 +474,7 @@ def test_results_say_what_happened() -> None:
 
 def test_the_leader_reports_the_remaining_time_to_live() -> None:
     """The request names the cluster, like all that use the store. Otherwise it is refused."""
-    world = World()
+    world = SessionWorld()
     world.ask(calls.put("k", "1", 5))
     assert world.ask(calls.lifetime(b"k")).left_us == 5 * SECOND
     assert world.ask(calls.lifetime(b"absent")).left_us is None
@@ -483,7 +483,7 @@ def test_the_leader_reports_the_remaining_time_to_live() -> None:
 @pytest.mark.parametrize("has_history", [True, False])
 def test_a_waiter_leaves_an_old_follower_and_keeps_its_place(has_history: bool) -> None:
     """Followers up to 0.11.0 answer as to a watch."""
-    world = World()
+    world = SessionWorld()
     held(world)
     lock = progress()
     step(world, lock)

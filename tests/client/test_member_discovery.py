@@ -18,11 +18,11 @@ from raftudp.formats.wire.client_messages import (
     Write,
 )
 from raftudp.limits import MEMBERS_MAXIMUM
-from tests.client.world import SECOND, World, expect, for_kind, ignores, refuses
+from tests.client.world import SECOND, SessionWorld, expect, for_kind, ignores, refuses
 
 
-def without_the_given_server() -> World:
-    world = World(configured=("host-0:6000",))
+def without_the_given_server() -> SessionWorld:
+    world = SessionWorld(configured=("host-0:6000",))
     world.report_members("ss-0")
     assert isinstance(world.ask(Put(b"a", b"1")), Written)
     world.run_for(SECOND)
@@ -50,7 +50,7 @@ def test_a_stale_read_finds_another_server() -> None:
 
 def test_a_silent_server_is_named() -> None:
     """The client has heard from one server only, and that one knows no leader."""
-    world = World(3)
+    world = SessionWorld(3)
     world.report_members("ss-2")
     world.state.leader = None
     world["ss-0"].is_up = world["ss-1"].is_up = False
@@ -61,7 +61,7 @@ def test_a_silent_server_is_named() -> None:
 
 def test_a_client_that_knows_enough_servers_does_not_ask() -> None:
     """The request would be useless."""
-    world = World(ENOUGH_SERVERS)
+    world = SessionWorld(ENOUGH_SERVERS)
     leader = world["ss-0"]
     leader.script = for_kind(
         Hello, lambda one: [leader._answer(one)[0]._replace(protocol=PROTOCOL)]
@@ -74,22 +74,22 @@ def test_a_client_that_knows_enough_servers_does_not_ask() -> None:
 def test_a_stale_read_avoids_a_server_without_data() -> None:
     """It answers, but only with refusals."""
     for empty in ("ss-0", "ss-1"), ("ss-0", "ss-2"), ("ss-1", "ss-2"):
-        world = World()
+        world = SessionWorld()
         world.change(*empty, script=refuses(RefusalReason.EMPTY, Read))
         expect(world.ask(Get(b"a", stale=True)), Found)
 
 
 def test_a_stale_read_ends_at_once_if_the_data_is_lost() -> None:
     """Only an administrator can help then."""
-    world = World()
+    world = SessionWorld()
     world.change(script=refuses(RefusalReason.TOTAL_LOSS, Read))
     expect(world.ask(Get(b"a", stale=True)), NoAnswer, reason="total-loss")
     assert len(world.received(Read)) == 1
 
 
-def after_an_outage() -> World:
+def after_an_outage() -> SessionWorld:
     """No server has answered for long. The client knows the leader, ss-1, only from a hint."""
-    world = World(configured=("host-0:6000",))
+    world = SessionWorld(configured=("host-0:6000",))
     world.state.leader = "ss-1"
     expect(world.ask(Put(b"a", b"1")), Written)
     world.stop_all()
@@ -125,7 +125,7 @@ def test_a_server_that_answers_its_last_question_is_known_again() -> None:
     """It was forgotten while the question was on its way. If it leads and restarts later, the
     client must understand its refusal.
     """
-    world = World(configured=("host-0:6000",))
+    world = SessionWorld(configured=("host-0:6000",))
     for leader in "ss-1", "ss-0":
         world.state.leader = leader
         expect(world.ask(Put(b"a", b"1")), Written)
@@ -164,7 +164,7 @@ def test_hints_are_limited_while_the_leader_is_the_oldest_of_them() -> None:
 
 def test_an_unanswered_request_for_the_members_is_sent_three_times() -> None:
     """The tries are 500 ms apart."""
-    world = World(configured=("host-0:6000",))
+    world = SessionWorld(configured=("host-0:6000",))
     expect(world.ask(Put(b"a", b"1")), Written)
     world.change(script=ignores(Status))
     world.state.leader = "ss-1"  # a new leader is asked for the members
@@ -177,7 +177,7 @@ def test_an_unanswered_request_for_the_members_is_sent_three_times() -> None:
 
 def test_three_replicas_are_asked_again_for_an_address_after_250_ms() -> None:
     """Four replicas could tell the address of the silent one."""
-    world = World(5)
+    world = SessionWorld(5)
     roster = world.session.roster
     roster.went_unanswered(roster.server_at("host-4:6000"))
     for requests in 3, 3, 6, 6, 9:
@@ -188,7 +188,7 @@ def test_three_replicas_are_asked_again_for_an_address_after_250_ms() -> None:
 
 def test_a_client_goes_on_after_all_given_servers_were_replaced() -> None:
     """It asks the first leader that it was not given for the members, and does so only once."""
-    world = World(6, configured=("host-0:6000", "host-1:6000", "host-2:6000"))
+    world = SessionWorld(6, configured=("host-0:6000", "host-1:6000", "host-2:6000"))
     expect(world.ask(Put(b"a", b"1")), Written)
     world.report_members("ss-3")
     new, report = world["ss-3"], world["ss-3"].script

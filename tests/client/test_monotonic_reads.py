@@ -32,8 +32,8 @@ from tests.client.world import (
     RECOVERED,
     SECOND,
     USE_MACHINE,
+    SessionWorld,
     State,
-    World,
     expect,
     for_kind,
     opened,
@@ -43,20 +43,20 @@ GET = Get(b"first", stale=True)
 RANGE = GetRange(b"a", b"z")
 
 
-def leave_behind(world: World, name: str = "ss-2") -> None:
+def leave_behind(world: SessionWorld, name: str = "ss-2") -> None:
     """This replica has no keys, and gets the next stale read, because it has answered last."""
     world[name].state = State()
     world[name].state.commit(USE_MACHINE)
     world.ask(Question(Status(0), world[name].address))
 
 
-def report(world: World, name: str, **fields: object) -> None:
+def report(world: SessionWorld, name: str, **fields: object) -> None:
     """Change the status of a replica."""
     replica = world[name]
     replica.script = for_kind(Status, lambda one: [replica.status(one.request)._replace(**fields)])
 
 
-def term_of(world: World) -> int:
+def term_of(world: SessionWorld) -> int:
     return world.session.terms.latest[CLUSTER.cluster_id]
 
 
@@ -73,7 +73,7 @@ def term_of(world: World) -> int:
 )
 def test_each_result_counts_as_seen(earlier: ClientOperation) -> None:
     """Also if another client wrote the key."""
-    world = World()
+    world = SessionWorld()
     world.state.machine = opened().state.machine
     assert not isinstance(world.ask(earlier), ClientError)
     leave_behind(world)
@@ -216,7 +216,7 @@ def test_after_a_command_no_query_searches_for_lost_log_indexes() -> None:
 
 def test_the_term_is_known_before_the_result() -> None:
     """Also if the same leader was elected again while the client was idle."""
-    world = World(delay_us=(200, 200))
+    world = SessionWorld(delay_us=(200, 200))
     world.session.terms.is_followed = True
     for term in (3, 4, 5):
         report(world, "ss-0", term=term)
@@ -244,7 +244,7 @@ def test_the_term_never_falls() -> None:
 
 def test_a_replica_of_an_earlier_term_is_the_last_choice() -> None:
     """Otherwise its data would be shown with the latest term."""
-    world = World(delay_us=(200, 200))
+    world = SessionWorld(delay_us=(200, 200))
     world.session.terms.is_followed = True
     world.state.machine = opened().state.machine
     report(world, "ss-0", term=2)

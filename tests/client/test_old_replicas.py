@@ -27,22 +27,13 @@ from raftudp.feature_level import FLOOR
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as wire
 from raftudp.formats.wire.replica_states import CATCHING_UP
-from tests.client.world import (
-    CLUSTER,
-    MS,
-    SECOND,
-    World,
-    expect,
-    for_kind,
-    ignores,
-    once,
-)
+from tests.client.world import CLUSTER, MS, SECOND, SessionWorld, expect, for_kind, ignores, once
 
 PUT = Put(b"k", b"v")
 
 
-def below_the_floor(version: str = "0.10.0") -> World:
-    world = World(delay_us=(MS, MS))
+def below_the_floor(version: str = "0.10.0") -> SessionWorld:
+    world = SessionWorld(delay_us=(MS, MS))
     world.state.level = FLOOR - 1
     world.change(version=version)
     return world
@@ -139,7 +130,7 @@ def test_older_replicas_give_a_backup() -> None:
 def test_an_older_follower_fails_no_call(operation: ClientOperation, state: str) -> None:
     """The others serve without it. With a disk it follows the leader, and says that it is ready."""
     for seed in range(12):
-        world = World(seed=seed)
+        world = SessionWorld(seed=seed)
         old = next(one for one in world.replicas.values() if one.name != one.hint.name)
         status = old.status(0)._replace(version="0.9.0", state=state)
         if state == CATCHING_UP:
@@ -153,13 +144,13 @@ def test_an_older_follower_fails_no_call(operation: ClientOperation, state: str)
 @pytest.mark.parametrize("version", ["0.9.0", "0.10.0", "0.10.0+native", "0.11.0"])
 def test_an_older_follower_stops_no_gateway(version: str) -> None:
     """Unless the leader counts on it."""
-    old = next(iter(World().replicas.values())).status(0)._replace(version="0.9.0")
+    old = next(iter(SessionWorld().replicas.values())).status(0)._replace(version="0.9.0")
     leader = old._replace(role="leader", version=version)
     assert (unusable_cluster([leader, old]) is None) == (version == "0.11.0")
 
 
 def test_an_empty_replica_does_not_know_the_level() -> None:
     """When a rollout has stopped, no other one tells a level."""
-    status = next(iter(World().replicas.values())).status(0)._replace(cluster=None)
+    status = next(iter(SessionWorld().replicas.values())).status(0)._replace(cluster=None)
     told = {"a:1": admin_wire.DiagnosisAnswer(0, (), "", (("level", 0),))}
     assert feature_level_of([ServerReport("a:1", "a", status, None)], told).level is None

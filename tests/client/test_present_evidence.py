@@ -11,7 +11,7 @@ from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.errors import LockHeld, NoAnswer
 from raftudp.formats.wire.client_messages import LeaderHint, RefusalReason
 from tests.client.lock_attempts import attempt_at
-from tests.client.world import CLUSTER, SECOND, World
+from tests.client.world import CLUSTER, SECOND, SessionWorld
 
 
 def refuse(roster: Roster, name: str, reason: RefusalReason, leader: str, now_us: int) -> None:
@@ -41,7 +41,7 @@ def test_a_server_that_died_during_the_request_is_silent() -> None:
 
 
 def test_a_session_notices_that_answers_have_become_old() -> None:
-    world = World()
+    world = SessionWorld()
     world.ask(Get(b"a"))
     world.change("ss-0", "ss-1", "ss-2", is_up=False)
     world.ask(Get(b"a"), 5 * SECOND)

@@ -30,7 +30,7 @@ from raftudp.formats.encoding.records import decode_command
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as wire
 from raftudp.limits import KEY_BYTES_MAXIMUM
-from tests.client.world import MS, World, expect, for_kind
+from tests.client.world import MS, SessionWorld, expect, for_kind
 from tests.core.store.applying import CLIENT, SHORT_HISTORY, apply, opening, write
 
 KEYS = [b"k%02d" % number for number in range(20)]
@@ -38,7 +38,7 @@ ALL = GetRange(b"k", b"l", None, False)
 READS = wire.RangePages
 
 
-class Changing(World):
+class Changing(SessionWorld):
     """Its pages have three keys. A test can change the keys before each request for a range."""
 
     def __init__(self, level: int = KEYSPACE, history: HistoryLimits | None = None) -> None:

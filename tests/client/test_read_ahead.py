@@ -10,17 +10,17 @@ from raftudp.client.session import read_ahead
 from raftudp.core.store.commands import Put
 from raftudp.errors import ChangesLost
 from raftudp.formats.wire.client_messages import Watch
-from tests.client.world import CLUSTER, RECOVERED, SECOND, World, expect, opened
+from tests.client.world import CLUSTER, RECOVERED, SECOND, SessionWorld, expect, opened
 
 
-def paused(watch: WatchKey) -> tuple[World, ReadChanges]:
+def paused(watch: WatchKey) -> tuple[SessionWorld, ReadChanges]:
     """A watch that has read its contents, and the request with which it will continue."""
     world = opened()
     listing = expect(world.ask(ListKeys(b"k", watch=watch)), Listing)
     return world, ReadChanges(b"k", CLUSTER, listing.first_applied_index, 100, watch=watch)
 
 
-def write(world: World, values: list[bytes]) -> None:
+def write(world: SessionWorld, values: list[bytes]) -> None:
     """Write the watched key, and give the session time to read each value."""
     for value in values:
         world.ask(Put(b"k", value))

@@ -13,7 +13,7 @@ from raftudp.client.session.request_table import REQUESTS, scope_of
 from raftudp.errors import ClientError, NotDone
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as wire
-from tests.client.world import CLUSTER, NOBODY, SECOND, World
+from tests.client.world import CLUSTER, NOBODY, SECOND, SessionWorld
 
 OPERATIONS = [
     ListKeys(),
@@ -51,7 +51,7 @@ def test_a_request_ends_without_a_trace(operation: ClientOperation, is_refused: 
         refusal = wire.RequestRefused((request[0],), wire.RefusalReason.FORBIDDEN, NOBODY)
         return [refusal if is_refused else wire.LifetimeAnswer(request[0], 1)]
 
-    world = World()
+    world = SessionWorld()
     world.change(script=script)
     outcome = world.ask(operation, SECOND)
     late = Changes if isinstance(operation, ReadChanges) else ClientError  # a watch goes on

@@ -22,7 +22,7 @@ from tests.client.world import (
     MS,
     RECOVERED,
     SECOND,
-    World,
+    SessionWorld,
     expect,
     for_kind,
     ignores,
@@ -36,7 +36,7 @@ OPEN_ATTEMPT_MS = 20
 """After so long the first leader has got the request."""
 
 
-def refusing(world: World, name: str, reason: RefusalReason | None) -> None:
+def refusing(world: SessionWorld, name: str, reason: RefusalReason | None) -> None:
     """This replica refuses administrative requests. None: it accepts them, but does not answer."""
 
     def script(request: Admin) -> list[Answer]:
@@ -47,7 +47,7 @@ def refusing(world: World, name: str, reason: RefusalReason | None) -> None:
 
 
 def ask_two_leaders(
-    world: World,
+    world: SessionWorld,
     operation: Administer,
     first: RefusalReason | None,
     second: RefusalReason,
@@ -65,7 +65,7 @@ def ask_two_leaders(
 @pytest.mark.parametrize("operation", [TRANSFER, REMOVE])
 def test_a_request_goes_to_the_leader(operation: Administer) -> None:
     """The client finds the leader first, and remembers it."""
-    world = World()
+    world = SessionWorld()
     world.state.leader = "ss-1"
     for _ in range(2):
         assert isinstance(world.ask(operation), Administered)
@@ -83,7 +83,7 @@ def test_a_refused_request_is_not_done(
     operation: Administer, reason: RefusalReason, text: str
 ) -> None:
     """The text says why."""
-    world = World()
+    world = SessionWorld()
     refusing(world, "ss-0", reason)
     expect(world.ask(operation), NotDone, text)
 
@@ -101,14 +101,14 @@ def test_a_change_that_the_next_leader_has_in_its_log_is_done(
     operation: Administer, first: RefusalReason, second: RefusalReason, kind: type
 ) -> None:
     """Only if the first leader accepted it before it lost its majority."""
-    world = World()
+    world = SessionWorld()
     assert isinstance(world.outcome(ask_two_leaders(world, operation, first, second)), kind)
 
 
 @pytest.mark.parametrize("action", [ADD, REMOVE])
 def test_a_refusal_leaves_an_accepted_change_unknown(action: Administer) -> None:
     """It does not show what happened to the change in the first leader's log."""
-    world = World()
+    world = SessionWorld()
     handle = ask_two_leaders(world, action, RefusalReason.PENDING_LOST, RefusalReason.UNSAFE)
     outcome = expect(world.outcome(handle), OutcomeUnknown, "caught up")
     assert outcome.request_id in str(outcome)
@@ -130,7 +130,7 @@ def test_a_silent_leader_is_asked_again_before_a_refusal_counts(
 
     Either it is wrong, or the first leader has executed the request.
     """
-    world = World()
+    world = SessionWorld()
     handle = ask_two_leaders(world, ADD, None, RefusalReason.UNKNOWN_MEMBER, 5 * SECOND)
     world.run_for(2 * SECOND)
     assert handle not in world.completed
@@ -141,7 +141,7 @@ def test_a_silent_leader_is_asked_again_before_a_refusal_counts(
 
 def test_an_answer_that_comes_late_ends_the_request() -> None:
     """The first leader committed the change while the next one was asked."""
-    world = World()
+    world = SessionWorld()
     handle = ask_two_leaders(world, REMOVE, None, RefusalReason.UNKNOWN_MEMBER)
     world.run_for(2 * SECOND)
     world["ss-0"].script = lambda _: None
@@ -150,7 +150,7 @@ def test_an_answer_that_comes_late_ends_the_request() -> None:
 
 def test_leadership_is_not_transferred_twice() -> None:
     """The answer of the first leader is lost, and the next one leads because of the request."""
-    world = World()
+    world = SessionWorld()
     handle = ask_two_leaders(world, admin_calls.transfer("ss-1"), None, RefusalReason.NO_TARGET)
     world.run_for(2 * SECOND)
     assert handle not in world.completed
@@ -168,7 +168,7 @@ def test_leadership_is_not_transferred_twice() -> None:
 )
 def test_a_request_goes_to_the_next_leader(operation: Administer, reason: RefusalReason) -> None:
     """The first one does not lead any more, or hands over before it is removed."""
-    world = World()
+    world = SessionWorld()
     refusing(world, "ss-0", reason)
     handle = world.submit(operation)
     world.run_for(OPEN_ATTEMPT_MS * MS)
@@ -179,7 +179,7 @@ def test_a_request_goes_to_the_next_leader(operation: Administer, reason: Refusa
 
 def test_a_server_that_restarts_may_have_executed_the_request() -> None:
     """Its new process refuses it, but the old one may have joined the cluster."""
-    world = World()
+    world = SessionWorld()
     replica = world["ss-1"]
 
     def restarting(request: Admin) -> list[Answer]:
@@ -199,7 +199,7 @@ def test_a_server_that_restarts_may_have_executed_the_request() -> None:
 
 def test_what_an_older_epoch_did_proves_nothing() -> None:
     """The first leader accepted the addition. Then the cluster was recovered without it."""
-    world = World()
+    world = SessionWorld()
     handle = ask_two_leaders(world, ADD, RefusalReason.PENDING_LOST, RefusalReason.UNKNOWN_MEMBER)
     world.change(cluster=RECOVERED)
     assert isinstance(world.outcome(handle), OutcomeUnknown)
@@ -207,7 +207,7 @@ def test_what_an_older_epoch_did_proves_nothing() -> None:
 
 def test_a_cancelled_request_is_unknown_once_it_was_sent() -> None:
     """As after its timeout."""
-    world = World()
+    world = SessionWorld()
     refusing(world, "ss-0", None)
     handle = world.submit(ADD)
     world.run_for(OPEN_ATTEMPT_MS * MS)
@@ -218,7 +218,7 @@ def test_a_cancelled_request_is_unknown_once_it_was_sent() -> None:
 @pytest.mark.parametrize("skip", [SkipCommand, ForceSkip])
 def test_a_skip_that_is_not_committed_in_time_is_unknown(skip: type) -> None:
     """A leader also answers NOT_READY after it has appended the entry."""
-    world = World()
+    world = SessionWorld()
     refusing(world, "ss-0", RefusalReason.NOT_READY)
     handle = world.submit(Administer(None, skip(7)), SECOND)
     world.run(lambda: bool(world["ss-0"].actions))
@@ -230,7 +230,7 @@ def test_a_skip_that_is_not_committed_in_time_is_unknown(skip: type) -> None:
 
 def test_a_skip_that_fails_its_check_is_not_done() -> None:
     """The leader answers NOT_READY while it checks."""
-    world = World()
+    world = SessionWorld()
     refusing(world, "ss-0", RefusalReason.NOT_READY)
     handle = world.submit(Administer(None, SkipCommand(7)))
     world.run_for(SECOND)
@@ -244,7 +244,7 @@ def test_only_a_transfer_is_not_repeated_after_a_recovery(
     operation: Administer, kind: type
 ) -> None:
     """The leader of the old epoch got the request, and did not answer."""
-    world = World()
+    world = SessionWorld()
     refusing(world, "ss-0", None)
     handle = world.submit(operation)
     world.run_for(OPEN_ATTEMPT_MS * MS)
@@ -257,7 +257,7 @@ def test_only_a_transfer_is_not_repeated_after_a_recovery(
 
 def test_a_request_that_was_not_sent_is_done_after_a_recovery() -> None:
     """The leader of the old epoch gave no challenge, so it can't have transferred anything."""
-    world = World()
+    world = SessionWorld()
     world["ss-0"].script = ignores(ChallengeRequest)
     handle = world.submit(TRANSFER)
     world.run_for(OPEN_ATTEMPT_MS * MS)
@@ -268,7 +268,7 @@ def test_a_request_that_was_not_sent_is_done_after_a_recovery() -> None:
 
 def test_a_transfer_that_was_accepted_and_lost_is_unknown() -> None:
     """The next leader is not asked: it may lead because of this request."""
-    world = World()
+    world = SessionWorld()
     handle = ask_two_leaders(world, TRANSFER, RefusalReason.PENDING_LOST, RefusalReason.NO_TARGET)
     expect(world.outcome(handle), OutcomeUnknown)
     assert world["ss-1"].actions == []
@@ -276,6 +276,6 @@ def test_a_transfer_that_was_accepted_and_lost_is_unknown() -> None:
 
 def test_no_refusal_proves_that_a_skip_was_done() -> None:
     """Unlike for a change of the members."""
-    world, skip = World(), Administer(None, SkipCommand(7))
+    world, skip = SessionWorld(), Administer(None, SkipCommand(7))
     handle = ask_two_leaders(world, skip, RefusalReason.PENDING_LOST, RefusalReason.CHANGES_KEYS)
     expect(world.outcome(handle), OutcomeUnknown)

@@ -31,7 +31,7 @@ from tests.client.world import (
     FOREIGN,
     RECOVERED,
     SECOND,
-    World,
+    SessionWorld,
     expect,
     for_kind,
     ignores,
@@ -39,9 +39,9 @@ from tests.client.world import (
 )
 
 
-def changed() -> World:
+def changed() -> SessionWorld:
     """Three replicas that have applied two changes, at the revisions 2 and 3."""
-    world = World()
+    world = SessionWorld()
     assert isinstance(world.ask(Put(b"a", b"1"), 60 * SECOND), Written)
     world.ask(Delete(b"a"), 60 * SECOND)
     return world
@@ -73,7 +73,7 @@ def test_a_session_stays_with_a_replica_that_answers() -> None:
     assert sorted(asked) == [0, 0, 9]
 
 
-def watches_at_leader(world: World) -> int:
+def watches_at_leader(world: SessionWorld) -> int:
     return sum(isinstance(request, Watch) for request in world["ss-0"].received)
 
 
@@ -181,14 +181,14 @@ def test_a_recovery_loses_changes() -> None:
     world.run_for(SECOND // 10)
     world.change(cluster=RECOVERED)
     assert isinstance(world.outcome(handle), ChangesLost)
-    for session in (world, World()):
+    for session in (world, SessionWorld()):
         session.change(cluster=RECOVERED)
         expect(session.ask(read()), ChangesLost, "recovered")
 
 
 def test_a_position_of_another_cluster_is_refused() -> None:
     """The error names both clusters."""
-    world = World()
+    world = SessionWorld()
     world.change(cluster=FOREIGN, script=ignores(Watch))
     lost = expect(world.ask(read(), 60 * SECOND), ChangesLost)
     assert CLUSTER.cluster_id.hex() in str(lost) and FOREIGN.cluster_id.hex() in str(lost)
@@ -225,7 +225,7 @@ def test_changes_that_are_not_valid_are_ignored() -> None:
 
 def test_a_watch_has_each_change_once_in_spite_of_losses() -> None:
     """Datagrams are lost, repeated and reordered, and values are larger than a datagram."""
-    world = World(loss=0.2, doubling=0.2, delay_us=(200, 50_000))
+    world = SessionWorld(loss=0.2, doubling=0.2, delay_us=(200, 50_000))
     progress, seen = WatchProgress(b"k", None), []
     for number in range(12):
         size = VALUE_BYTES_MAXIMUM // 100 if number % 4 == 0 else 1
@@ -286,7 +286,7 @@ def keys_in(answer: object) -> bytes:
 
 def test_the_pages_of_a_revision_are_joined() -> None:
     """Each counts once, although datagrams are lost, repeated and reordered."""
-    world = World(loss=0.2, doubling=0.4, delay_us=(200, 50_000))
+    world = SessionWorld(loss=0.2, doubling=0.4, delay_us=(200, 50_000))
     world.ask(Put(b"a", b"1"), 600 * SECOND)
     world.change(script=in_three_pages)
     for _ in range(20):
@@ -296,7 +296,7 @@ def test_the_pages_of_a_revision_are_joined() -> None:
 
 def test_each_page_has_the_whole_timeout() -> None:
     """So a revision of any size arrives over a distant link."""
-    world = World(delay_us=(20_000, 20_000))
+    world = SessionWorld(delay_us=(20_000, 20_000))
     world.ask(Put(b"a", b"1"), 60 * SECOND)
     world.change(script=in_three_pages)
     assert keys_in(world.ask(read(), 60_000)) == b"abcd"
@@ -405,7 +405,7 @@ def test_all_equal_requests_get_an_error() -> None:
 
 
 def test_equal_requests_share_the_time_for_a_large_revision() -> None:
-    world = World(delay_us=(20_000, 20_000))
+    world = SessionWorld(delay_us=(20_000, 20_000))
     world.ask(Put(b"a", b"1"), 60 * SECOND)
     world.change(script=in_three_pages)
     handles = [world.submit(read(), 60_000) for _ in range(2)]

@@ -35,7 +35,7 @@ from tests.client.world import (
     NOBODY,
     RECOVERED,
     SECOND,
-    World,
+    SessionWorld,
     expect,
     ignores,
     opened,
@@ -48,7 +48,7 @@ AT_ONCE = 400 * MS
 """A round of questions and the pause before the next; a call waits for seconds."""
 
 
-def named(world: World, kind: type[Request]) -> set[Cluster | None]:
+def named(world: SessionWorld, kind: type[Request]) -> set[Cluster | None]:
     """The clusters and epochs that requests of this kind have named."""
     return {
         cluster
@@ -74,7 +74,7 @@ def test_a_stale_read_learns_the_epoch_by_a_refusal() -> None:
 
     The second request names the epoch from the refusal.
     """
-    world = World()
+    world = SessionWorld()
     expect(world.ask(Get(b"k", stale=True)), Found)
     assert named(world, Read) == {None, CLUSTER}
     assert isinstance(world.ask(calls.store("host-1:6000", "")), Listing)
@@ -194,7 +194,7 @@ def test_the_data_of_a_server_in_an_old_epoch_is_refused() -> None:
     expect(outcome, NoAnswer, "ss-2 answered with data from before a recovery")
 
 
-def refuse_hellos(world: World, reason: RefusalReason, *names: str) -> None:
+def refuse_hellos(world: SessionWorld, reason: RefusalReason, *names: str) -> None:
     """These replicas say that there can be no leader any more."""
     world.state.leader = None
     world.change(*names, script=refuses(reason, Hello))
@@ -205,7 +205,7 @@ STATUS = (
 )
 
 
-def lose_quorum(world: World) -> None:
+def lose_quorum(world: SessionWorld) -> None:
     """ss-1 and ss-2 restarted empty, and ss-0 has noticed it."""
     world.change("ss-1", "ss-2", cluster=None, is_open=False)
     refuse_hellos(world, RefusalReason.QUORUM_LOST, "ss-0")
@@ -213,7 +213,7 @@ def lose_quorum(world: World) -> None:
 
 def test_a_lost_quorum_is_reported_at_once() -> None:
     """Before the timeout. The last line is a command that discards no data."""
-    world = World()
+    world = SessionWorld()
     lose_quorum(world)
     before_us = world.now_us
     read = expect(world.ask(Get(b"k")), NoAnswer, reason="quorum-lost")
@@ -238,14 +238,14 @@ def test_a_lost_quorum_makes_a_write_that_was_sent_unknown() -> None:
 
 def test_a_leader_counts_more_than_a_report_of_a_lost_quorum() -> None:
     """The server that reports it may have outdated information."""
-    world = World()
+    world = SessionWorld()
     world["ss-2"].script = refuses(RefusalReason.QUORUM_LOST, Hello)
     assert isinstance(world.ask(Get(b"k")), Found)
 
 
 def test_a_lost_quorum_is_not_believed_before_all_were_asked() -> None:
     """The first three servers know no leader, and the last two are the cluster."""
-    world = World(5)
+    world = SessionWorld(5)
     refuse_hellos(world, RefusalReason.QUORUM_LOST, "ss-0")
     world.change("ss-1", "ss-2", cluster=None, is_open=False)
     world.state.leader = "ss-4"
@@ -255,7 +255,7 @@ def test_a_lost_quorum_is_not_believed_before_all_were_asked() -> None:
 
 def test_empty_servers_can_report_a_lost_quorum() -> None:
     """They have no data for a recovery. Another server has."""
-    world = World()
+    world = SessionWorld()
     lose_quorum(world)
     refuse_hellos(world, RefusalReason.QUORUM_LOST, *world.replicas)
     assert str(world.ask(Get(b"k"))).endswith(f"To see what to do:\n{STATUS}")
@@ -272,7 +272,7 @@ def test_a_write_is_not_sent_to_a_process_that_has_ended() -> None:
 
 def test_servers_without_data_do_not_advise_the_same_question_again() -> None:
     """Only they were asked, so the advised command needs another server's address."""
-    world = World(1)
+    world = SessionWorld(1)
     assert isinstance(world.ask(Put(b"first", b"1")), Written)
     world["ss-0"].cluster = None
     world["ss-0"].restart()
@@ -282,7 +282,7 @@ def test_servers_without_data_do_not_advise_the_same_question_again() -> None:
     assert "raftudp-shell --servers host-0:6000,HOST:PORT --key-file" in text
 
 
-def lose_all_data(world: World) -> None:
+def lose_all_data(world: SessionWorld) -> None:
     for replica in world.replicas.values():
         replica.cluster, replica.is_open = None, False
         replica.restart()
@@ -302,7 +302,7 @@ def test_a_total_loss_is_reported_at_once() -> None:
 REPLACEMENT = Cluster(b"n" * 16, 1, b"m" * 16)
 
 
-def replace_cluster(world: World) -> None:
+def replace_cluster(world: SessionWorld) -> None:
     """An administrator creates a new, empty cluster of the same servers."""
     world.state.machine, world.state.leader = ReplicatedState(decode_command), "ss-0"
     for replica in world.replicas.values():
@@ -392,7 +392,7 @@ def test_a_leader_without_a_quorum_is_ignored_if_another_server_disagrees() -> N
     assert isinstance(world.outcome(write), Written)
 
 
-def lose_leader_to_silence(world: World) -> int:
+def lose_leader_to_silence(world: SessionWorld) -> int:
     """ss-0 was the leader. Its new process reports a lost quorum, and the others are silent."""
     refuse_hellos(world, RefusalReason.QUORUM_LOST, "ss-0")
     world["ss-0"].restart()
@@ -421,7 +421,7 @@ def test_a_lost_quorum_is_believed_once_the_others_were_asked_several_times() ->
 
 def test_a_client_can_write_after_a_lost_quorum() -> None:
     """The opening of its session was refused too, and must be sent again."""
-    world = World()
+    world = SessionWorld()
     world.change(script=refuses(RefusalReason.QUORUM_LOST, Write, Hello))
     assert isinstance(world.ask(Put(b"k", b"v")), NotDone)
     world.change(script=lambda _: None)
@@ -443,7 +443,7 @@ def test_a_revision_is_not_used_in_a_later_epoch(operation: ClientOperation) -> 
     """It can be that of another write there. So a change that waited for its session during
     the recovery ends, and one without a revision continues.
     """
-    world = World()
+    world = SessionWorld()
     world.state.machine = opened().state.machine
     found = world.ask(Get(b"first"))
     assert isinstance(found, Found) and found.item is not None and found.item.revision == 2
@@ -490,7 +490,7 @@ def test_a_change_that_was_never_sent_is_made_in_the_new_epoch() -> None:
 
 def test_nothing_is_asked_for_a_change_that_a_recovery_ended() -> None:
     """Otherwise the session would look for a leader until there is one."""
-    world = World()
+    world = SessionWorld()
     world["ss-0"].script = ignores(Write)
     handle = world.submit(calls.renew("first", 2, 5))
     world.run_for(10 * MS)

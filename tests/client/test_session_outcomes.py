@@ -50,7 +50,7 @@ from tests.client.world import (
     NOBODY,
     RECOVERED,
     SECOND,
-    World,
+    SessionWorld,
     expect,
     for_kind,
     ignores,
@@ -64,7 +64,7 @@ SHORT = 80 * MS
 
 
 def refusing(
-    world: World, reason: RefusalReason, *, attempt: int | None = None, lead: bool = True
+    world: SessionWorld, reason: RefusalReason, *, attempt: int | None = None, lead: bool = True
 ) -> None:
     """Let ss-0 refuse writes. Without `lead`, it also says that it does not lead."""
 
@@ -79,13 +79,13 @@ def refusing(
     world["ss-0"].script = script
 
 
-def outcome_of(world: World, timeout_us: int = 2 * SECOND) -> object:
+def outcome_of(world: SessionWorld, timeout_us: int = 2 * SECOND) -> object:
     return world.ask(Put(b"k", b"v"), timeout_us)
 
 
 def test_what_was_never_sent_is_not_done() -> None:
     """No server answered, so the write was never sent. A read says so too."""
-    world = World()
+    world = SessionWorld()
     world.stop_all()
     expect(outcome_of(world), NotDone, "no server answered")
     expect(world.ask(Get(b"k"), SECOND), NoAnswer, reason="silent")
@@ -93,7 +93,7 @@ def test_what_was_never_sent_is_not_done() -> None:
 
 def test_a_name_that_can_not_be_resolved_is_reported() -> None:
     """It is the most likely reason, and the first thing to correct."""
-    world = World()
+    world = SessionWorld()
     world.stop_all()
     first, second, *_ = world.session.roster.servers
     world.session.roster.resolution_problem = lambda server: "unknown" if server == first else ""
@@ -226,7 +226,7 @@ def result_of(write: Write, outcome: Outcome) -> Answer:
     return messages.WriteAnswer(command.client_id, (WriteResult(command.sequence, outcome, 99),))
 
 
-def expiring(world: World, answers: int) -> None:
+def expiring(world: SessionWorld, answers: int) -> None:
     """Let ss-0 answer that the session has expired, from the write with this number on."""
     numbers = count(1)
 
@@ -358,7 +358,7 @@ def test_a_result_for_another_session_completes_nothing() -> None:
 
 
 def test_a_session_opens_after_an_opening_was_given_up() -> None:
-    world = World()
+    world = SessionWorld()
     world["ss-0"].script = ignores(Write)
     expect(world.ask(Put(b"k", b"1"), 10 * MS), NotDone)
     world.run_for(5 * SECOND)
@@ -384,7 +384,7 @@ def test_a_recovery_makes_writes_under_way_unknown() -> None:
 
 def test_an_unanswered_read_says_that_there_is_no_leader() -> None:
     """Servers answered, but none leads."""
-    world = World()
+    world = SessionWorld()
     world.state.leader = None
     for seconds, text in ((10, "no majority can reach each other"), (1, "An election takes about")):
         outcome = world.ask(Get(b"k"), seconds * SECOND)
@@ -394,7 +394,7 @@ def test_an_unanswered_read_says_that_there_is_no_leader() -> None:
 
 def test_an_unanswered_read_says_which_servers_must_start() -> None:
     """There can be no election, because only one of three answers."""
-    world = World()
+    world = SessionWorld()
     world.state.leader = None
     world["ss-0"].is_up = world["ss-1"].is_up = False
     expect(world.ask(Get(b"k"), SECOND), NoAnswer, reason="no-leader")
@@ -406,7 +406,7 @@ def test_an_unanswered_read_says_which_servers_must_start() -> None:
 
 def test_a_majority_counts_all_members() -> None:
     """The user named only two of five."""
-    world = World()
+    world = SessionWorld()
     world.state.leader = None
     world["ss-0"].is_up = world["ss-1"].is_up = False
     world.session.roster.members = tuple(f"member-{number}:6000" for number in range(5))
@@ -416,7 +416,7 @@ def test_a_majority_counts_all_members() -> None:
 
 def test_an_empty_server_can_not_elect_a_leader() -> None:
     """Two of three answer, but one of them has lost its data. No election is under way."""
-    world = World()
+    world = SessionWorld()
     world.state.leader = None
     world["ss-0"].is_up = False
     world["ss-1"].cluster = None
@@ -443,7 +443,7 @@ def test_an_unknown_write_can_not_be_checked_without_a_leader() -> None:
 
 def test_an_unanswered_read_names_the_silent_leader() -> None:
     """The leader is known, but does not answer."""
-    world = World()
+    world = SessionWorld()
     world["ss-0"].is_up = False
     outcome = world.ask(Get(b"k"), SECOND)
     expect(outcome, NoAnswer, reason="slow")
@@ -453,7 +453,7 @@ def test_an_unanswered_read_names_the_silent_leader() -> None:
 
 def test_an_unanswered_read_says_that_the_cluster_is_not_open() -> None:
     """It was created, but does not accept clients yet."""
-    world = World()
+    world = SessionWorld()
     world.change(is_open=False)
     expect(world.ask(Get(b"k"), SECOND), NoAnswer, reason="not-open")
     expect(outcome_of(world), NotDone, "not open")
@@ -461,7 +461,7 @@ def test_an_unanswered_read_says_that_the_cluster_is_not_open() -> None:
 
 def test_an_unanswered_read_says_that_the_servers_are_empty() -> None:
     """They belong to no cluster."""
-    world = World()
+    world = SessionWorld()
     world.state.leader = None
     world.change(cluster=None, is_open=False)
     expect(world.ask(Get(b"k"), SECOND), NoAnswer, reason="blank")
@@ -549,7 +549,7 @@ def test_answers_of_an_older_epoch_are_ignored() -> None:
 
 def test_every_failure_is_a_client_error_of_one_line() -> None:
     """Its text can be shown to a user."""
-    world = World()
+    world = SessionWorld()
     world.state.leader = None
     for operation in (Get(b"k"), Put(b"k", b"v")):
         outcome = expect(world.ask(operation, SECOND), ClientError)

@@ -30,7 +30,7 @@ from raftudp.limits import KEY_BYTES_MAXIMUM, LIST_ITEMS_MAXIMUM
 from tests.client.world import (
     MS,
     SECOND,
-    World,
+    SessionWorld,
     expect,
     for_kind,
     ignores,
@@ -40,8 +40,8 @@ from tests.client.world import (
 )
 
 
-def filled(count: int, value: bytes = b"v", **options: float) -> World:
-    world = World(**options)
+def filled(count: int, value: bytes = b"v", **options: float) -> SessionWorld:
+    world = SessionWorld(**options)
     for number in range(count):
         world.submit(Put(b"k%04d" % number, value), 60 * SECOND)
     world.run(lambda: len(world.completed) == count)
@@ -50,12 +50,12 @@ def filled(count: int, value: bytes = b"v", **options: float) -> World:
 
 def test_an_absent_key_is_found_to_be_absent() -> None:
     """This is a result, not an error."""
-    assert World().ask(Get(b"none")) == Found(None, 0)
+    assert SessionWorld().ask(Get(b"none")) == Found(None, 0)
 
 
 def test_the_digest_of_one_server() -> None:
     """No other server is asked. A server that does not know the request never answers."""
-    world = World()
+    world = SessionWorld()
     digested = expect(world.ask(Question(DigestRequest(0, 7), "host-1:6000")), DigestAnswer)
     assert (digested.applied_index, digested.digest) == (7, bytes(32))
     world["ss-1"].is_up = False
@@ -72,7 +72,7 @@ def test_a_stale_read_needs_no_leader() -> None:
 
 def test_a_stale_read_moves_on_from_a_silent_server() -> None:
     """One server that is down delays it by only one repetition."""
-    world = World()
+    world = SessionWorld()
     world.change("ss-0", "ss-1", is_up=False)
     assert isinstance(world.ask(Get(b"k", stale=True), 2 * SECOND), Found)
 
@@ -99,7 +99,7 @@ def test_a_long_list_can_be_read_page_by_page() -> None:
 
 def test_pages_of_two_series_can_exceed_the_limit_together() -> None:
     """The keys that are cut off count as more."""
-    world, (a, b, c) = World(), [Item(key, b"", 1) for key in (b"a", b"b", b"c")]
+    world, (a, b, c) = SessionWorld(), [Item(key, b"", 1) for key in (b"a", b"b", b"c")]
     world["ss-0"].script = for_kind(
         RangePages,
         lambda asked: [
@@ -145,7 +145,7 @@ def test_large_lists_survive_loss() -> None:
 
 def test_requests_with_the_longest_keys_travel_in_parts() -> None:
     """The key does not fit into a datagram."""
-    world = World(loss=0.1)
+    world = SessionWorld(loss=0.1)
     key = b"k" * KEY_BYTES_MAXIMUM
     assert world.ask(Get(key), 20 * SECOND) == Found(None, 0)
     assert isinstance(world.ask(ListKeys(key, after=key), 20 * SECOND), Listing)
@@ -166,7 +166,7 @@ def test_the_data_of_one_server_comes_from_that_server() -> None:
 
 def test_a_status_is_repeated_until_it_is_answered() -> None:
     """Half of all datagrams are lost."""
-    world = World(loss=0.5)
+    world = SessionWorld(loss=0.5)
     for number in range(3):
         reported = world.ask(Question(Status(0), f"host-{number}:6000"), 30 * SECOND)
         expect(reported, StatusAnswer, name=f"ss-{number}")
@@ -176,7 +176,7 @@ def test_a_status_of_another_server_leads_to_a_new_look_up() -> None:
     """After a name was resolved too early, one server would appear twice, and the other one
     never.
     """
-    world = World()
+    world = SessionWorld()
     world.report_members("ss-0")
     world.ask(Question(Status(0), "host-0:6000"))
     assert world.session.roster.take_newly_silent() == set()
@@ -187,7 +187,7 @@ def test_a_status_of_another_server_leads_to_a_new_look_up() -> None:
 
 def test_an_administrative_request_names_a_challenge() -> None:
     """The server has sent that number before. A repeated request names the same one."""
-    world = World(loss=0.4, seed=5)
+    world = SessionWorld(loss=0.4, seed=5)
     assert world.ask(Administer("host-1:6000", Stop()), 30 * SECOND) == Administered("host-1:6000")
     actions = world["ss-1"].actions
     assert {(a.challenge, a.action) for a in actions} == {(world["ss-1"].process, Stop())}
@@ -195,7 +195,7 @@ def test_an_administrative_request_names_a_challenge() -> None:
 
 def test_a_stop_whose_answer_was_lost_is_done_when_another_process_answers() -> None:
     """The process with that challenge has ended. Its successor is not stopped too."""
-    world = World()
+    world = SessionWorld()
 
     def stopping(request: Admin) -> list[Answer]:
         world["ss-1"].restart()
@@ -208,14 +208,14 @@ def test_a_stop_whose_answer_was_lost_is_done_when_another_process_answers() -> 
 
 def test_an_expired_challenge_is_replaced() -> None:
     """The same process refused the challenge, so nothing was done. It sends another one."""
-    world = World()
+    world = SessionWorld()
     world["ss-1"].script = once(refuses(RefusalReason.CHALLENGE, Admin))
     assert isinstance(world.ask(Administer("host-1:6000", Stop())), Administered)
 
 
 def test_administration_without_an_answer_is_unknown_once_it_was_sent() -> None:
     """Before that, it is not done."""
-    world = World()
+    world = SessionWorld()
     world["ss-1"].script = ignores(Admin)
     outcome = expect(world.ask(Administer("host-1:6000", Stop()), SECOND), OutcomeUnknown)
     assert outcome.request_id in str(outcome)
@@ -225,7 +225,7 @@ def test_administration_without_an_answer_is_unknown_once_it_was_sent() -> None:
 
 def test_unexpected_answers_are_ignored() -> None:
     """Late and invented answers change nothing."""
-    world = World()
+    world = SessionWorld()
     world.ask(Get(b"k"))
     answer = encode_answer(ReadAnswer(5, (GetResult(12345, b"v", 1),)))
     world.session.receive(world["ss-1"].source(), answer, world.now_us)
@@ -234,7 +234,7 @@ def test_unexpected_answers_are_ignored() -> None:
 
 def test_invalid_answers_have_one_kind_of_error() -> None:
     """For any bytes, the session raises DecodeError or accepts them."""
-    world = World()
+    world = SessionWorld()
     for body in (b"", b"\x80", b"\xff" * 9, encode_answer(ReadAnswer(5, ()))[:-1]):
         with pytest.raises(DecodeError):
             world.session.receive(world["ss-1"].source(), body, world.now_us)
@@ -242,7 +242,7 @@ def test_invalid_answers_have_one_kind_of_error() -> None:
 
 def test_an_idle_session_has_no_repeating_timers() -> None:
     """After all answers have arrived, the remaining timers end by themselves."""
-    world = World()
+    world = SessionWorld()
     world.ask(Get(b"k"))
     world.ask(Put(b"k", b"v"))
     world.run_for(5 * SECOND)
@@ -254,7 +254,7 @@ def test_an_idle_session_has_no_repeating_timers() -> None:
 
 def test_a_leader_that_did_not_answer_a_status_is_replaced() -> None:
     """No request was waiting for the leader then. Later requests find the new one."""
-    world = World()
+    world = SessionWorld()
     assert not isinstance(world.ask(Put(b"a", b"1")), ClientError)
     world["ss-0"].is_up = False
     world.state.leader = "ss-1"
@@ -265,7 +265,7 @@ def test_a_leader_that_did_not_answer_a_status_is_replaced() -> None:
 
 def test_a_leader_that_ends_before_the_cluster_is_open_is_replaced() -> None:
     """Requests that wait for the opening go to the next leader."""
-    world = World()
+    world = SessionWorld()
     world.change(is_open=False)
     written = world.submit(Put(b"a", b"1"))
     world.run_for(SECOND)

@@ -27,7 +27,7 @@ from raftudp.limits import KEY_BYTES_MAXIMUM, MIB, SESSION_OUTSTANDING_MAXIMUM, 
 from tests.client.world import (
     MS,
     SECOND,
-    World,
+    SessionWorld,
     expect,
     for_kind,
     ignores,
@@ -39,7 +39,7 @@ from tests.client.world import (
 
 def test_results_of_writes() -> None:
     """Put, delete and compare-and-set return the revision and the outcome."""
-    world = World()
+    world = SessionWorld()
     put = expect(world.ask(Put(b"a", b"1")), Written)
     assert put.request_id == b"clie".hex() + "-1"
     assert world.ask(Get(b"a")) == Found(Item(b"a", b"1", put.revision), put.revision)
@@ -51,7 +51,7 @@ def test_results_of_writes() -> None:
 
 def test_a_session_is_opened_once() -> None:
     """All its writes use the same opening."""
-    world = World()
+    world = SessionWorld()
     for number in range(20):
         world.ask(Put(b"k", b"%d" % number))
     openings = [c for c in world.state.applied if isinstance(c.operation, OpenSession)]
@@ -61,7 +61,7 @@ def test_a_session_is_opened_once() -> None:
 
 def test_writes_of_one_iteration_are_sent_together() -> None:
     """A hundred small writes need far fewer than a hundred datagrams."""
-    world = World()
+    world = SessionWorld()
     world.ask(Put(b"a", b"1"))
     before = len(world.received(Write))
     handles = [world.submit(Put(b"key-%d" % n, b"value")) for n in range(100)]
@@ -74,7 +74,7 @@ def test_writes_of_one_iteration_are_sent_together() -> None:
 @pytest.mark.parametrize("operation", [Put(b"a", b"1"), Get(b"a")])
 def test_a_slow_leader_is_not_asked_twice_each_time(operation: Put | Get) -> None:
     """The client measures how long answers take. Repetitions would only delay them more."""
-    world = World(delay_us=(80 * MS, 90 * MS))
+    world = SessionWorld(delay_us=(80 * MS, 90 * MS))
     for _ in range(5):
         world.ask(operation)
     before = world.datagrams
@@ -85,7 +85,7 @@ def test_a_slow_leader_is_not_asked_twice_each_time(operation: Put | Get) -> Non
 
 def test_each_silent_leader_is_replaced_equally_fast() -> None:
     """The search for a leader does not count in the measured time of answers."""
-    world = World()
+    world = SessionWorld()
     for leader in ("ss-0", "ss-1"):
         world.state.leader = leader
         world.ask(Put(b"a", b"1"))
@@ -100,7 +100,7 @@ def test_each_silent_leader_is_replaced_equally_fast() -> None:
 
 def test_gets_of_one_iteration_are_sent_together() -> None:
     """Many gets become few Reads. Each has its own number and answer."""
-    world = World()
+    world = SessionWorld()
     world.ask(Put(b"a", b"1"))
     handles = [world.submit(Get(b"a" if n % 2 else b"b")) for n in range(50)]
     world.run(lambda: all(handle in world.completed for handle in handles))
@@ -113,7 +113,7 @@ def test_gets_of_one_iteration_are_sent_together() -> None:
 
 def test_the_number_of_outstanding_writes_is_limited() -> None:
     """The store keeps only so many results, counted from the lowest incomplete write."""
-    world = World()
+    world = SessionWorld()
     world.ask(Put(b"a", b"1"))
     world["ss-0"].script = ignores(Write)
     for _ in range(SESSION_OUTSTANDING_MAXIMUM + 50):
@@ -128,13 +128,13 @@ def test_the_number_of_outstanding_writes_is_limited() -> None:
 
 def test_a_leader_that_is_not_in_the_list_is_found() -> None:
     """A hint may have an address that the user didn't give."""
-    world = World(configured=("host-1:6000",))
+    world = SessionWorld(configured=("host-1:6000",))
     assert isinstance(world.ask(Put(b"a", b"1"), SECOND), Written)
 
 
 def test_hints_are_followed_at_once() -> None:
     """If the new leader is known, no request waits for a timer."""
-    world = World()
+    world = SessionWorld()
     world.ask(Put(b"a", b"1"))
     world.state.leader = "ss-1"
     before_us = world.now_us
@@ -144,7 +144,7 @@ def test_hints_are_followed_at_once() -> None:
 
 def test_two_servers_that_name_each_other_are_not_asked_without_end() -> None:
     """They cost a few messages in each round."""
-    world = World(2)
+    world = SessionWorld(2)
 
     def naming(other: str) -> None:
         me = "ss-1" if other == "ss-0" else "ss-0"
@@ -167,7 +167,7 @@ def test_two_servers_that_name_each_other_are_not_asked_without_end() -> None:
 
 def test_a_silent_leader_is_replaced_by_the_next_one() -> None:
     """The write is sent to the new leader as soon as that one is known."""
-    world = World()
+    world = SessionWorld()
     world.ask(Put(b"a", b"1"))
     world["ss-0"].is_up = False
     handle = world.submit(Put(b"a", b"2"))
@@ -180,7 +180,7 @@ def test_a_silent_leader_is_replaced_by_the_next_one() -> None:
 
 def test_a_restarted_leader_is_asked_who_it_is() -> None:
     """A write that names the earlier process is refused, and then sent to the new one."""
-    world = World()
+    world = SessionWorld()
     world.ask(Put(b"a", b"1"))
     world["ss-0"].restart()
     assert isinstance(world.ask(Put(b"a", b"2")), Written)
@@ -189,7 +189,7 @@ def test_a_restarted_leader_is_asked_who_it_is() -> None:
 
 def test_a_write_waits_for_a_leader() -> None:
     """It is not sent to servers that don't lead. One whose time ends meanwhile is never sent."""
-    world = World()
+    world = SessionWorld()
     world.state.leader = None
     handle = world.submit(Put(b"a", b"1"))
     assert isinstance(world.ask(Put(b"b", b"2"), 2 * SECOND), NotDone)
@@ -201,7 +201,7 @@ def test_a_write_waits_for_a_leader() -> None:
 
 def test_a_server_without_a_leader_is_asked_again_after_a_pause() -> None:
     """The client does not ask all the time."""
-    world = World()
+    world = SessionWorld()
     world.state.leader = None
     world.ask(Put(b"a", b"1"), 2 * SECOND)
     assert world.datagrams < 60
@@ -214,7 +214,7 @@ def test_all_writes_end_exactly_once_on_a_bad_network(seed: int, loss: float) ->
 
     Each write takes effect once and in order.
     """
-    world = World(seed=seed, loss=loss, doubling=0.2, delay_us=(200, 30 * MS))
+    world = SessionWorld(seed=seed, loss=loss, doubling=0.2, delay_us=(200, 30 * MS))
     handles = [world.submit(Put(b"%d" % n, b"%d" % n), 600 * SECOND) for n in range(30)]
     world.run_for(300 * MS)
     world.state.leader = "ss-1"
@@ -232,7 +232,7 @@ def test_all_writes_end_exactly_once_on_a_bad_network(seed: int, loss: float) ->
 @pytest.mark.parametrize("loss", [0.0, 0.05])
 def test_the_largest_value(loss: float) -> None:
     """A value of 1 MiB is written and read in parts, with losses in both directions."""
-    world = World(loss=loss, doubling=loss)
+    world = SessionWorld(loss=loss, doubling=loss)
     value = bytes(range(256)) * (MIB // 256)
     key = b"k" * KEY_BYTES_MAXIMUM
     assert isinstance(world.ask(Put(key, value), 60 * SECOND), Written)
@@ -245,7 +245,7 @@ def test_the_largest_value(loss: float) -> None:
 
 def test_many_large_writes_take_turns() -> None:
     """Only a few are sent at the same time, and all end."""
-    world = World(loss=0.02)
+    world = SessionWorld(loss=0.02)
     for number in range(8):
         world.submit(Put(b"%d" % number, bytes(100_000)), 60 * SECOND)
     small = world.submit(Put(b"small", b"1"), 60 * SECOND)
@@ -268,7 +268,7 @@ def test_many_large_writes_take_turns() -> None:
 )
 def test_what_no_replica_would_take_is_refused_before_it_is_sent(operation: Put) -> None:
     """A key or value that is too large raises an exception, and no datagram is sent."""
-    world = World()
+    world = SessionWorld()
     with pytest.raises(InvalidRequest):
         world.submit(operation)
     assert world.session.next_deadline() is None
@@ -277,7 +277,7 @@ def test_what_no_replica_would_take_is_refused_before_it_is_sent(operation: Put)
 
 def test_many_writes_cost_the_next_one_nothing() -> None:
     """Completed writes are skipped as a group, not one by one."""
-    world = World()
+    world = SessionWorld()
     for number in range(50):
         world.ask(Put(b"k", b"%d" % number))
     steps = 0
@@ -296,7 +296,7 @@ def test_many_writes_cost_the_next_one_nothing() -> None:
 
 def test_an_idle_client_is_silent() -> None:
     """If no caller waits for a write, the opening of its session is not repeated either."""
-    world = World()
+    world = SessionWorld()
     world["ss-0"].script = ignores(Write)
     assert isinstance(world.ask(Put(b"a", b"1"), SECOND // 2), ClientError)
     world.run_for(5 * SECOND)
@@ -309,7 +309,7 @@ def test_a_late_answer_of_another_kind_is_ignored() -> None:
     """Writes and reads are numbered separately. So a read that was answered twice may have the
     number of the next write, and the other way round.
     """
-    world = World()
+    world = SessionWorld()
     for _ in range(2):
         assert isinstance(world.ask(Put(b"k", b"old")), Written)
 

@@ -11,7 +11,7 @@ from raftudp.core.consensus.vocabulary import Membership
 from raftudp.core.store.commands import Put
 from raftudp.errors import NoAnswer
 from raftudp.formats.wire.client_messages import Status
-from tests.client.world import SECOND, World, expect, ignores
+from tests.client.world import SECOND, SessionWorld, expect, ignores
 
 LOCAL = "kv:6000"
 SITES = FRA, AMS, LON = "kv.fra.example:6000", "kv.ams.example:6000", "kv.lon.example:6000"
@@ -19,9 +19,9 @@ SHORT = tuple(f"ss-{number}.ss:6000" for number in range(3))
 FULL = tuple(f"ss-{number}.ss.raft.svc:6000" for number in range(3))
 
 
-def world_with(members: tuple[str, ...], given: dict[str, str]) -> World:
+def world_with(members: tuple[str, ...], given: dict[str, str]) -> SessionWorld:
     """ss-1 leads. `given` has the replica to which each configured address leads."""
-    world = World(configured=tuple(given))
+    world = SessionWorld(configured=tuple(given))
     world.state.leader = "ss-1"
     for replica, address in zip(world.replicas.values(), members, strict=True):
         replica.address = address
@@ -32,7 +32,7 @@ def world_with(members: tuple[str, ...], given: dict[str, str]) -> World:
     return world
 
 
-def with_outdated_dns() -> World:
+def with_outdated_dns() -> SessionWorld:
     """Both forms of the leader's address lead to ss-2."""
     world = world_with(FULL, dict(zip(SHORT, ("ss-0", "ss-2", "ss-2"), strict=True)))
     world.by_address[FULL[1]] = world["ss-2"]

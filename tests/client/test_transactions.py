@@ -10,13 +10,13 @@ from raftudp.core.store.commands import Transaction
 from raftudp.errors import InvalidRequest
 from raftudp.formats.wire.client_messages import Write
 from raftudp.limits import COMMAND_BYTES_MAXIMUM, MIB, TRANSACTION_KEYS_MAXIMUM
-from tests.client.world import World
+from tests.client.world import SessionWorld
 
 
 @pytest.mark.thorough
 def test_a_large_transaction_travels_in_parts() -> None:
     """It is one command, however many datagrams and log entries it needs."""
-    world = World()
+    world = SessionWorld()
     outcome = world.ask(calls.transact(put={"a": bytes(MIB), "b": bytes(MIB - 1000)}))
     assert isinstance(outcome, Transacted) and outcome.done
     items = [world.state.machine.get(key) for key in (b"a", b"b")]
@@ -42,7 +42,7 @@ def test_a_large_transaction_travels_in_parts() -> None:
 def test_invalid_transactions_are_not_sent(operation: Transaction, text: str) -> None:
     """The error says what is wrong, and names the limit."""
     with pytest.raises(InvalidRequest) as raised:
-        World().submit(operation)
+        SessionWorld().submit(operation)
     assert text in str(raised.value)
 
 

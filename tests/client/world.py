@@ -80,11 +80,7 @@ from raftudp.formats.wire.client_messages import (
 )
 from raftudp.formats.wire.codec import decode_request, encode_answer, encode_request
 from raftudp.formats.wire.compat.parts import PartsReceived
-from raftudp.limits import (
-    BODY_BYTES_MINIMUM,
-    PART_BYTES_OVERHEAD,
-    WATCH_ANSWER_BYTES,
-)
+from raftudp.limits import BODY_BYTES_MINIMUM, PART_BYTES_OVERHEAD, WATCH_ANSWER_BYTES
 from raftudp.server.replica.received import Origin
 from raftudp.server.replica.requests import range_requests
 from tests.core.store.applying import changes_of
@@ -432,7 +428,7 @@ class Replica:
         )  # fmt: skip
 
 
-class World:
+class SessionWorld:
     """A session, the replicas, and the network between them."""
 
     session_class: type[Session] = FastPathSession
@@ -578,8 +574,8 @@ class World:
         self._travel(arrive)
 
 
-def opened() -> World:
+def opened() -> SessionWorld:
     """A world with an open session."""
-    world = World()
+    world = SessionWorld()
     assert isinstance(world.ask(Put(b"first", b"1")), Written)
     return world

@@ -7,13 +7,13 @@ from typing import Any
 
 from raftudp.gateways.etcd.etcd_settings import EtcdSettings
 from raftudp.gateways.etcd.loading import etcd_api
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 
 RUNNING: list[None] = []
 """One element for each request to the cluster that has no answer yet."""
 
 
-def settle(world: World) -> None:
+def settle(world: GatewayWorld) -> None:
     """Let the gateways do their work in the background."""
     for _ in range(3):
         world.skip(1)
@@ -22,7 +22,7 @@ def settle(world: World) -> None:
             world.until(lambda: not RUNNING)
 
 
-def with_certificates(world: World, anonymous: str | None = None, **settings: Any) -> Served:
+def with_certificates(world: GatewayWorld, anonymous: str | None = None, **settings: Any) -> Served:
     api = etcd_api(EtcdSettings(anonymous, client_cert_auth=True))
     served = world.gateway(api=api, tls_client_ca_file=Path("ca"), **settings)
     settle(world)

@@ -14,28 +14,28 @@ from raftudp.gateways.shared.access import passwords
 from tests.gateways.etcd.logins import APP
 from tests.gateways.etcd.raw_http2 import RawClient, serve
 from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 
 
 @pytest.fixture
-def served(world: World) -> Served:
+def served(world: GatewayWorld) -> Served:
     return serve(world)
 
 
 @pytest.fixture
-def client(world: World, served: Served) -> RawClient:
+def client(world: GatewayWorld, served: Served) -> RawClient:
     return RawClient(world, served)
 
 
 @pytest.fixture(scope="module")
-def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[World, Served]]:
+def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[GatewayWorld, Served]]:
     with ExitStack() as stack:
-        one = World(tmp_path_factory.mktemp("shared"), stack)
+        one = GatewayWorld(tmp_path_factory.mktemp("shared"), stack)
         yield one, serve(one)
 
 
 @pytest.fixture
-def peer(shared: tuple[World, Served]) -> Iterator[RawClient]:
+def peer(shared: tuple[GatewayWorld, Served]) -> Iterator[RawClient]:
     """A connection to a gateway that the cases of the tables share, because its start takes
     long.
     """

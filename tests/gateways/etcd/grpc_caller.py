@@ -18,7 +18,7 @@ from raftudp.gateways.etcd.loading import etcd_api
 from raftudp.gateways.etcd.protocol.messages import pb
 from raftudp.gateways.shared import connections
 from raftudp.limits import MIB
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 from tests.in_memory_async_client import failing
 
 EMPTY = bytes(5)
@@ -26,7 +26,7 @@ EMPTY = bytes(5)
 MEMBERS = "Cluster/MemberList"
 
 
-def serve(world: World, url: str = "http://one.test:2379", **settings: Any) -> Served:
+def serve(world: GatewayWorld, url: str = "http://one.test:2379", **settings: Any) -> Served:
     serving = etcd_api(EtcdSettings(advertise_urls=(url,)))
 
     def without_cluster(served: Any) -> connections.Connections:
@@ -43,7 +43,7 @@ def framed(message: Any) -> bytes:
 class Http2:
     """A caller that reads only while a test waits for it. HTTP/2's windows are never full."""
 
-    def __init__(self, world: World, served: Served) -> None:
+    def __init__(self, world: GatewayWorld, served: Served) -> None:
         self._world = world
         self.socket = served.new_socket(is_narrow=True)
         self.socket.setblocking(False)

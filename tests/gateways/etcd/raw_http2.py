@@ -19,7 +19,7 @@ from jh2.hpack import Decoder
 from raftudp.gateways.etcd.etcd_settings import EtcdSettings
 from raftudp.gateways.etcd.loading import etcd_api
 from raftudp.gateways.etcd.protocol.messages import pb
-from tests.gateways.http.world import ADMINISTRATOR_TOKEN, Served, World
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, GatewayWorld, Served
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, PRIORITY, RST_STREAM, SETTINGS = range(5)
@@ -136,7 +136,7 @@ def request(stream: int, fields: Fields | None = None, body: bytes = READ) -> by
     return headers(stream, fields) + frame(DATA, END_STREAM, stream, body)
 
 
-def serve(world: World, **options: Any) -> Served:
+def serve(world: GatewayWorld, **options: Any) -> Served:
     return world.gateway(api=etcd_api(EtcdSettings()), **options)
 
 
@@ -177,7 +177,7 @@ class Response:
 class RawClient:
     """One connection. It reads only while a test waits for it."""
 
-    def __init__(self, world: World, served: Served, start: bytes | None = None) -> None:
+    def __init__(self, world: GatewayWorld, served: Served, start: bytes | None = None) -> None:
         """Without `start`, the two sides exchange and acknowledge their settings."""
         self.world = world
         self.socket = served.new_socket()

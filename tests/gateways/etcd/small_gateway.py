@@ -12,7 +12,7 @@ from raftudp.gateways.etcd.loading import etcd_api
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
 from raftudp.gateways.shared.quota import Memory
 from tests.gateways.etcd.grpc_caller import Http2, framed
-from tests.gateways.http.world import ADMINISTRATOR_TOKEN, World
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, GatewayWorld
 
 ALL = {"key": b"k", "range_end": b"l"}
 
@@ -20,7 +20,7 @@ ALL = {"key": b"k", "range_end": b"l"}
 class Gateway:
     """A gateway with little memory for answers. Its store has values of these sizes."""
 
-    def __init__(self, world: World, maximum: int, sizes: list[int]) -> None:
+    def __init__(self, world: GatewayWorld, maximum: int, sizes: list[int]) -> None:
         self._world = world
         self.keys = [b"k%03d" % number for number in range(len(sizes))]
         for key, size_bytes in zip(self.keys, sizes, strict=True):

@@ -9,7 +9,7 @@ import pytest
 from raftudp.core.store.keys.commands import GrantLease
 from tests.gateways.etcd.lock_calls import begin, error
 from tests.gateways.etcd.raw_http2 import RawClient
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 
 TRUE, FALSE = ([{"key": b"absent", "version": version}] for version in (0, 1))
 A, B = ([{"request_put": {"key": key, "value": b"1"}}] for key in (b"a", b"b"))
@@ -17,13 +17,13 @@ READ = [{"request_range": {"key": b"a"}}]
 NESTED = [{"request_txn": {"compare": FALSE, "success": A}}]
 
 
-def lines(world: World) -> list[tuple[str, list[str]]]:
+def lines(world: GatewayWorld) -> list[tuple[str, list[str]]]:
     return [(line["outcome"], line["keys"]) for line in world.lines("audit")]
 
 
 @pytest.mark.parametrize("comparisons", [1, 20], ids=["small", "large"])
 def test_only_the_executed_branch_is_done(
-    world: World, served: Served, client: RawClient, comparisons: int
+    world: GatewayWorld, served: Served, client: RawClient, comparisons: int
 ) -> None:
     """Only its bytes count as written."""
     cases: list[tuple[Any, ...]] = [
@@ -41,7 +41,7 @@ def test_only_the_executed_branch_is_done(
     assert served.gateway.written_bytes.total() == 6
 
 
-def test_only_the_leader_proclaims_and_resigns(world: World, client: RawClient) -> None:
+def test_only_the_leader_proclaims_and_resigns(world: GatewayWorld, client: RawClient) -> None:
     """The calls of a former leader change nothing."""
     world.store.write(GrantLease(1, 60_000))
     for call in ("Proclaim", "Resign"):
@@ -49,7 +49,7 @@ def test_only_the_leader_proclaims_and_resigns(world: World, client: RawClient) 
     assert lines(world) == [("not done", ["n/1"])] * 2
 
 
-def test_the_key_for_the_compactor_has_its_own_line(world: World, client: RawClient) -> None:
+def test_the_key_for_the_compactor_has_its_own_line(world: GatewayWorld, client: RawClient) -> None:
     """It is created once, although the compactor's comparison fails."""
     key = {"key": b"compact_rev_key"}
     steps: dict[str, Any] = {"success": [{"request_put": key}], "failure": [{"request_range": key}]}

@@ -27,7 +27,7 @@ from raftudp.limits import ETCD_GATEWAY_CALLS_MAXIMUM
 from tests.gateways.etcd import raw_http2 as raw
 from tests.gateways.etcd.logins import log_in
 from tests.gateways.etcd.raw_http2 import RawClient
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 from tests.in_memory_async_client import Pause, failing
 
 Call = tuple[raw.Fields, bytes]
@@ -35,7 +35,7 @@ GET: Call = raw.grpc_fields(), raw.READ
 
 
 @pytest.fixture
-def served(world: World) -> Iterator[Served]:
+def served(world: GatewayWorld) -> Iterator[Served]:
     """Afterwards, no call counts for any limit."""
     served = raw.serve(world)
     world.run(served.client.keys.enable())
@@ -66,7 +66,7 @@ def statuses(client: RawClient, streams: list[int]) -> list[int | None]:
     return [client.response(stream).status for stream in streams]
 
 
-def audited(world: World) -> list[tuple[str, str]]:
+def audited(world: GatewayWorld) -> list[tuple[str, str]]:
     return sorted((line["keys"][0], line["outcome"]) for line in world.lines("audit"))
 
 
@@ -94,7 +94,7 @@ def test_a_batch_has_one_check_and_its_calls_no_tasks(served: Served, client: Ra
     assert second.responses[0].response_range.kvs[0].mod_revision == first.header.revision
 
 
-def test_each_call_fails_by_itself(world: World, served: Served, client: RawClient) -> None:
+def test_each_call_fails_by_itself(world: GatewayWorld, served: Served, client: RawClient) -> None:
     """Only changes that have begun have an audit line, each with its own outcome and token."""
     token = world.add_token("app", write=["a"])
     served.client.after = failing(OutcomeUnknown("lost", ""), is_put_of(b"a2"))
@@ -113,14 +113,16 @@ def test_each_call_fails_by_itself(world: World, served: Served, client: RawClie
     assert not any(map(world.store.value, (b"b", b"d", b"e")))
 
 
-def test_a_bug_in_one_response_ends_only_its_call(world: World, client: RawClient) -> None:
+def test_a_bug_in_one_response_ends_only_its_call(world: GatewayWorld, client: RawClient) -> None:
     """The results after it are still answered."""
     with mock.patch.object(kv_service, "_written", side_effect=[KeyError(), pb.PutResponse()]):
         assert statuses(client, together(client, put(b"a"), put(b"b"))) == [13, 0]
     assert "KeyError" in world.take_failure()
 
 
-def test_each_change_has_its_audit_line_before_its_answer(world: World, client: RawClient) -> None:
+def test_each_change_has_its_audit_line_before_its_answer(
+    world: GatewayWorld, client: RawClient
+) -> None:
     """Also if the lines need several writes."""
     keys = [f"{number:03}" for number in range(100)]
     assert not any(statuses(client, together(client, *(put(key.encode()) for key in keys))))
@@ -129,7 +131,7 @@ def test_each_change_has_its_audit_line_before_its_answer(world: World, client: 
 
 @pytest.mark.parametrize("kind", ["token", "user", "certificate"])
 def test_rights_end_on_an_open_connection(
-    world: World, users: Path, monkeypatch: pytest.MonkeyPatch, kind: str
+    world: GatewayWorld, users: Path, monkeypatch: pytest.MonkeyPatch, kind: str
 ) -> None:
     """The next batch is refused, also its call in JSON. Another token beside it still works."""
     monkeypatch.setattr(authentication, "RECORD_AGE_US_MAXIMUM", 0)
@@ -149,7 +151,9 @@ def test_rights_end_on_an_open_connection(
         served.gateway.reload()
 
 
-def test_calls_that_end_during_the_check(world: World, served: Served, client: RawClient) -> None:
+def test_calls_that_end_during_the_check(
+    world: GatewayWorld, served: Served, client: RawClient
+) -> None:
     """They never begin. The check delays no other token, and goes on for the rest of its batch."""
     token = world.add_token("app", write=[""])
     served.client.before = pause = Pause(
@@ -170,7 +174,7 @@ def test_calls_that_end_during_the_check(world: World, served: Served, client: R
 
 @pytest.mark.parametrize("end", ["reset", "deadline", "close"])
 def test_a_call_that_ends_at_the_cluster(
-    world: World, served: Served, client: RawClient, end: str
+    world: GatewayWorld, served: Served, client: RawClient, end: str
 ) -> None:
     """Its outcome is unknown, and it is not sent afterwards."""
     served.client.before = pause = Pause(is_put_of(b"b"))
@@ -189,7 +193,7 @@ def test_a_call_that_ends_at_the_cluster(
 
 
 def test_only_reads_that_arrive_together_share_a_request(
-    world: World, served: Served, client: RawClient
+    world: GatewayWorld, served: Served, client: RawClient
 ) -> None:
     """A later one sees a later write. The shared request outlasts a call that is cancelled."""
     served.client.after = pause = Pause(lambda operation: operation == Get(b"a", False))
@@ -204,7 +208,7 @@ def test_only_reads_that_arrive_together_share_a_request(
 
 
 def test_a_call_that_waits_for_a_slot_is_checked_again(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: GatewayWorld, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The limits count each call of a batch: one runs, one waits, and one is refused."""
     monkeypatch.setattr(call_limits, "ETCD_GATEWAY_CALLS_MAXIMUM", 1)
@@ -222,7 +226,7 @@ def test_a_call_that_waits_for_a_slot_is_checked_again(
 
 
 def test_a_quiet_connection_passes_a_crowd_in_its_batch(
-    world: World, served: Served, client: RawClient
+    world: GatewayWorld, served: Served, client: RawClient
 ) -> None:
     """Its call is the last one of the batch, but runs in the next event-loop iteration."""
     quiet, batches = RawClient(world, served), served.connections.api._batches
@@ -247,7 +251,9 @@ def test_a_quiet_connection_passes_a_crowd_in_its_batch(
 
 
 @pytest.mark.parametrize("end", ["cancel", "begin_anew", "close"])
-def test_an_operation_without_a_task_ends_once(world: World, served: Served, end: str) -> None:
+def test_an_operation_without_a_task_ends_once(
+    world: GatewayWorld, served: Served, end: str
+) -> None:
     """It is not sent afterwards, and a late cancellation does not end another one."""
     client, outcomes = served.client, list[object]()
     cancel = AsyncClient._begin_for(client, PlainPut(b"a", b""), 5, outcomes.append)
@@ -263,7 +269,7 @@ def test_an_operation_without_a_task_ends_once(world: World, served: Served, end
 
 
 def test_the_calls_of_a_crowd_wait_in_their_sockets(
-    world: World, served: Served, monkeypatch: pytest.MonkeyPatch
+    world: GatewayWorld, served: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """No single connection has very many. In the gateway, most calls would need a task to wait."""
     monkeypatch.setattr(http2_socket, "CROWD_CALLS", 0)
@@ -291,7 +297,7 @@ def test_the_calls_of_a_crowd_wait_in_their_sockets(
     ("idle_s", "lasting_calls", "pays"), [(0, 0, True), (3, 0, False), (0, 1, False)]
 )
 def test_earlier_calls_delay_neither_renewals_nor_a_quiet_connection(
-    world: World, served: Served, idle_s: int, lasting_calls: int, pays: bool
+    world: GatewayWorld, served: Served, idle_s: int, lasting_calls: int, pays: bool
 ) -> None:
     """Among a thousand busy connections, a turn for much work comes only after seconds."""
     others, client = {*served.connections.open}, RawClient(world, served)

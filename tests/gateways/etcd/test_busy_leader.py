@@ -25,13 +25,13 @@ from raftudp.gateways.etcd.services import lease_service
 from raftudp.server.replica.committed_entries import CommittedEntries
 from tests.gateways.etcd.grpc_caller import Http2, framed
 from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 
 OWN, ENDING, FOREIGN, ABSENT, LONG = 1, 2, 3, 4, 5
 
 
 @pytest.fixture
-def token(world: World) -> str:
+def token(world: GatewayWorld) -> str:
     """A stored token for the prefix of two leases."""
     world.store.raise_level(LEVEL_SUPPORTED)
     for lease, key in ((OWN, b"app/a"), (ENDING, b"app/b"), (FOREIGN, b"other")):
@@ -41,14 +41,14 @@ def token(world: World) -> str:
 
 
 @contextmanager
-def unapplied(world: World, operation: Operation) -> Iterator[None]:
+def unapplied(world: GatewayWorld, operation: Operation) -> Iterator[None]:
     with mock.patch.object(CommittedEntries, "_apply"):
         world.store.write(operation)
         yield
     world.store.write(Put(b"next", b""))
 
 
-def apply_after_next_answer(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def apply_after_next_answer(world: GatewayWorld, monkeypatch: pytest.MonkeyPatch) -> None:
     """A single replica logs a renewal before it answers. In a cluster, the answer can be first."""
     renew = Keyspace.renew
 
@@ -65,7 +65,7 @@ def apply_after_next_answer(world: World, monkeypatch: pytest.MonkeyPatch) -> No
 class Renewing:
     """One stream."""
 
-    def __init__(self, world: World, served: Served, **headers: str) -> None:
+    def __init__(self, world: GatewayWorld, served: Served, **headers: str) -> None:
         self.caller = Http2(world, served)
         self.call = self.caller.begin("Lease/LeaseKeepAlive", b"", ends=False, headers=headers)
 
@@ -82,7 +82,7 @@ class Renewing:
         return answer.ID, answer.TTL
 
 
-def test_only_the_lease_that_ends_waits(world: World, token: str) -> None:
+def test_only_the_lease_that_ends_waits(world: GatewayWorld, token: str) -> None:
     """Its holder is not told the whole time to live. Rights are still checked."""
     served = world.gateway(api=etcd_api(EtcdSettings()))
     with unapplied(world, k.RevokeLease(ENDING)):
@@ -97,7 +97,7 @@ def test_only_the_lease_that_ends_waits(world: World, token: str) -> None:
 
 
 def test_a_long_lease_is_renewed_without_a_pause(
-    world: World, token: str, monkeypatch: pytest.MonkeyPatch
+    world: GatewayWorld, token: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """After a tick, it is undecided until the leader has logged the renewal."""
     monkeypatch.setattr(lease_service, "UNDECIDED_PAUSE_S", 3_600)
@@ -111,7 +111,7 @@ def test_a_long_lease_is_renewed_without_a_pause(
 
 
 def test_no_answer_overtakes_that_of_a_long_lease(
-    world: World, token: str, monkeypatch: pytest.MonkeyPatch
+    world: GatewayWorld, token: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """etcd answers in order, so a caller may match the answers to its requests by position."""
     monkeypatch.setattr(lease_service, "ORDER_WAIT_S", 3_600)
@@ -127,7 +127,7 @@ def test_no_answer_overtakes_that_of_a_long_lease(
 
 
 def test_renewals_go_on_while_their_answers_wait(
-    world: World, token: str, monkeypatch: pytest.MonkeyPatch
+    world: GatewayWorld, token: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Otherwise the waits for long leases would add up, and a short lease could end."""
     monkeypatch.setattr(lease_service, "ORDER_WAIT_S", 3_600)
@@ -149,7 +149,7 @@ def test_renewals_go_on_while_their_answers_wait(
 
 
 def test_a_caller_that_does_not_read_is_held_back(
-    world: World, token: str, monkeypatch: pytest.MonkeyPatch
+    world: GatewayWorld, token: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its answers must not pile up behind that of a long lease."""
     world.store.write(k.GrantLease(LONG, 600_000))
@@ -170,7 +170,7 @@ def test_a_caller_that_does_not_read_is_held_back(
     assert renew.call_count <= 3
 
 
-def test_a_renewal_over_http_does_not_wait(world: World, token: str) -> None:
+def test_a_renewal_over_http_does_not_wait(world: GatewayWorld, token: str) -> None:
     """The gateway checks the rights on the lease each time."""
     http = world.gateway()
     with unapplied(world, Put(b"long", b"")):
@@ -179,7 +179,7 @@ def test_a_renewal_over_http_does_not_wait(world: World, token: str) -> None:
 
 
 def test_a_busy_leader_is_still_a_leader(
-    world: World, token: str, monkeypatch: pytest.MonkeyPatch
+    world: GatewayWorld, token: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Go's client requires one for its renewals. Reads that time out must not end its stream."""
     monkeypatch.setattr(open_streams, "LEADER_INTERVAL_S", 0.01)

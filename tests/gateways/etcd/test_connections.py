@@ -22,13 +22,13 @@ from raftudp.gateways.shared.settings import parse_networks
 from raftudp.limits import HTTP_SMALL_BYTES, MIB
 from tests.gateways.etcd.grpc_caller import EMPTY, MEMBERS, Http2, framed, serve
 from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
-from tests.gateways.http.world import ADMINISTRATOR_TOKEN, World
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, GatewayWorld
 from tests.in_memory_async_client import failing
 
 LARGE_URL = "x" * (MIB // 2)
 
 
-def test_a_slow_reader_gets_all_answers(world: World) -> None:
+def test_a_slow_reader_gets_all_answers(world: GatewayWorld) -> None:
     """Meanwhile they don't pile up, its next calls wait, and other callers are served."""
     served = serve(world, LARGE_URL)
     slow = Http2(world, served)
@@ -45,7 +45,7 @@ def test_a_slow_reader_gets_all_answers(world: World) -> None:
     assert world.lines("http_refused")
 
 
-def test_a_slow_reader_that_goes_away_leaves_nothing(world: World) -> None:
+def test_a_slow_reader_that_goes_away_leaves_nothing(world: GatewayWorld) -> None:
     """The gateway does not read from its socket at that time, but notices it."""
     served = serve(world, LARGE_URL)
     served("GET /livez", headers={"Connection": "close"})
@@ -56,7 +56,7 @@ def test_a_slow_reader_that_goes_away_leaves_nothing(world: World) -> None:
     world.until(lambda: not served.connections.open and asyncio.all_tasks(world.loop) <= tasks)
 
 
-def test_a_slow_reader_of_json(world: World) -> None:
+def test_a_slow_reader_of_json(world: GatewayWorld) -> None:
     """It gets both of its answers."""
     served = serve(world, LARGE_URL)
     request = b"POST /v3/cluster/member/list HTTP/1.1\r\nHost: localhost\r\n\r\n"
@@ -65,7 +65,7 @@ def test_a_slow_reader_of_json(world: World) -> None:
     assert [slow.answer()["members"][0]["clientURLs"] for _ in range(2)] == [[LARGE_URL]] * 2
 
 
-def test_bytes_may_arrive_one_by_one(world: World) -> None:
+def test_bytes_may_arrive_one_by_one(world: GatewayWorld) -> None:
     """The first byte of HTTP/2 is also that of POST."""
     served = serve(world)
     caller, call = Http2(world, served), served.connect(b"P")
@@ -88,7 +88,7 @@ def test_bytes_may_arrive_one_by_one(world: World) -> None:
     ],
 )
 def test_an_invalid_request_ends_only_its_call(
-    world: World, body: bytes, code: int, text: str
+    world: GatewayWorld, body: bytes, code: int, text: str
 ) -> None:
     """The next call on the connection works."""
     caller = Http2(world, serve(world))
@@ -96,7 +96,7 @@ def test_an_invalid_request_ends_only_its_call(
     assert caller.urls(caller.begin(MEMBERS))
 
 
-def test_a_request_that_stalls(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_request_that_stalls(world: GatewayWorld, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its call ends after the time for a transfer."""
     monkeypatch.setattr(grpc_call, "HTTP_TRANSFER_TIMEOUT_S", 0)
     caller = Http2(world, serve(world))
@@ -104,7 +104,7 @@ def test_a_request_that_stalls(world: World, monkeypatch: pytest.MonkeyPatch) ->
     assert caller.status(call) == (4, "raftudp: the request stalled")
 
 
-def test_json_at_a_path_of_grpc(world: World) -> None:
+def test_json_at_a_path_of_grpc(world: GatewayWorld) -> None:
     """The status of HTTP refuses it, because such a caller does not read that of gRPC."""
     caller = Http2(world, serve(world))
     call = caller.begin(MEMBERS, b"{}", headers={"content-type": "application/json"})
@@ -112,7 +112,7 @@ def test_json_at_a_path_of_grpc(world: World) -> None:
     assert caller.headers[call][b":status"] == b"415"
 
 
-def test_json_and_grpc_share_a_connection(world: World) -> None:
+def test_json_and_grpc_share_a_connection(world: GatewayWorld) -> None:
     """A proxy sends both in HTTP/2."""
     caller = Http2(world, serve(world, LARGE_URL))
     headers = {"content-type": "application/json", ":path": "/v3/cluster/member/list"}
@@ -122,13 +122,13 @@ def test_json_and_grpc_share_a_connection(world: World) -> None:
     assert json.loads(caller.bodies[call])["members"][0]["clientURLs"] == [LARGE_URL]
 
 
-def test_a_wrong_method_of_http(world: World) -> None:
+def test_a_wrong_method_of_http(world: GatewayWorld) -> None:
     """The answer names the right one."""
     answer = serve(world)("GET /v3/kv/range")
     assert (answer.status, answer.headers["allow"]) == (405, "POST")
 
 
-def test_a_caller_that_says_goodbye(world: World) -> None:
+def test_a_caller_that_says_goodbye(world: GatewayWorld) -> None:
     """The gateway closes the connection."""
     caller = Http2(world, serve(world))
     caller.urls(caller.begin(MEMBERS))
@@ -143,7 +143,9 @@ def test_a_caller_that_says_goodbye(world: World) -> None:
     world.until(is_closed)
 
 
-def test_only_an_idle_connection_makes_room(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_an_idle_connection_makes_room(
+    world: GatewayWorld, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """One with a running call stays, although it is older."""
     monkeypatch.setattr(connections, "HTTP_CONNECTIONS_MAXIMUM", 2)
     served = serve(world)
@@ -158,14 +160,16 @@ def test_only_an_idle_connection_makes_room(world: World, monkeypatch: pytest.Mo
 
 
 @pytest.mark.parametrize(("proxy", "address"), [("127.0.0.1", "192.0.2.7"), ("::1", "127.0.0.1")])
-def test_only_a_trusted_proxy_names_the_caller(world: World, proxy: str, address: str) -> None:
+def test_only_a_trusted_proxy_names_the_caller(
+    world: GatewayWorld, proxy: str, address: str
+) -> None:
     """The log has that address."""
     caller = Http2(world, serve(world, trusted_proxies=parse_networks("", proxy)))
     caller.status(caller.begin("KV/Put", headers={"x-forwarded-for": "192.0.2.7"}))
     assert [line["address"] for line in world.lines("http_refused")] == [address]
 
 
-def test_a_password_is_not_called_wrong_without_a_cluster(world: World) -> None:
+def test_a_password_is_not_called_wrong_without_a_cluster(world: GatewayWorld) -> None:
     """Clients try again after this code, but not after that of a wrong password."""
     caller = Http2(world, serve(world))
     request = pb.AuthenticateRequest(name="app", password=new_token("app"))
@@ -174,7 +178,7 @@ def test_a_password_is_not_called_wrong_without_a_cluster(world: World) -> None:
 
 
 def test_the_log_says_once_why_the_gateway_waits(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: GatewayWorld, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The gateway keeps asking the cluster."""
     monkeypatch.setattr(api, "INTERVAL_S", 0)
@@ -186,7 +190,7 @@ def test_the_log_says_once_why_the_gateway_waits(
     assert [line["error"] for line in world.lines("etcd_waiting")] == ["no answer"]
 
 
-def test_a_bug_ends_only_its_call(world: World) -> None:
+def test_a_bug_ends_only_its_call(world: GatewayWorld) -> None:
     """Only the log has the exception."""
     served = serve(world)
     caller = Http2(world, served)
@@ -205,7 +209,7 @@ def test_a_bug_ends_only_its_call(world: World) -> None:
     assert caller.urls(caller.begin(MEMBERS))
 
 
-def test_an_endless_object_in_a_json_stream(world: World) -> None:
+def test_an_endless_object_in_a_json_stream(world: GatewayWorld) -> None:
     """It is refused before it takes much memory."""
     headers = {"Authorization": ADMINISTRATOR_TOKEN, "Content-Length": str(MIB)}
     answer = serve(world)("POST /v3/watch", b'{"a": "' + b"a" * HTTP_SMALL_BYTES, headers)

@@ -29,7 +29,7 @@ from raftudp.limits import ETCD_WATCHES_MAXIMUM
 from tests.gateways.etcd.grpc_caller import MEMBERS, Http2, framed, serve
 from tests.gateways.etcd.key_ranges import BOUNDS, KEYS
 from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
-from tests.gateways.http.world import ADMINISTRATOR_TOKEN, World
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, GatewayWorld
 from tests.gateways.shared.loop_iterations import Iterations
 from tests.ready_tasks import settle
 
@@ -147,7 +147,7 @@ def test_a_shared_read_ends_with_its_last_caller() -> None:
     asyncio.run(main())
 
 
-def test_calls_beyond_the_limit_wait(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_calls_beyond_the_limit_wait(world: GatewayWorld, monkeypatch: pytest.MonkeyPatch) -> None:
     """But not the first ones of a connection. If too many wait, further ones are refused.
     Cancelled calls make room.
     """
@@ -176,14 +176,14 @@ def test_calls_beyond_the_limit_wait(world: World, monkeypatch: pytest.MonkeyPat
     assert begun == [*range(10), 11]
 
 
-def test_a_backlog_stays_in_the_client(world: World) -> None:
+def test_a_backlog_stays_in_the_client(world: GatewayWorld) -> None:
     """One call can send 64 KiB ahead."""
     caller = Http2(world, serve(world))
     assert caller.urls(caller.begin(MEMBERS))
     assert caller.http2.local_flow_control_window(caller.begin(MEMBERS, b"", ends=False)) < 2**16
 
 
-def test_one_token_cannot_have_all_watches(world: World) -> None:
+def test_one_token_cannot_have_all_watches(world: GatewayWorld) -> None:
     """It gets half of them, which is more than 100,000."""
     quota = serve(world).connections.api.shared.watch_quota
     quota.take(ETCD_WATCHES_MAXIMUM // 2, "app")

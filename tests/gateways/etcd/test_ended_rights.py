@@ -22,7 +22,7 @@ from tests.core.store.restoring import BEGIN, SWITCH, block
 from tests.gateways.etcd.client_certificates import RUNNING, settle, with_certificates
 from tests.gateways.etcd.logins import APP, INVALID, WRONG, basic, error_of_put, log_in
 from tests.gateways.etcd.raw_http2 import serve
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 from tests.in_memory_async_client import InMemoryAsyncClient, failing, no_fault
 
 SILENT = failing(NoAnswer("no answer", "silent"), lambda _: True)
@@ -44,7 +44,7 @@ def count_requests_and_cache_none(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(InMemoryAsyncClient, "_result_of", counted)
 
 
-def writable(world: World, served: Served, name: str) -> tuple[bytes, ...] | None:
+def writable(world: GatewayWorld, served: Served, name: str) -> tuple[bytes, ...] | None:
     """The prefixes of a certificate, at a gateway where unknown names get all rights."""
     try:
         found = world.run(
@@ -68,7 +68,7 @@ def browser(http: Served, headers: dict[str, str] | None = None) -> dict[str, An
     return {"Authorization": None, "Cookie": cookie}
 
 
-def test_a_certificate_whose_token_is_gone_is_refused(world: World) -> None:
+def test_a_certificate_whose_token_is_gone_is_refused(world: GatewayWorld) -> None:
     """Only the record is written and deleted, as version 0.6.0 does it. A new token works."""
     world.add_token("unused", write=["a"])
     first = with_certificates(world)
@@ -83,7 +83,7 @@ def test_a_certificate_whose_token_is_gone_is_refused(world: World) -> None:
     assert writable(world, first, "app") == (b"b",)
 
 
-def test_a_certificate_whose_user_is_gone_is_refused(world: World, users: Path) -> None:
+def test_a_certificate_whose_user_is_gone_is_refused(world: GatewayWorld, users: Path) -> None:
     """Also after a start without the file. A gateway that has not got the file yet goes on."""
     earlier = with_certificates(world)
     users.write_text('[users."some one"]\nwrite = ["a"]')
@@ -96,14 +96,16 @@ def test_a_certificate_whose_user_is_gone_is_refused(world: World, users: Path) 
         assert [writable(world, each, name) for name in ("some one", "other")] == [REFUSED, ALL]
 
 
-def test_the_users_of_a_gateway_limit_no_certificate(world: World, users: Path) -> None:
+def test_the_users_of_a_gateway_limit_no_certificate(world: GatewayWorld, users: Path) -> None:
     """It has a file of its own, and takes no certificates."""
     browser(world.gateway(users_file=users), basic("app:hunter2"))
     settle(world)
     assert writable(world, with_certificates(world), "app") == ALL
 
 
-def test_a_certificate_does_not_get_the_token_that_its_user_hid(world: World, users: Path) -> None:
+def test_a_certificate_does_not_get_the_token_that_its_user_hid(
+    world: GatewayWorld, users: Path
+) -> None:
     """That token may allow more. A new one applies."""
     world.add_token("app", write=[""])
     served = with_certificates(world, users_file=users)
@@ -114,14 +116,14 @@ def test_a_certificate_does_not_get_the_token_that_its_user_hid(world: World, us
     assert writable(world, served, "app") == (b"b",)
 
 
-def test_the_password_of_a_removed_user_is_wrong(world: World, users: Path) -> None:
+def test_the_password_of_a_removed_user_is_wrong(world: GatewayWorld, users: Path) -> None:
     """After `authentication is not enabled`, its program would go on with all rights."""
     served = world.gateway(api=etcd_api(EtcdSettings(ADMINISTRATOR)), users_file=users)
     rewrite(users, "[users]", served)
     assert log_in(served) == WRONG
 
 
-def test_a_password_that_a_user_has_lost_is_wrong(world: World, users: Path) -> None:
+def test_a_password_that_a_user_has_lost_is_wrong(world: GatewayWorld, users: Path) -> None:
     """Its program may go on without it only if it never counted, or the rights stay the same."""
 
     def start(anonymous: str) -> Served:
@@ -139,7 +141,7 @@ def test_a_password_that_a_user_has_lost_is_wrong(world: World, users: Path) -> 
     assert "not enabled" in log_in(start("app"))
 
 
-def test_a_gateway_warns_if_certificates_get_all_rights(world: World, users: Path) -> None:
+def test_a_gateway_warns_if_certificates_get_all_rights(world: GatewayWorld, users: Path) -> None:
     """With a users file, they don't."""
     with_certificates(world, users_file=users)
     assert not world.lines("certificates_have_all_rights")
@@ -149,7 +151,9 @@ def test_a_gateway_warns_if_certificates_get_all_rights(world: World, users: Pat
 
 
 @pytest.mark.parametrize("between", ["[users]", APP.replace("password_file", "password")])
-def test_a_login_does_not_return_with_its_password(world: World, users: Path, between: str) -> None:
+def test_a_login_does_not_return_with_its_password(
+    world: GatewayWorld, users: Path, between: str
+) -> None:
     """At no gateway, and neither does a cookie. A new login works at all."""
     gateways = [serve(world, users_file=users) for _ in range(2)]
     http = world.gateway(users_file=users)
@@ -164,11 +168,11 @@ def test_a_login_does_not_return_with_its_password(world: World, users: Path, be
         assert http("GET /v1/session", b"", cookie).status == 401
 
 
-def test_a_user_that_was_removed_while_no_gateway_ran(world: World, users: Path) -> None:
+def test_a_user_that_was_removed_while_no_gateway_ran(world: GatewayWorld, users: Path) -> None:
     """The next gateway ends its login. A gateway with another file does not."""
     first = serve(world, users_file=users)
     login = log_in(first)
-    for start, error in ((World.gateway, None), (serve, INVALID)):
+    for start, error in ((GatewayWorld.gateway, None), (serve, INVALID)):
         settle(world)
         world.run(first.stop())
         users.write_text("[users]")
@@ -181,7 +185,7 @@ def test_a_user_that_was_removed_while_no_gateway_ran(world: World, users: Path)
 
 
 def test_a_late_gateway_does_not_end_the_logins_of_a_new_password(
-    world: World, users: Path
+    world: GatewayWorld, users: Path
 ) -> None:
     """Gateways get a changed file at different times."""
     copy, changed = users.with_name("copy"), APP.replace("password_file", "password")
@@ -196,7 +200,7 @@ def test_a_late_gateway_does_not_end_the_logins_of_a_new_password(
     assert error_of_put(early, login) is error_of_put(late, login) is None
 
 
-def test_logins_begin_and_end_without_a_cluster(world: World, users: Path) -> None:
+def test_logins_begin_and_end_without_a_cluster(world: GatewayWorld, users: Path) -> None:
     """The cluster learns of it later."""
     served = serve(world, users_file=users)
     served.client.before = SILENT
@@ -211,7 +215,9 @@ def test_logins_begin_and_end_without_a_cluster(world: World, users: Path) -> No
     assert (error_of_put(later, old), error_of_put(later, new)) == (INVALID, None)
 
 
-def test_running_gateways_write_back_what_the_cluster_has_lost(world: World, users: Path) -> None:
+def test_running_gateways_write_back_what_the_cluster_has_lost(
+    world: GatewayWorld, users: Path
+) -> None:
     """As after a recovery or a total loss."""
     world.add_token("limited", write=["a"])
     gateways = with_certificates(world), serve(world, users_file=users)
@@ -228,7 +234,7 @@ def test_running_gateways_write_back_what_the_cluster_has_lost(world: World, use
     assert error_of_put(serve(world, users_file=users), login) == INVALID
 
 
-def test_a_sign_out_ends_the_copies_of_a_cookie(world: World) -> None:
+def test_a_sign_out_ends_the_copies_of_a_cookie(world: GatewayWorld) -> None:
     """At all gateways, and with its watches. Other browsers stay signed in."""
     first, second = world.gateway(), world.gateway()
     cookie, other = browser(first), browser(first)
@@ -243,7 +249,7 @@ def test_a_sign_out_ends_the_copies_of_a_cookie(world: World) -> None:
         assert found == [401, 200, 200]
 
 
-def test_a_sign_out_without_a_cluster(world: World) -> None:
+def test_a_sign_out_without_a_cluster(world: GatewayWorld) -> None:
     """It holds at this gateway at once, and at the others later."""
     http = world.gateway()
     http.client.before = SILENT
@@ -255,7 +261,7 @@ def test_a_sign_out_without_a_cluster(world: World) -> None:
     assert world.gateway()("GET /v1/session", b"", cookie).status == 401
 
 
-def test_a_sign_out_whose_token_cannot_be_checked(world: World) -> None:
+def test_a_sign_out_whose_token_cannot_be_checked(world: GatewayWorld) -> None:
     """The browser loses its cookie. Only a gateway that has read the token can end the session."""
     http, token = world.gateway(), world.add_token("app", read=[""])
     cookie = browser(http, {"Authorization": f"Bearer {token}"})
@@ -268,7 +274,9 @@ def test_a_sign_out_whose_token_cannot_be_checked(world: World) -> None:
         assert each("GET /v1/session", b"", cookie).status == status
 
 
-def test_a_certificate_is_refused_if_a_restore_brings_the_mark_of_its_user(world: World) -> None:
+def test_a_certificate_is_refused_if_a_restore_brings_the_mark_of_its_user(
+    world: GatewayWorld,
+) -> None:
     served = with_certificates(world)
     assert writable(world, served, "app") == ALL
     for command in (BEGIN, block(0, USER_MARK_PREFIX + b"name/app"), SWITCH):
@@ -277,7 +285,9 @@ def test_a_certificate_is_refused_if_a_restore_brings_the_mark_of_its_user(world
     assert writable(world, served, "app") is REFUSED
 
 
-def test_a_full_store_is_logged_and_the_marks_are_saved_later(world: World, users: Path) -> None:
+def test_a_full_store_is_logged_and_the_marks_are_saved_later(
+    world: GatewayWorld, users: Path
+) -> None:
     served = with_certificates(world, users_file=users)
     served.client.before = failing(StoreFull("full"), lambda one: "name/new" in str(one))
     rewrite(users, '[users.new]\nwrite = ["a"]', served)

@@ -17,14 +17,14 @@ from tests.gateways.etcd import raw_http2 as raw
 from tests.gateways.etcd.lock_calls import begin
 from tests.gateways.etcd.raw_http2 import CREATE, WATCH, RawClient, message
 from tests.gateways.etcd.small_gateway import ALL, Gateway
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 from tests.in_memory_async_client import Pause
 
 KEY = {"key": b"k000"}
 CANCEL = message(pb.WatchRequest(cancel_request={"watch_id": 0}))
 
 
-def with_window(world: World, served: Served, size_bytes: int) -> RawClient:
+def with_window(world: GatewayWorld, served: Served, size_bytes: int) -> RawClient:
     client = RawClient(world, served)
     client.change(raw.INITIAL_WINDOW, size_bytes)
     client.grant(0, 1_024 * MIB)
@@ -49,7 +49,7 @@ def unsent_bytes(served: Served) -> int:
     ],
 )
 def test_small_answers_count(
-    world: World, monkeypatch: pytest.MonkeyPatch, call: str, fields: Any
+    world: GatewayWorld, monkeypatch: pytest.MonkeyPatch, call: str, fields: Any
 ) -> None:
     """Those that wait hold no slots. A reader gets its answers meanwhile, the others later."""
     monkeypatch.setattr(call_limits, "ETCD_GATEWAY_CALLS_MAXIMUM", 4)
@@ -67,7 +67,7 @@ def test_small_answers_count(
     world.until(lambda: not served.connections.api.shared.small_answer_memory.used)
 
 
-def test_several_stalled_connections_leave_room_for_large_answers(world: World) -> None:
+def test_several_stalled_connections_leave_room_for_large_answers(world: GatewayWorld) -> None:
     """Their calls all end together, so they don't take the memory again and again."""
     served = Gateway(world, 2 * MIB, [100 * KIB])
     for _ in range(3):
@@ -81,7 +81,7 @@ def test_several_stalled_connections_leave_room_for_large_answers(world: World) 
 
 
 def test_unread_answers_count_as_open_calls(
-    world: World, served: Served, client: RawClient, monkeypatch: pytest.MonkeyPatch
+    world: GatewayWorld, served: Served, client: RawClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """However small they are. Only a connection with many is refused."""
     monkeypatch.setattr(call_limits, "ETCD_OPEN_CALLS_MAXIMUM", 40)
@@ -91,7 +91,7 @@ def test_unread_answers_count_as_open_calls(
     assert client.works()
 
 
-def test_which_calls_need_a_slot(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_which_calls_need_a_slot(world: GatewayWorld, monkeypatch: pytest.MonkeyPatch) -> None:
     """Watches don't use up the first calls of a connection. JSON in HTTP/2 counts as gRPC does."""
     monkeypatch.setattr(call_limits, "ETCD_GATEWAY_CALLS_MAXIMUM", 0)
     monkeypatch.setattr(call_limits, "ETCD_WAITING_BYTES_MAXIMUM", 0)
@@ -109,7 +109,7 @@ def test_which_calls_need_a_slot(world: World, monkeypatch: pytest.MonkeyPatch) 
 @pytest.mark.parametrize("call", ["Watch", "Observe"])
 @pytest.mark.parametrize("reads_later", [True, False])
 def test_unread_events_count(
-    world: World, monkeypatch: pytest.MonkeyPatch, call: str, reads_later: bool
+    world: GatewayWorld, monkeypatch: pytest.MonkeyPatch, call: str, reads_later: bool
 ) -> None:
     """Others get theirs. The slow caller misses none, or loses its stream in the end."""
     monkeypatch.setattr(shared_state, "ETCD_EVENT_BYTES_MINIMUM", 0)
@@ -156,7 +156,7 @@ def test_a_half_closed_stream_ends_when_the_gateway_cancels_its_watch(client: Ra
     assert response.status == 0 and response.messages(pb.WatchResponse)[-1].compact_revision
 
 
-def test_a_half_closed_stream_with_a_watch_goes_on(world: World, served: Served) -> None:
+def test_a_half_closed_stream_with_a_watch_goes_on(world: GatewayWorld, served: Served) -> None:
     """Also if its caller reads nothing for a long time."""
     client = with_window(world, served, 100)
     response = client.responses[client.begin(WATCH, CREATE + CREATE + CANCEL)]
@@ -170,7 +170,7 @@ def test_a_half_closed_stream_with_a_watch_goes_on(world: World, served: Served)
 
 
 def test_watches_keep_out_no_renewal_and_no_lock(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: GatewayWorld, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Not even those of their own token."""
     monkeypatch.setattr(stream_limits, "ETCD_STREAMS_MAXIMUM", 4)
@@ -182,7 +182,7 @@ def test_watches_keep_out_no_renewal_and_no_lock(
 
 
 def test_one_address_cannot_have_all_watches_of_health(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: GatewayWorld, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """They need no token."""
     monkeypatch.setattr(stream_limits, "ETCD_STREAMS_MAXIMUM", 16)
@@ -194,7 +194,7 @@ def test_one_address_cannot_have_all_watches_of_health(
 
 
 def test_watches_in_http_1_cannot_have_all_connections(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: GatewayWorld, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each takes one."""
     monkeypatch.setattr(stream_limits, "HTTP_CONNECTIONS_MAXIMUM", 4)
@@ -207,7 +207,7 @@ def test_watches_in_http_1_cannot_have_all_connections(
 
 
 @pytest.mark.parametrize("name", ["lock waits", "starting watches", "waiting calls"])
-def test_one_token_cannot_use_up_a_quota(world: World, served: Served, name: str) -> None:
+def test_one_token_cannot_use_up_a_quota(world: GatewayWorld, served: Served, name: str) -> None:
     """In both gateways."""
     http = world.gateway().shared
     quota, amount = {
@@ -220,7 +220,7 @@ def test_one_token_cannot_use_up_a_quota(world: World, served: Served, name: str
     quota.take(amount, "other")
 
 
-def test_one_token_gets_nearly_all_that_is_shared(world: World) -> None:
+def test_one_token_gets_nearly_all_that_is_shared(world: GatewayWorld) -> None:
     """Many installations have only one."""
     for quota, amount, count in (
         (world.gateway().shared.watches._contents, MIB, 64),

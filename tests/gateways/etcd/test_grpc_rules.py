@@ -35,7 +35,7 @@ from tests.gateways.etcd.raw_http2 import (
     put,
     reset,
 )
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 from tests.in_memory_async_client import Pause
 
 PLAIN = pb.PutRequest(key=b"a", value=b"value" * 100).SerializeToString()
@@ -121,7 +121,7 @@ def test_a_call_ends_at_its_deadline(
     assert client.works()
 
 
-def test_a_deadline_in_the_middle_of_a_message(world: World, client: RawClient) -> None:
+def test_a_deadline_in_the_middle_of_a_message(world: GatewayWorld, client: RawClient) -> None:
     """The call ends although its window stays closed."""
     world.store.write(Put(b"a", bytes(1_000)))
     assert client.works()
@@ -132,7 +132,7 @@ def test_a_deadline_in_the_middle_of_a_message(world: World, client: RawClient) 
 @pytest.mark.parametrize(
     "body", [prefixed(PACKED, 1), prefixed(PLAIN)], ids=["compressed", "not compressed"]
 )
-def test_a_request_with_gzip(world: World, client: RawClient, body: bytes) -> None:
+def test_a_request_with_gzip(world: GatewayWorld, client: RawClient, body: bytes) -> None:
     """Each message says whether it is compressed."""
     assert client.call(GZIP, body).status == 0 and world.store.value(b"a") == b"value" * 100
 
@@ -191,7 +191,7 @@ def test_a_message_beyond_the_limit_is_refused_by_its_prefix(client: RawClient) 
     assert (response.status, response.reset) == (8, Error.NONE)
 
 
-def test_a_watch_goes_on_after_its_last_request(world: World, client: RawClient) -> None:
+def test_a_watch_goes_on_after_its_last_request(world: GatewayWorld, client: RawClient) -> None:
     """As in etcd."""
     response = client.responses[client.begin(WATCH, CREATE)]
     client.until(lambda: response.body)
@@ -218,7 +218,7 @@ def test_renewals_end_after_their_last_request(client: RawClient) -> None:
     ids=["watch", "JSON watch", "put", "JSON put"],
 )
 def test_a_cancelled_call_leaves_no_task(
-    world: World, client: RawClient, fields: list[tuple[str, str]], body: bytes, ending: str
+    world: GatewayWorld, client: RawClient, fields: list[tuple[str, str]], body: bytes, ending: str
 ) -> None:
     """Also if its connection just ends."""
     first = client.begin(WATCH, CREATE, ends=False)  # it starts the tasks that all watches share
@@ -263,7 +263,7 @@ def test_json_and_grpc_share_a_connection(client: RawClient) -> None:
         assert b'route="/etcdserverpb.KV/%s",status="200"} 1' % name in metrics
 
 
-def test_a_large_request_in_json(world: World, client: RawClient) -> None:
+def test_a_large_request_in_json(world: GatewayWorld, client: RawClient) -> None:
     """It needs no content-length, and is larger than the window."""
     body = b'{"key": "YQ==", "value": "%s"}' % (b"AAAA" * 100_000)
     assert client.call(json_fields("POST /v3/kv/put"), body).headers[":status"] == "200"
@@ -289,7 +289,7 @@ def test_an_error_in_a_stream_of_json_does_not_wait(client: RawClient) -> None:
     assert client.works() and client.works() and response.is_complete
 
 
-def test_a_stream_of_json_goes_both_ways(world: World, client: RawClient) -> None:
+def test_a_stream_of_json_goes_both_ways(world: GatewayWorld, client: RawClient) -> None:
     """Each object arrives at once, and the next request may follow later."""
     stream = client.begin(json_fields("POST /v3/watch"), JSON_CREATE, ends=False)
     response = client.responses[stream]
@@ -319,7 +319,7 @@ def test_a_stream_of_json_ends(client: RawClient) -> None:
     ids=str,
 )
 def test_pages_of_other_sites_are_refused(
-    world: World, changes: dict[str, str], status: str
+    world: GatewayWorld, changes: dict[str, str], status: str
 ) -> None:
     """A browser speaks HTTP/2 too, and could use the rights of callers without a token."""
     client = RawClient(

@@ -33,7 +33,7 @@ from tests.gateways.etcd.raw_http2 import (
     settings,
     window_update,
 )
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 
 pytestmark = pytest.mark.thorough
 FLOOD = 5_000
@@ -83,7 +83,7 @@ FLOODS: dict[str, tuple[bytes, Callable[[int], bytes]]] = {
 
 @pytest.mark.parametrize("name", FLOODS)
 def test_a_flood_ends_its_connection(
-    world: World, served: Served, client: RawClient, name: str
+    world: GatewayWorld, served: Served, client: RawClient, name: str
 ) -> None:
     """The client learns why, and other clients are served."""
     start, each = FLOODS[name]
@@ -110,7 +110,9 @@ def test_a_ping_after_each_answer(client: RawClient) -> None:
     assert client.works()
 
 
-def test_pings_and_window_updates_during_one_long_answer(world: World, client: RawClient) -> None:
+def test_pings_and_window_updates_during_one_long_answer(
+    world: GatewayWorld, client: RawClient
+) -> None:
     """Some clients send them for each read of their program."""
     world.store.write(Put(b"a", bytes(200_000)))
     client.change(INITIAL_WINDOW, 256)
@@ -124,7 +126,9 @@ def test_pings_and_window_updates_during_one_long_answer(world: World, client: R
     assert len(client.response(stream).messages(pb.RangeResponse)) == 1
 
 
-def test_a_client_cancels_all_its_calls_again_and_again(world: World, client: RawClient) -> None:
+def test_a_client_cancels_all_its_calls_again_and_again(
+    world: GatewayWorld, client: RawClient
+) -> None:
     """For example at a shared deadline, while the cluster elects a leader."""
     for first in range(1, 6_000, 2_000):
         streams = range(first, first + 2_000, 2)

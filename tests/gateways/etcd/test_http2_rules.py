@@ -55,7 +55,7 @@ from tests.gateways.etcd.raw_http2 import (
     settings,
     window_update,
 )
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 from tests.in_memory_async_client import Pause
 
 
@@ -106,12 +106,12 @@ def test_a_malformed_request_is_not_executed(peer: RawClient, name: str) -> None
     ],
     ids=["text", "PING", "HEADERS", "acknowledgement"],
 )
-def test_an_invalid_preface(world: World, served: Served, start: bytes) -> None:
+def test_an_invalid_preface(world: GatewayWorld, served: Served, start: bytes) -> None:
     """3.4: the connection ends, and GOAWAY may be left out."""
     assert RawClient(world, served, start).error() in (Error.PROTOCOL, None)
 
 
-def test_frames_may_be_cut_at_every_byte(world: World, served: Served) -> None:
+def test_frames_may_be_cut_at_every_byte(world: GatewayWorld, served: Served) -> None:
     """The gateway reads each byte by itself."""
     client = RawClient(world, served, b"")
     start = PREFACE + settings((MAX_STREAMS, 1)) + frame(PING, 0, 0, b"12345678")
@@ -152,7 +152,7 @@ def test_late_frames_on_closed_streams(client: RawClient) -> None:
     assert client.response(5).status == 0 and client.responses[1].reset is None
 
 
-def test_a_stream_is_not_used_twice(world: World, client: RawClient) -> None:
+def test_a_stream_is_not_used_twice(world: GatewayWorld, client: RawClient) -> None:
     """5.1.1: the gateway ignores the second request, or ends the connection."""
     assert client.call().status == 0
     client.send(put_with(), request(3))
@@ -160,7 +160,7 @@ def test_a_stream_is_not_used_twice(world: World, client: RawClient) -> None:
     assert world.store.value(b"malformed") is None
 
 
-def test_equal_blocks_can_mean_different_headers(world: World, client: RawClient) -> None:
+def test_equal_blocks_can_mean_different_headers(world: GatewayWorld, client: RawClient) -> None:
     """An index names another field after each new entry, and each block adds its entries."""
     names = {"KV/Put": put(b"a", b"1"), "KV/DeleteRange": READ}
     rest, stream = block(PUT[:2] + PUT[3:]), 1
@@ -184,7 +184,7 @@ def test_equal_blocks_can_mean_different_headers(world: World, client: RawClient
     ],
     ids=["long", "repeated"],
 )
-def test_headers_beyond_the_limit(world: World, client: RawClient, extra: bytes) -> None:
+def test_headers_beyond_the_limit(world: GatewayWorld, client: RawClient, extra: bytes) -> None:
     """10.5.1: also if they are small before their decompression."""
     client.send(frame(HEADERS, 0, 1, block(PUT) + extra[:9_000]))
     client.send(frame(CONTINUATION, END_HEADERS, 1, extra[9_000:]))
@@ -193,7 +193,7 @@ def test_headers_beyond_the_limit(world: World, client: RawClient, extra: bytes)
     assert client.responses[1].status != 0 and world.store.value(b"malformed") is None
 
 
-def test_more_streams_than_allowed_before_the_settings(world: World, served: Served) -> None:
+def test_more_streams_than_allowed_before_the_settings(world: GatewayWorld, served: Served) -> None:
     """5.1.2 and 8.7: each is answered, or refused and not executed. The connection goes on."""
     streams = range(1, 2 * 1_100, 2)
     start = [PREFACE, settings(), *(headers(one, PUT) for one in streams)]
@@ -255,7 +255,7 @@ def test_an_error_names_the_last_stream(client: RawClient) -> None:
 
 
 def test_a_gateway_that_stops_answers_its_running_calls(
-    world: World, served: Served, client: RawClient
+    world: GatewayWorld, served: Served, client: RawClient
 ) -> None:
     """6.8: a call that crosses GOAWAY is answered, or the client learns that it may repeat it."""
     pause = served.client.after = Pause(lambda operation: "running" in repr(operation))

@@ -33,14 +33,14 @@ from tests.gateways.etcd.raw_http2 import (
     put,
     reset,
 )
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 from tests.in_memory_async_client import Pause
 
 VALUE = random.Random(0).randbytes(100_000)
 
 
 @pytest.fixture
-def stored(world: World) -> None:
+def stored(world: GatewayWorld) -> None:
     world.store.write(Put(b"a", VALUE))
 
 
@@ -100,7 +100,9 @@ def test_a_small_answer_keeps_to_the_window(client: RawClient) -> None:
     assert client.response(stream).status == 0
 
 
-def test_small_answers_use_up_the_window_of_the_connection(world: World, client: RawClient) -> None:
+def test_small_answers_use_up_the_window_of_the_connection(
+    world: GatewayWorld, client: RawClient
+) -> None:
     """The others follow when it opens."""
     world.store.write(Put(b"a", VALUE[:4_000]))
     streams = [client.begin() for _ in range(20)]
@@ -133,7 +135,7 @@ def test_the_size_of_frames_follows_the_settings(client: RawClient) -> None:
     assert value_of(client, stream) == VALUE
 
 
-def test_a_watch_that_reads_slowly_gets_all_events(world: World, client: RawClient) -> None:
+def test_a_watch_that_reads_slowly_gets_all_events(world: GatewayWorld, client: RawClient) -> None:
     """Each of them is larger than its window."""
     client.grant(0, MIB)
     stream = client.begin(WATCH, CREATE, ends=False)
@@ -161,7 +163,7 @@ def test_json_keeps_to_the_windows(client: RawClient) -> None:
     assert client.response(stream).objects()[0]["count"] == "1"
 
 
-def test_requests_larger_than_the_windows(world: World, client: RawClient) -> None:
+def test_requests_larger_than_the_windows(world: GatewayWorld, client: RawClient) -> None:
     """The gateway opens them as it reads."""
     for number in range(6):
         value = bytes([number]) * MIB

@@ -25,7 +25,7 @@ from raftudp.gateways.etcd.etcd_settings import EtcdSettings
 from raftudp.gateways.etcd.protocol.messages import pb
 from raftudp.system.network.addresses import HostPort
 from tests.gateways.etcd.raw_http2 import RawClient, grpc_fields, message
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 
 NAMES = {
     "one.test": ["10.0.0.1"],
@@ -64,7 +64,7 @@ def names(monkeypatch: pytest.MonkeyPatch) -> None:
     ],
 )
 def test_the_list_has_all_gateways_unless_the_caller_uses_a_proxy(
-    world: World, served: Served, used: str, others: list[str]
+    world: GatewayWorld, served: Served, used: str, others: list[str]
 ) -> None:
     """It never has another scheme, or a loopback address of another machine."""
     urls = served.connections.api.shared.member_urls
@@ -112,7 +112,7 @@ def test_a_gateway_on_all_addresses_announces_the_one_that_reaches_the_replicas(
     assert own_ip("two.test", ["127.0.0.1:6000"]) == "10.0.0.2"
 
 
-def test_a_ready_gateway_announces_itself(world: World, served: Served) -> None:
+def test_a_ready_gateway_announces_itself(world: GatewayWorld, served: Served) -> None:
     """Without the announcement, the member lists of other gateways would lack this one."""
     served.client.status = partial(AsyncClient.status, served.client)
     world.skip(1)
@@ -138,7 +138,7 @@ def test_a_hash_depends_on_the_keys_and_not_on_the_pages() -> None:
     assert whole != hash_of({b"a": b"1", b"bc": b"2"})
 
 
-def test_callers_share_a_hash(world: World, served: Served) -> None:
+def test_callers_share_a_hash(world: GatewayWorld, served: Served) -> None:
     """The store is read once for them all, and again after a change."""
     hashes, reads = served.connections.api.shared.key_hashes, []
 

@@ -21,7 +21,7 @@ from raftudp.gateways.etcd.protocol.messages import Proto, pb
 from tests.gateways.etcd.grpc_caller import serve
 from tests.gateways.etcd.json_cases import ACCEPTED, REFUSED
 from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
-from tests.gateways.http.world import ADMINISTRATOR_TOKEN, World
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, GatewayWorld
 
 TOKEN = {"Authorization": ADMINISTRATOR_TOKEN}
 
@@ -32,7 +32,7 @@ def test_what_a_request_means(kind: Proto, body: bytes, meaning: Proto) -> None:
     assert message_from(DECODER.decode(body.decode()), kind) == meaning
 
 
-def test_invalid_requests_are_refused(world: World) -> None:
+def test_invalid_requests_are_refused(world: GatewayWorld) -> None:
     """None is taken for something similar."""
     http = serve(world)
     others = [(pb.TxnRequest, body) for body in (b"{} x", b"{}{}", b"[" * 100_000)]
@@ -56,7 +56,7 @@ def test_the_depth_of_messages_has_a_limit() -> None:
 
 
 @pytest.mark.parametrize("rest", [b"x", b'{"cancel_request": 5}'])
-def test_an_invalid_message_ends_an_open_stream(world: World, rest: bytes) -> None:
+def test_an_invalid_message_ends_an_open_stream(world: GatewayWorld, rest: bytes) -> None:
     """The caller learns it at once, and not at the end of its body."""
     chunk = b"%x\r\n%b\r\n" % (len(rest), rest)
     chunked = {**TOKEN, "Content-Length": None, "Transfer-Encoding": "chunked"}
@@ -67,7 +67,7 @@ def test_an_invalid_message_ends_an_open_stream(world: World, rest: bytes) -> No
     ("timeout", "status", "code"), [("1m", 504, 4), ("0S", 504, 4), ("1", 400, 3)]
 )
 @pytest.mark.parametrize("path", ["kv/put", "watch"])
-def test_grpc_timeout(world: World, path: str, timeout: str, status: int, code: int) -> None:
+def test_grpc_timeout(world: GatewayWorld, path: str, timeout: str, status: int, code: int) -> None:
     """etcd takes it too."""
     http = serve(world)
     http.client.before = lambda _: asyncio.Event().wait()

@@ -32,7 +32,7 @@ from raftudp.limits import HTTP_TRANSFER_TIMEOUT_S, INTEGER_MAXIMUM, KIB, MIB
 from tests.gateways.etcd.raw_http2 import PUT, RawClient, grpc_fields, message, put
 from tests.gateways.etcd.small_gateway import ALL, Gateway
 from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
-from tests.gateways.http.world import World
+from tests.gateways.http.world import GatewayWorld
 from tests.ready_tasks import settle
 
 NUMBERS = st.integers(0, 2) | st.integers(0, INTEGER_MAXIMUM)
@@ -105,7 +105,7 @@ def keys_of(items: Any) -> list[bytes]:
     return [item.key for item in items]
 
 
-def test_a_crowd_of_slow_readers_waits_in_order(world: World) -> None:
+def test_a_crowd_of_slow_readers_waits_in_order(world: GatewayWorld) -> None:
     """All of them get their keys. Small answers never wait."""
     served, results = Gateway(world, 2 * MIB, [100 * KIB] * 8), []
     for count in range(1, 7):
@@ -118,7 +118,7 @@ def test_a_crowd_of_slow_readers_waits_in_order(world: World) -> None:
     world.until(lambda: not served.memory.used)
 
 
-def test_a_caller_that_never_reads_blocks_nobody_for_ever(world: World) -> None:
+def test_a_caller_that_never_reads_blocks_nobody_for_ever(world: GatewayWorld) -> None:
     """It loses its call."""
     served = Gateway(world, MIB, [100 * KIB] * 8)
     served.range()
@@ -133,7 +133,7 @@ def test_a_caller_that_never_reads_blocks_nobody_for_ever(world: World) -> None:
 
 
 @pytest.mark.parametrize("options", [{}, {"sort_target": "MOD"}, {"serializable": True}])
-def test_an_answer_that_can_never_fit_is_refused(world: World, options: Any) -> None:
+def test_an_answer_that_can_never_fit_is_refused(world: GatewayWorld, options: Any) -> None:
     """It waits for no memory and takes none. Pages of it can be read."""
     served = Gateway(world, 2 * MIB, [300 * KIB] * 9)
     other = Reservation(served.memory)
@@ -147,7 +147,7 @@ def test_an_answer_that_can_never_fit_is_refused(world: World, options: Any) -> 
 
 
 @pytest.mark.parametrize("sizes", [[MIB, *[0] * 20], [*[0] * 20, MIB, MIB]], ids=["high", "low"])
-def test_a_wrong_estimate_only_costs_time(world: World, sizes: list[int]) -> None:
+def test_a_wrong_estimate_only_costs_time(world: GatewayWorld, sizes: list[int]) -> None:
     """The first page is not like the others."""
     served = Gateway(world, 3 * MIB, sizes)
     other = Reservation(served.memory)
@@ -171,7 +171,7 @@ def test_a_wrong_estimate_only_costs_time(world: World, sizes: list[int]) -> Non
         ("KV/Txn", pb.TxnRequest(success=[{"request_txn": {"success": [{"request_range": ALL}]}}])),
     ],
 )
-def test_each_kind_of_large_answer_waits(world: World, name: str, request_: Proto) -> None:
+def test_each_kind_of_large_answer_waits(world: GatewayWorld, name: str, request_: Proto) -> None:
     """A write is executed once, and its answer has the values from before."""
     served = Gateway(world, 2 * MIB, [100 * KIB] * 3)
     other = Reservation(served.memory)
@@ -183,7 +183,7 @@ def test_each_kind_of_large_answer_waits(world: World, name: str, request_: Prot
     world.until(lambda: not served.memory.used)
 
 
-def test_a_write_whose_answer_can_never_fit_is_not_reported_as_refused(world: World) -> None:
+def test_a_write_whose_answer_can_never_fit_is_not_reported_as_refused(world: GatewayWorld) -> None:
     """The log has the reason."""
     served = Gateway(world, MIB, [300 * KIB] * 5)
     result = served.begin("KV/DeleteRange", pb.DeleteRangeRequest(**ALL, prev_kv=True))
@@ -192,7 +192,7 @@ def test_a_write_whose_answer_can_never_fit_is_not_reported_as_refused(world: Wo
     assert "--answer-bytes-maximum" in world.lines("http_refused")[-1]["error"]
 
 
-def test_a_range_that_loses_its_revision_begins_again(world: World) -> None:
+def test_a_range_that_loses_its_revision_begins_again(world: GatewayWorld) -> None:
     """It has each key once."""
     served, lost = Gateway(world, 8 * MIB, [600 * KIB] * 3), []
 
@@ -206,7 +206,7 @@ def test_a_range_that_loses_its_revision_begins_again(world: World) -> None:
     assert keys_of(served.range()().kvs) == served.keys and len(lost) == 1
 
 
-def test_a_connection_that_stalls_leaves_half_of_the_memory(world: World) -> None:
+def test_a_connection_that_stalls_leaves_half_of_the_memory(world: GatewayWorld) -> None:
     """However many calls it has. Others don't wait for their 30 s, and the metrics show it."""
     served = Gateway(world, 4 * MIB, [100 * KIB] * 8)
     stalled = RawClient(world, served.served)

@@ -11,13 +11,13 @@ from raftudp.client.keys.failures import LeaseForbidden
 from raftudp.core.store.keys.commands import GrantLease, PutKey, Txn
 from raftudp.gateways.etcd.context import lease_rights
 from raftudp.gateways.etcd.context.lease_rights import REMEMBERED_S, LeaseRights
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 
 
 class Renewals:
     """Checks against the store, with a clock that the test sets."""
 
-    def __init__(self, world: World, served: Served) -> None:
+    def __init__(self, world: GatewayWorld, served: Served) -> None:
         self._world = world
         self.now_s = 0.0
         self.space = Mock(wraps=served.gateway.keyspace)
@@ -37,7 +37,7 @@ class Renewals:
 
 
 @pytest.fixture
-def renewals(world: World, served: Served, monkeypatch: pytest.MonkeyPatch) -> Renewals:
+def renewals(world: GatewayWorld, served: Served, monkeypatch: pytest.MonkeyPatch) -> Renewals:
     made = Renewals(world, served)
     monkeypatch.setattr(lease_rights, "time", SimpleNamespace(monotonic=lambda: made.now_s))
     return made

@@ -17,12 +17,12 @@ from raftudp.gateways.etcd.services import lock_service
 from raftudp.gateways.etcd.transport import http2_socket
 from tests.gateways.etcd.lock_calls import begin, error, waiting
 from tests.gateways.etcd.raw_http2 import MAX_STREAMS, RawClient, json_fields, reset, serve
-from tests.gateways.http.world import ADMINISTRATOR_TOKEN, Served, World
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, GatewayWorld, Served
 from tests.in_memory_async_client import Pause, failing, no_fault
 
 
 @pytest.fixture(autouse=True)
-def leases(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def leases(world: GatewayWorld, monkeypatch: pytest.MonkeyPatch) -> None:
     for module in (lock_queues, lock_service, watch_sources):
         monkeypatch.setattr(module, "RETRY_S", 0.001)
     for lease in (1, 2, 3):
@@ -40,7 +40,7 @@ def wait(client: RawClient, served: Served, lease: int) -> int:
     return stream
 
 
-def has_key(world: World, lease: int) -> bool:
+def has_key(world: GatewayWorld, lease: int) -> bool:
     return world.store.value(b"n/%x" % lease) is not None
 
 
@@ -64,7 +64,7 @@ def observed(client: RawClient, stream: int, count: int) -> list[bytes]:
 
 @pytest.mark.parametrize("way", ["before", "after"])
 def test_a_call_that_is_cancelled_during_its_write_leaves_no_key(
-    world: World, served: Served, client: RawClient, way: str
+    world: GatewayWorld, served: Served, client: RawClient, way: str
 ) -> None:
     """The write is on its way to the replica, or its result is on the way back."""
     setattr(served.client, way, pause := Pause(has_step(PutKey)))
@@ -78,7 +78,7 @@ def test_a_call_that_is_cancelled_during_its_write_leaves_no_key(
 
 
 def test_a_late_cleanup_keeps_the_key_of_a_repeated_call(
-    world: World, served: Served, client: RawClient
+    world: GatewayWorld, served: Served, client: RawClient
 ) -> None:
     """The caller has got the lock through another gateway meanwhile."""
     hold(client, 1)
@@ -95,7 +95,7 @@ def test_a_late_cleanup_keeps_the_key_of_a_repeated_call(
 
 
 def test_a_cancelled_call_of_the_holder_keeps_its_lock(
-    world: World, served: Served, client: RawClient
+    world: GatewayWorld, served: Served, client: RawClient
 ) -> None:
     """It has asked for the lock that it has. A waiter's repeated call takes its key along."""
     hold(client, 1)
@@ -112,7 +112,7 @@ def test_a_cancelled_call_of_the_holder_keeps_its_lock(
 
 
 def test_a_late_cleanup_keeps_the_key_of_an_earlier_call_that_has_won(
-    world: World, served: Served, client: RawClient
+    world: GatewayWorld, served: Served, client: RawClient
 ) -> None:
     """Two calls wait with one lease. The later one gives up just before the holder leaves."""
     hold(client, 1)
@@ -129,7 +129,7 @@ def test_a_late_cleanup_keeps_the_key_of_an_earlier_call_that_has_won(
 
 
 def test_a_cleanup_that_is_too_large_is_not_repeated(
-    world: World, served: Served, client: RawClient
+    world: GatewayWorld, served: Served, client: RawClient
 ) -> None:
     """The name has more keys than a transaction may compare. The key ends with its lease."""
     attempts: list[object] = []
@@ -147,7 +147,7 @@ def test_a_cleanup_that_is_too_large_is_not_repeated(
 
 
 def test_waits_and_cleanups_outlast_a_lost_quorum(
-    world: World, served: Served, client: RawClient
+    world: GatewayWorld, served: Served, client: RawClient
 ) -> None:
     """One caller gives up meanwhile, and the other one gets the lock afterwards."""
     hold(client, 1)
@@ -164,7 +164,7 @@ def test_waits_and_cleanups_outlast_a_lost_quorum(
 
 
 def test_a_waiter_whose_key_is_gone_does_not_get_the_lock(
-    world: World, served: Served, client: RawClient
+    world: GatewayWorld, served: Served, client: RawClient
 ) -> None:
     """The gateway has seen only that the holder has left. Another key has the waiter's name."""
     hold(client, 1)
@@ -180,7 +180,7 @@ def test_a_waiter_whose_key_is_gone_does_not_get_the_lock(
 
 
 def test_a_queue_is_read_again_if_its_changes_are_lost(
-    world: World, served: Served, client: RawClient
+    world: GatewayWorld, served: Served, client: RawClient
 ) -> None:
     """The holder has left meanwhile."""
     hold(client, 1)
@@ -192,7 +192,7 @@ def test_a_queue_is_read_again_if_its_changes_are_lost(
 
 
 def test_many_waiters_cost_little_and_keep_nobody_out(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: GatewayWorld, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """They are more than the gateway's slots and the connection's calls. The keys are read once,
     and each waiter makes one more read, when it is its turn.
@@ -225,7 +225,7 @@ def test_many_waiters_cost_little_and_keep_nobody_out(
 
 
 def test_a_wait_in_json_ends_with_its_caller(
-    world: World, served: Served, client: RawClient
+    world: GatewayWorld, served: Served, client: RawClient
 ) -> None:
     """With HTTP/2 and with HTTP/1.1."""
     hold(client, 1)
@@ -239,7 +239,7 @@ def test_a_wait_in_json_ends_with_its_caller(
 
 
 def test_a_gateway_that_stops_takes_its_waiters_out_of_the_queue(
-    world: World, served: Served, client: RawClient
+    world: GatewayWorld, served: Served, client: RawClient
 ) -> None:
     """The key is gone when the caller gets the error."""
     hold(client, 1)
@@ -249,7 +249,7 @@ def test_a_gateway_that_stops_takes_its_waiters_out_of_the_queue(
     assert not has_key(world, 2)
 
 
-def test_an_observer_gets_each_value_of_each_leader(world: World, client: RawClient) -> None:
+def test_an_observer_gets_each_value_of_each_leader(world: GatewayWorld, client: RawClient) -> None:
     """Also those that the gateway reads together. It gets no value of a key that only waits."""
     stream = begin(client, "Observe", name=b"n")
     world.store.write(Txn((), (PutKey(b"n/z", b"a"),)))
@@ -268,7 +268,7 @@ def test_an_observer_gets_each_value_of_each_leader(world: World, client: RawCli
     assert observed(client, begin(client, "Observe", name=b"n"), 1) == [b"d"]
 
 
-def test_rights_apply(world: World, client: RawClient) -> None:
+def test_rights_apply(world: GatewayWorld, client: RawClient) -> None:
     """A lock needs both rights for its keys. A refused call grants no lease."""
     reader = world.add_token("reader", read=["n/"])
     writer = world.add_token("writer", write=["n/"])

@@ -19,20 +19,20 @@ from raftudp.limits import HTTP_IDLE_TIMEOUT_S, MIB
 from tests.gateways.etcd import raw_http2 as raw
 from tests.gateways.etcd.lock_calls import begin
 from tests.gateways.etcd.raw_http2 import RawClient
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 from tests.in_memory_async_client import Pause
 
 LIVE = b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n"
 
 
-def long_pause(world: World, served: Served) -> None:
+def long_pause(world: GatewayWorld, served: Served) -> None:
     for _ in range(5):
         served.read_what_has_arrived()
     world.pause(2 * HTTP_IDLE_TIMEOUT_S)
     served.read_what_has_arrived()
 
 
-def test_calls_that_were_cancelled_during_a_pause(world: World, client: RawClient) -> None:
+def test_calls_that_were_cancelled_during_a_pause(world: GatewayWorld, client: RawClient) -> None:
     """They arrive together with their resets, and are no flood."""
     world.pause(5)
     client.send(*(raw.request(stream) + raw.reset(stream) for stream in range(1, 8_000, 2)))
@@ -48,7 +48,7 @@ def test_a_steady_flood_of_resets_is_no_pause() -> None:
             credit.spend_on_cancel(number / 2_000)
 
 
-def test_a_pause_during_a_request(world: World, served: Served, client: RawClient) -> None:
+def test_a_pause_during_a_request(world: GatewayWorld, served: Served, client: RawClient) -> None:
     """The request has not stalled."""
     stream = client.begin(body=raw.READ[:-1], ends=False)
     long_pause(world, served)
@@ -56,7 +56,7 @@ def test_a_pause_during_a_request(world: World, served: Served, client: RawClien
     assert client.response(stream).status == 0
 
 
-def test_a_pause_during_an_answer(world: World, served: Served, client: RawClient) -> None:
+def test_a_pause_during_an_answer(world: GatewayWorld, served: Served, client: RawClient) -> None:
     """The caller has not stopped reading."""
     client.change(raw.INITIAL_WINDOW, 0)
     stream = client.begin()
@@ -67,7 +67,7 @@ def test_a_pause_during_an_answer(world: World, served: Served, client: RawClien
 
 
 @pytest.mark.parametrize("part", ["head", "body"])
-def test_a_pause_during_a_request_in_http_1(world: World, part: str) -> None:
+def test_a_pause_during_a_request_in_http_1(world: GatewayWorld, part: str) -> None:
     """The connection was not idle, and the body was not slow."""
     http = world.gateway()
     if part == "head":
@@ -79,7 +79,7 @@ def test_a_pause_during_a_request_in_http_1(world: World, part: str) -> None:
     assert call.answer().status == 200
 
 
-def assert_reported(world: World, served: Served, reason: str, count: int = 1) -> None:
+def assert_reported(world: GatewayWorld, served: Served, reason: str, count: int = 1) -> None:
     line = world.lines("connection_closed")[0]
     assert (line["reason"], line["address"]) == (reason, "127.0.0.1") and line["error"]
     series = f'raftudp_http_closed_connections_total{{reason="{reason}"}} {count}.0'
@@ -87,7 +87,7 @@ def assert_reported(world: World, served: Served, reason: str, count: int = 1) -
 
 
 @pytest.mark.parametrize("reason", ["protocol", "flood"])
-def test_closed_connections_of_http_2(world: World, served: Served, reason: str) -> None:
+def test_closed_connections_of_http_2(world: GatewayWorld, served: Served, reason: str) -> None:
     """The metric counts all, and the log has only some."""
     for _ in range(10):
         client = RawClient(world, served)
@@ -100,7 +100,7 @@ def test_closed_connections_of_http_2(world: World, served: Served, reason: str)
 @pytest.mark.parametrize(
     ("data", "reason"), [(b"?\r\n\r\n", "protocol"), (LIVE[:20], "stalled"), (LIVE, None)]
 )
-def test_closed_connections_of_http_1(world: World, data: bytes, reason: str | None) -> None:
+def test_closed_connections_of_http_1(world: GatewayWorld, data: bytes, reason: str | None) -> None:
     """The end of an idle one is ordinary."""
     http = world.gateway()
     http.connect(data)
@@ -114,7 +114,7 @@ def test_closed_connections_of_http_1(world: World, data: bytes, reason: str | N
 
 @pytest.mark.parametrize("reason", ["stalled", "memory", "connections"])
 def test_connections_that_are_closed_for_a_limit(
-    world: World, monkeypatch: pytest.MonkeyPatch, reason: str
+    world: GatewayWorld, monkeypatch: pytest.MonkeyPatch, reason: str
 ) -> None:
     """Each limit has its reason."""
     http = world.gateway()
@@ -130,7 +130,9 @@ def test_connections_that_are_closed_for_a_limit(
     assert_reported(world, http, reason)
 
 
-def test_a_stop_during_the_write_of_a_lock(world: World, served: Served, client: RawClient) -> None:
+def test_a_stop_during_the_write_of_a_lock(
+    world: GatewayWorld, served: Served, client: RawClient
+) -> None:
     """No task stays behind whose error nobody reads."""
     pause = Pause(lambda operation: isinstance(operation, Txn))
 
@@ -149,7 +151,7 @@ def test_a_stop_during_the_write_of_a_lock(world: World, served: Served, client:
     assert not world.lines("http_failed")
 
 
-def test_no_task_starts_after_the_stop(world: World, served: Served) -> None:
+def test_no_task_starts_after_the_stop(world: GatewayWorld, served: Served) -> None:
     """It would use a client that is closed."""
 
     async def start_late() -> bool:

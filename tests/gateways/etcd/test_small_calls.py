@@ -15,13 +15,13 @@ from raftudp.gateways.etcd.protocol.messages import pb
 from raftudp.gateways.shared.turns import Share
 from tests.gateways.etcd.grpc_caller import Http2, framed
 from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
-from tests.gateways.http.world import ADMINISTRATOR_TOKEN, Served, World
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, GatewayWorld, Served
 
 PUT = {"request_put": {"key": b"app/a", "value": b"1"}}
 
 
 @pytest.fixture
-def served(world: World) -> Served:
+def served(world: GatewayWorld) -> Served:
     served = world.gateway(api=etcd_api(EtcdSettings()))
     world.run(served.client.keys.enable())
     return served
@@ -33,7 +33,7 @@ def transact(served: Served, token: str = ADMINISTRATOR_TOKEN, **fields: Any) ->
     return Parse(answer.body, pb.TxnResponse()) if answer.status == 200 else answer.status
 
 
-def test_a_transaction_of_one_put_is_like_any_other(world: World, served: Served) -> None:
+def test_a_transaction_of_one_put_is_like_any_other(world: GatewayWorld, served: Served) -> None:
     """Its command, its answer and its audit line are those of a transaction."""
     writes = []
 
@@ -51,7 +51,7 @@ def test_a_transaction_of_one_put_is_like_any_other(world: World, served: Served
     assert first == second
 
 
-def test_a_transaction_of_one_put_has_all_checks(world: World, served: Served) -> None:
+def test_a_transaction_of_one_put_has_all_checks(world: GatewayWorld, served: Served) -> None:
     """Rights, reserved and empty keys, comparisons and options."""
     token = world.add_token("app", write=["app/"])
     assert transact(served, token, success=[PUT]).succeeded
@@ -80,7 +80,7 @@ def test_a_nested_transaction_has_the_same_answers(served: Served) -> None:
 
 @pytest.mark.parametrize(("parts", "takes_turns"), [(1, False), (16, True)])
 def test_hundreds_of_small_calls_need_no_turns(
-    world: World,
+    world: GatewayWorld,
     served: Served,
     monkeypatch: pytest.MonkeyPatch,
     parts: int,

@@ -19,16 +19,16 @@ from raftudp.gateways.shared.watched_files import CHECK_INTERVAL_S
 from tests.gateways.etcd.logins import APP, INVALID, WRONG, basic, call, error_of_put, log_in
 from tests.gateways.etcd.raw_http2 import RawClient, grpc_fields, json_fields, message, serve
 from tests.gateways.etcd.watch_stream import Watches
-from tests.gateways.http.world import ADMINISTRATOR_TOKEN, World
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, GatewayWorld
 
 
-def change(world: World, path: Path, text: str, event: str = "users_file_changed") -> None:
+def change(world: GatewayWorld, path: Path, text: str, event: str = "users_file_changed") -> None:
     count = len(world.lines(event))
     path.write_text(text)
     world.until(lambda: world.skip(CHECK_INTERVAL_S) or len(world.lines(event)) > count)
 
 
-def test_a_user_logs_in_and_has_its_rights(world: World, users: Path) -> None:
+def test_a_user_logs_in_and_has_its_rights(world: GatewayWorld, users: Path) -> None:
     """The log names the user, and has no password, also not one in the place of a name."""
     users.write_text(f'{APP}[users.peer]\nread = [""]')
     served = serve(world, users_file=users)
@@ -47,7 +47,7 @@ def test_a_user_logs_in_and_has_its_rights(world: World, users: Path) -> None:
     assert log_in(served, "administrator", ADMINISTRATOR_TOKEN) == ADMINISTRATOR_TOKEN
 
 
-def test_a_login_in_json_over_http2(world: World, users: Path) -> None:
+def test_a_login_in_json_over_http2(world: GatewayWorld, users: Path) -> None:
     """curl and Go's client for HTTP choose that version with TLS."""
     served = serve(world, users_file=users)
     client, fields = RawClient(world, served), json_fields("POST /v3/auth/authenticate")
@@ -58,7 +58,7 @@ def test_a_login_in_json_over_http2(world: World, users: Path) -> None:
 
 
 def test_a_login_holds_at_other_gateways_until_the_password_changes(
-    world: World, users: Path
+    world: GatewayWorld, users: Path
 ) -> None:
     """A broken file changes nothing. Another signing key gives another login."""
     first, second = serve(world, users_file=users), serve(world, users_file=users)
@@ -92,7 +92,7 @@ def test_logins_follow_a_change_of_the_cluster_key(
 
 
 @pytest.mark.parametrize("last", [APP, "[users]"], ids=["fewer rights", "no user"])
-def test_open_streams_follow_the_file(world: World, users: Path, last: str) -> None:
+def test_open_streams_follow_the_file(world: GatewayWorld, users: Path, last: str) -> None:
     """They stay open when the user gets more rights, and can use them. Limits apply to users."""
     served = serve(world, users_file=users, watches_per_token=TokenLimits(None, {"app": 2}))
     stream = Watches(world, served, token=log_in(served))
@@ -107,7 +107,7 @@ def test_open_streams_follow_the_file(world: World, users: Path, last: str) -> N
     assert not stream.caller.bodies[stream.call]
 
 
-def test_a_user_hides_a_token_with_its_name(world: World, users: Path) -> None:
+def test_a_user_hides_a_token_with_its_name(world: GatewayWorld, users: Path) -> None:
     """Other tokens keep working."""
     hidden, other = world.add_token("app", write=[""]), world.add_token("other", write=[""])
     served = serve(world, users_file=users)
@@ -117,7 +117,7 @@ def test_a_user_hides_a_token_with_its_name(world: World, users: Path) -> None:
     assert error_of_put(served, log_in(served, "other", other)) is None
 
 
-def test_a_leftover_password_at_an_open_gateway(world: World, users: Path) -> None:
+def test_a_leftover_password_at_an_open_gateway(world: GatewayWorld, users: Path) -> None:
     """A token that etcd gave out is ignored too. Real users and tokens are still checked."""
     token = world.add_token("other", write=["b"])
     served = world.gateway(api=etcd_api(EtcdSettings(anonymous_token="app")), users_file=users)
@@ -131,7 +131,7 @@ def test_a_leftover_password_at_an_open_gateway(world: World, users: Path) -> No
 
 @pytest.mark.parametrize("foreign", ["Bearer eyJa.b.c", "Basic YTpi", "x"])
 def test_an_open_gateway_ignores_foreign_credentials(
-    world: World, users: Path, foreign: str
+    world: GatewayWorld, users: Path, foreign: str
 ) -> None:
     """As etcd does. They give no further rights, and do not hide a token in the other header."""
     served = world.gateway(api=etcd_api(EtcdSettings(anonymous_token="app")), users_file=users)
@@ -144,7 +144,7 @@ def test_an_open_gateway_ignores_foreign_credentials(
     assert error_of_put(serve(world), foreign) == INVALID
 
 
-def test_an_open_gateway_refuses_our_own_invalid_tokens(world: World, users: Path) -> None:
+def test_an_open_gateway_refuses_our_own_invalid_tokens(world: GatewayWorld, users: Path) -> None:
     """Otherwise a program could get more rights when its token is removed or damaged."""
     token = world.add_token("other", write=["b"])
     served = world.gateway(api=etcd_api(EtcdSettings("administrator")), users_file=users)
@@ -152,7 +152,7 @@ def test_an_open_gateway_refuses_our_own_invalid_tokens(world: World, users: Pat
         assert error_of_put(served, invalid) == INVALID
 
 
-def test_the_gateway_does_not_advise_a_token_to_a_user(world: World, users: Path) -> None:
+def test_the_gateway_does_not_advise_a_token_to_a_user(world: GatewayWorld, users: Path) -> None:
     """A token with its name would be refused."""
     http = world.gateway(users_file=users)
     error = http("PUT /v1/keys/b", b"", basic("app:hunter2"))["error"]
@@ -160,7 +160,7 @@ def test_the_gateway_does_not_advise_a_token_to_a_user(world: World, users: Path
     assert "password" in http("GET /v1/keys/a", b"", {"Authorization": None})["error"]
 
 
-def test_the_gateway_takes_users(world: World, users: Path) -> None:
+def test_the_gateway_takes_users(world: GatewayWorld, users: Path) -> None:
     """A cookie ends with the password, and can't be exchanged for a newer one."""
     text = '[users."é é"]\npassword_hash = "{}"\nwrite = ["a"]'
     users.write_text(text.format(passwords.new_hash("a:b")), "utf-8")

@@ -12,14 +12,14 @@ from raftudp.core.store.keys.commands import GrantLease
 from raftudp.gateways.etcd.protocol.messages import pb
 from tests.gateways.etcd.lock_calls import begin, error, waiting
 from tests.gateways.etcd.raw_http2 import WATCH, RawClient, json_fields, message
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 
 
 @pytest.mark.parametrize(
     ("count", "size", "is_json"), [(400, 12_000, False), (3, 200_000, False), (3, 200_000, True)]
 )
 def test_the_leader_resigns_behind_large_campaigns(
-    world: World, served: Served, client: RawClient, count: int, size: int, is_json: bool
+    world: GatewayWorld, served: Served, client: RawClient, count: int, size: int, is_json: bool
 ) -> None:
     """They all use one connection."""
     for lease in range(1, count + 2):

@@ -26,14 +26,14 @@ from raftudp.limits import MIB
 from tests.gateways.etcd.grpc_caller import Http2, framed
 from tests.gateways.etcd.watch_stream import Watches
 from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
-from tests.gateways.http.world import ADMINISTRATOR_TOKEN, Served, World
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, GatewayWorld, Served
 from tests.in_memory_async_client import Pause, no_fault
 
 NO_LEADER = (14, "etcdserver: no leader")
 
 
 @pytest.fixture
-def served(world: World, monkeypatch: pytest.MonkeyPatch) -> Served:
+def served(world: GatewayWorld, monkeypatch: pytest.MonkeyPatch) -> Served:
     monkeypatch.setattr(latest_revision, "PATIENCE_S", 0.02)
     monkeypatch.setattr(watch_sources, "RETRY_S", 0.01)
     return world.gateway(api=etcd_api(EtcdSettings()))
@@ -62,7 +62,7 @@ async def without_quorum(operation: Any) -> None:
 
 
 def test_an_event_is_encoded_once_for_each_form(
-    world: World, served: Served, monkeypatch: pytest.MonkeyPatch
+    world: GatewayWorld, served: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Streams, ranges, filters and fragments make no difference. JSON and `prev_kv` do."""
     encode, calls = watch_events.encode_event, Counter[tuple[bool, bool, bool]]()
@@ -102,7 +102,7 @@ def test_an_event_is_encoded_once_for_each_form(
 
 
 def test_a_watch_starts_after_a_write_through_another_gateway(
-    world: World, served: Served, monkeypatch: pytest.MonkeyPatch
+    world: GatewayWorld, served: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Although the feed does not have that write yet."""
     monkeypatch.setattr(watch_service, "BURST_S", 0)
@@ -116,7 +116,7 @@ def test_a_watch_starts_after_a_write_through_another_gateway(
     assert [event.kv.value for event in stream.receive().events] == [b"after"]
 
 
-def test_a_watch_from_a_negative_revision_is_refused(world: World, served: Served) -> None:
+def test_a_watch_from_a_negative_revision_is_refused(world: GatewayWorld, served: Served) -> None:
     """As in etcd. It must not get the whole history."""
     world.store.write(Put(b"a", b"old"))
     stream = Watches(world, served)
@@ -127,7 +127,7 @@ def test_a_watch_from_a_negative_revision_is_refused(world: World, served: Serve
 
 
 def test_a_burst_of_watches_asks_the_cluster_once(
-    world: World, served: Served, monkeypatch: pytest.MonkeyPatch
+    world: GatewayWorld, served: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """They still start after each write that this gateway has answered, and miss no later one."""
     monkeypatch.setattr(watch_service, "BURST_S", 1_000)
@@ -147,7 +147,7 @@ def test_a_burst_of_watches_asks_the_cluster_once(
 
 @pytest.mark.parametrize("name", ["administrator", "app"])
 def test_a_stream_outlasts_a_lost_quorum(
-    world: World, served: Served, monkeypatch: pytest.MonkeyPatch, name: str
+    world: GatewayWorld, served: Served, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     """It can cancel, create and ask for progress, as in etcd."""
     monkeypatch.setattr(watch_service, "BURST_S", 0)
@@ -168,7 +168,7 @@ def test_a_stream_outlasts_a_lost_quorum(
 
 
 def test_events_wait_while_the_token_cannot_be_checked(
-    world: World, served: Served, monkeypatch: pytest.MonkeyPatch
+    world: GatewayWorld, served: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It may have been removed meanwhile. Then they are never sent."""
     monkeypatch.setattr(authentication, "RECORD_AGE_US_MAXIMUM", 0)
@@ -186,7 +186,9 @@ def test_events_wait_while_the_token_cannot_be_checked(
     assert not removed.caller.bodies[removed.call]
 
 
-def test_only_streams_that_require_a_leader_end_without_one(world: World, served: Served) -> None:
+def test_only_streams_that_require_a_leader_end_without_one(
+    world: GatewayWorld, served: Served
+) -> None:
     """That holds for quiet streams of renewals too."""
     strict, caller = Watches(world, served, hasleader="true"), Http2(world, served)
     strict.create(b"a")
@@ -204,7 +206,7 @@ def test_only_streams_that_require_a_leader_end_without_one(world: World, served
     assert caller.status(patient) == (0, "")
 
 
-def test_a_first_watch_fails_if_no_replica_answers(world: World, served: Served) -> None:
+def test_a_first_watch_fails_if_no_replica_answers(world: GatewayWorld, served: Served) -> None:
     """The gateway knows no revision, so its caller should try another one."""
 
     async def silent(_operation: Any) -> None:
@@ -216,7 +218,9 @@ def test_a_first_watch_fails_if_no_replica_answers(world: World, served: Served)
     assert stream.caller.status(stream.call) == NO_LEADER
 
 
-def test_watches_stay_in_the_feed_while_the_cluster_fails(world: World, served: Served) -> None:
+def test_watches_stay_in_the_feed_while_the_cluster_fails(
+    world: GatewayWorld, served: Served
+) -> None:
     """Otherwise each would read by itself afterwards."""
     stream, failed = Watches(world, served), []
     stream.create(b"a")
@@ -238,7 +242,9 @@ def unsent_bytes() -> int:
     return sum(each.size_bytes for each in gc.get_objects() if isinstance(each, Batch))
 
 
-def test_a_slow_caller_misses_nothing_and_takes_little_memory(world: World, served: Served) -> None:
+def test_a_slow_caller_misses_nothing_and_takes_little_memory(
+    world: GatewayWorld, served: Served
+) -> None:
     """Its watches have different ranges, so each reads by itself when it is behind."""
     slow, count, values = Watches(world, served), 8, [bytes([n]) * 100_000 for n in range(40)]
     for number in range(count):
@@ -259,7 +265,7 @@ def test_a_slow_caller_misses_nothing_and_takes_little_memory(world: World, serv
     assert got == [values] * count
 
 
-def test_many_watches_far_behind_take_little_memory(world: World, served: Served) -> None:
+def test_many_watches_far_behind_take_little_memory(world: GatewayWorld, served: Served) -> None:
     """Their reads begin together, while the stream still has room. Most of them don't fit."""
     slow, count = Watches(world, served), 30
     start = slow.create(b"other").header.revision + 1
@@ -280,7 +286,9 @@ def test_many_watches_far_behind_take_little_memory(world: World, served: Served
     assert sorted(each.watch_id for each in responses if each.events) == [*range(1, count + 1)]
 
 
-def test_watches_that_are_behind_together_share_their_reads(world: World, served: Served) -> None:
+def test_watches_that_are_behind_together_share_their_reads(
+    world: GatewayWorld, served: Served
+) -> None:
     """As when a program with many watches of one key connects again."""
     stream = Watches(world, served)
     start = stream.create(b"other").header.revision + 1

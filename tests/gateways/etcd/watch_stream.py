@@ -6,13 +6,13 @@ from typing import Any
 
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
 from tests.gateways.etcd.grpc_caller import Http2, framed
-from tests.gateways.http.world import ADMINISTRATOR_TOKEN, Served, World
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, GatewayWorld, Served
 
 
 class Watches:
     """One stream, on a connection of its own."""
 
-    def __init__(self, world: World, served: Served, **headers: str) -> None:
+    def __init__(self, world: GatewayWorld, served: Served, **headers: str) -> None:
         self.caller = Http2(world, served)
         headers = {"token": ADMINISTRATOR_TOKEN, **headers}
         self.call = self.caller.begin("Watch/Watch", b"", ends=False, headers=headers)

@@ -8,17 +8,17 @@ from pathlib import Path
 
 import pytest
 
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 
 
 @pytest.fixture
-def world(tmp_path: Path) -> Iterator[World]:
+def world(tmp_path: Path) -> Iterator[GatewayWorld]:
     with ExitStack() as stack:
-        world = World(tmp_path, stack)
+        world = GatewayWorld(tmp_path, stack)
         yield world
     assert not world.lines("http_failed")
 
 
 @pytest.fixture
-def http(world: World) -> Served:
+def http(world: GatewayWorld) -> Served:
     return world.gateway()

@@ -11,7 +11,7 @@ from raftudp.core.store.commands import Delete, Put
 from raftudp.errors import NotDone, OutcomeUnknown, StoreFull
 from raftudp.gateways.shared.quota import Reservation
 from raftudp.limits import HTTP_BUFFER_BYTES_MAXIMUM, HTTP_SMALL_BYTES, HTTP_TRANSFER_TIMEOUT_S
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 from tests.in_memory_async_client import Pause, failing, no_fault
 
 NAMED = {"Idempotency-Key": "first"}
@@ -21,7 +21,7 @@ def is_put(operation: Any) -> bool:
     return isinstance(operation, Put)
 
 
-def test_a_late_attempt_does_not_undo_a_newer_write(http: Served, world: World) -> None:
+def test_a_late_attempt_does_not_undo_a_newer_write(http: Served, world: GatewayWorld) -> None:
     """It gets the answer of the attempt that was executed."""
     paused = world.gateway()
     pause = paused.client.before = Pause(lambda _: True)
@@ -36,7 +36,9 @@ def test_a_late_attempt_does_not_undo_a_newer_write(http: Served, world: World) 
     assert world.store.value(b"a") == b"new"
 
 
-def test_an_attempt_does_not_overtake_one_that_is_running(http: Served, world: World) -> None:
+def test_an_attempt_does_not_overtake_one_that_is_running(
+    http: Served, world: GatewayWorld
+) -> None:
     """Its answer is unknown, because the first one may still write. The first one goes on
     although its caller has gone.
     """
@@ -61,7 +63,12 @@ def test_an_attempt_does_not_overtake_one_that_is_running(http: Served, world: W
     ],
 )
 def test_each_change_is_decided_once(
-    http: Served, world: World, request_line: str, body: Any, headers: dict[str, str], status: int
+    http: Served,
+    world: GatewayWorld,
+    request_line: str,
+    body: Any,
+    headers: dict[str, str],
+    status: int,
 ) -> None:
     """A condition that was not met is not checked again."""
     first = http(request_line, body, {**NAMED, **headers})
@@ -71,7 +78,7 @@ def test_each_change_is_decided_once(
     assert world.store.value(b"a") == b"new"
 
 
-def test_only_a_refusal_allows_another_execution(http: Served, world: World) -> None:
+def test_only_a_refusal_allows_another_execution(http: Served, world: GatewayWorld) -> None:
     """After an unknown outcome, the first write may still be on its way."""
     http.client.before = failing(NotDone("no leader"), is_put)
     assert http("PUT /v1/keys/a", b"1", NAMED).status == 503
@@ -82,7 +89,9 @@ def test_only_a_refusal_allows_another_execution(http: Served, world: World) -> 
     assert world.store.value(b"a") is None
 
 
-def test_each_unknown_outcome_says_that_the_change_may_follow(http: Served, world: World) -> None:
+def test_each_unknown_outcome_says_that_the_change_may_follow(
+    http: Served, world: GatewayWorld
+) -> None:
     """A caller that reads the old value must not conclude that the write has failed."""
     token = world.add_token("app", ["a"], ["a"])
     http.client.before = failing(OutcomeUnknown("no answer", "request"), is_put)
@@ -105,7 +114,9 @@ def test_a_record_that_cannot_be_checked(http: Served) -> None:
 
 
 @pytest.mark.parametrize("request_line", ["PUT /v1/keys/a", "POST /v1/locks/a"])
-def test_a_token_that_cannot_be_checked(http: Served, world: World, request_line: str) -> None:
+def test_a_token_that_cannot_be_checked(
+    http: Served, world: GatewayWorld, request_line: str
+) -> None:
     """A proxy has repeated the request, and its caller sees only the last answer."""
     token, other = world.add_token("app", ["a"], ["a"]), world.gateway()
     assert http(request_line, b"", NAMED, token).status == 200
@@ -124,7 +135,7 @@ def test_a_lock_that_cannot_be_renewed_for_a_retry(http: Served) -> None:
     assert (again.status, again["outcome"]) == (504, "unknown")
 
 
-def test_a_retry_whose_body_has_no_room(http: Served, world: World) -> None:
+def test_a_retry_whose_body_has_no_room(http: Served, world: GatewayWorld) -> None:
     """The gateway can't find out whether it is a retry."""
     other, large = world.gateway(), bytes(HTTP_SMALL_BYTES + 1)
     assert http("PUT /v1/keys/a", large, NAMED).status == 200
@@ -136,7 +147,7 @@ def test_a_retry_whose_body_has_no_room(http: Served, world: World) -> None:
     assert world.lines("http_refused")[-1]["top_token_name"] == "greedy"
 
 
-def test_a_key_belongs_to_one_request_of_one_token(http: Served, world: World) -> None:
+def test_a_key_belongs_to_one_request_of_one_token(http: Served, world: GatewayWorld) -> None:
     """Its record expires, and no caller sees it."""
     http("PUT /v1/keys/a", b"1", NAMED)
     assert http("PUT /v1/keys/a", b"2", NAMED).status == 422
@@ -148,7 +159,9 @@ def test_a_key_belongs_to_one_request_of_one_token(http: Served, world: World) -
     assert [world.store.ttl_s(record.key) for record in records] == [600, 600]
 
 
-def test_a_repeated_answer_promises_no_lock_that_has_ended(http: Served, world: World) -> None:
+def test_a_repeated_answer_promises_no_lock_that_has_ended(
+    http: Served, world: GatewayWorld
+) -> None:
     """While the lock is held, a retry gets the same fencing token."""
     token = http("POST /v1/locks/job", headers=NAMED)["token"]
     assert http("POST /v1/locks/job", headers=NAMED)["token"] == token
@@ -160,7 +173,7 @@ def test_a_repeated_answer_promises_no_lock_that_has_ended(http: Served, world: 
 
 @pytest.mark.parametrize("request_line", ["PUT /v1/keys/a", "DELETE /v1/keys/a"])
 def test_the_request_of_a_caller_that_has_gone(
-    http: Served, world: World, request_line: str
+    http: Served, world: GatewayWorld, request_line: str
 ) -> None:
     """The gateway stands still while the request arrives and the connection is closed."""
     http("PUT /v1/keys/a", b"new")
@@ -169,7 +182,7 @@ def test_the_request_of_a_caller_that_has_gone(
     assert (world.lines("audit")[1]["outcome"], world.store.value(b"a")) == ("not done", b"new")
 
 
-def test_a_write_is_given_up_when_its_caller_goes(http: Served, world: World) -> None:
+def test_a_write_is_given_up_when_its_caller_goes(http: Served, world: GatewayWorld) -> None:
     """The gateway was cut off from the cluster, and does not send the write afterwards."""
     pause = http.client.before = Pause(is_put)
     call = http.begin("PUT /v1/keys/a", b"old")
@@ -180,7 +193,7 @@ def test_a_write_is_given_up_when_its_caller_goes(http: Served, world: World) ->
     assert http("GET /v1/keys/a").status == 404
 
 
-def test_a_full_store_refuses_the_record(http: Served, world: World) -> None:
+def test_a_full_store_refuses_the_record(http: Served, world: GatewayWorld) -> None:
     """That is certain, so the caller gets 507, and may use the same key later."""
     http.client.before = failing(StoreFull("full"), lambda _: True)
     answer = http("PUT /v1/keys/a", b"1", NAMED)
@@ -190,7 +203,9 @@ def test_a_full_store_refuses_the_record(http: Served, world: World) -> None:
     assert world.store.value(b"a") == b"1"
 
 
-def test_a_waiting_attempt_runs_after_the_first_has_failed(http: Served, world: World) -> None:
+def test_a_waiting_attempt_runs_after_the_first_has_failed(
+    http: Served, world: GatewayWorld
+) -> None:
     """The first one has certainly changed nothing."""
     pause, other = Pause(is_put), world.gateway()
 

@@ -10,12 +10,12 @@ from raftudp.client.requests import Get
 from raftudp.core.store.commands import Put
 from raftudp.errors import NoAnswer, StoreFull
 from raftudp.limits import TRANSACTION_KEYS_MAXIMUM
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 from tests.in_memory_async_client import Pause, failing, no_fault
 
 
 @pytest.mark.parametrize("path", ["/v1/keys/a%2F..%FF", "/v1/keys?key=a/..%FF"])
-def test_write_read_and_delete(http: Served, world: World, path: str) -> None:
+def test_write_read_and_delete(http: Served, world: GatewayWorld, path: str) -> None:
     """Keys and values are exact bytes."""
     etag = http(f"PUT {path}", b"\xff\r\n").headers["etag"]
     assert world.store.value(b"a/..\xff") == b"\xff\r\n"
@@ -60,7 +60,7 @@ def test_an_etag_that_a_proxy_has_changed(http: Served, form: str) -> None:
     ],
 )
 def test_a_header_is_refused_if_it_is_not_honoured(
-    http: Served, world: World, request_line: str, name: str, value: str
+    http: Served, world: GatewayWorld, request_line: str, name: str, value: str
 ) -> None:
     """Nothing is changed."""
     revision = world.store.leader().state.last_applied
@@ -84,7 +84,7 @@ def test_each_described_answer_has_one_meaning(http: Served) -> None:
             assert "application/json" not in kinds or len(kinds) == 1
 
 
-def test_the_log_names_who_has_filled_the_store(http: Served, world: World) -> None:
+def test_the_log_names_who_has_filled_the_store(http: Served, world: GatewayWorld) -> None:
     """The caller that is refused does not learn it."""
     small, large = (world.add_token(name, write=[""]) for name in ("small", "large"))
     http("PUT /v1/keys/a", bytes(999), token=large)
@@ -106,14 +106,16 @@ def test_the_log_names_who_has_filled_the_store(http: Served, world: World) -> N
         ({"expect": {"a": {"etag": "new"}}}, "the etag for 'a' is not valid"),
     ],
 )
-def test_a_transaction_of_the_wrong_form(http: Served, world: World, body: Any, text: str) -> None:
+def test_a_transaction_of_the_wrong_form(
+    http: Served, world: GatewayWorld, body: Any, text: str
+) -> None:
     """The error says what to write, and the valid part is not executed."""
     answer = http("POST /v1/transaction", {"put": {"a": "1"}, **body})
     assert (answer.status, world.store.value(b"a")) == (400, None)
     assert text in answer["error"]
 
 
-def test_a_key_may_be_required_not_to_have_a_version(http: Served, world: World) -> None:
+def test_a_key_may_be_required_not_to_have_a_version(http: Served, world: GatewayWorld) -> None:
     """`If-None-Match` with an ETag refuses only that version."""
     condition = {"If-None-Match": http("PUT /v1/keys/a", b"1").headers["etag"]}
     assert http("PUT /v1/keys/a", b"2", condition).status == 412
@@ -122,7 +124,7 @@ def test_a_key_may_be_required_not_to_have_a_version(http: Served, world: World)
     assert world.store.value(b"a") == b"4"
 
 
-def test_a_condition_on_a_key_that_always_changes(http: Served, world: World) -> None:
+def test_a_condition_on_a_key_that_always_changes(http: Served, world: GatewayWorld) -> None:
     """The request gives up, and says that it has changed nothing."""
 
     async def change_after_read(operation: Any) -> None:
@@ -136,7 +138,7 @@ def test_a_condition_on_a_key_that_always_changes(http: Served, world: World) ->
     assert world.store.value(b"a") == b"other"
 
 
-def test_a_read_during_a_recovery_is_repeated(http: Served, world: World) -> None:
+def test_a_read_during_a_recovery_is_repeated(http: Served, world: GatewayWorld) -> None:
     """A value of the old epoch must not get an ETag of the new one."""
 
     async def recover(_operation: Any) -> None:
@@ -151,7 +153,7 @@ def test_a_read_during_a_recovery_is_repeated(http: Served, world: World) -> Non
     assert (first.body, first.headers["etag"]) == (b"new", second.headers["etag"])
 
 
-def test_a_bug_gives_an_unknown_outcome(http: Served, world: World) -> None:
+def test_a_bug_gives_an_unknown_outcome(http: Served, world: GatewayWorld) -> None:
     """The write may have been made. Only the log has the exception, and the gateway goes on."""
     http.client.after = failing(KeyError("detail"), lambda each: isinstance(each, Put))
     answer = http("PUT /v1/keys/a", b"1")
@@ -161,7 +163,7 @@ def test_a_bug_gives_an_unknown_outcome(http: Served, world: World) -> None:
 
 
 def test_readers_of_one_key_share_only_requests_that_were_not_sent(
-    http: Served, world: World
+    http: Served, world: GatewayWorld
 ) -> None:
     """So each sees the writes that ended before it began. Each gets an error too."""
     world.store.write(Put(b"a", b"old"))

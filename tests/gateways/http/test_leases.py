@@ -10,7 +10,7 @@ from raftudp.core.store.keys.commands import RevokeLease, Txn
 from raftudp.errors import OutcomeUnknown
 from raftudp.limits import LIST_ITEMS_MAXIMUM
 from tests.gateways.http.paging import pages_of
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 from tests.in_memory_async_client import Pause, failing
 
 SECOND_US = 1_000_000
@@ -22,7 +22,7 @@ def lease(http: Served) -> str:
     return http("POST /v1/leases?ttl=10")["lease"]
 
 
-def test_grant_use_show_and_revoke(http: Served, world: World, lease: str) -> None:
+def test_grant_use_show_and_revoke(http: Served, world: GatewayWorld, lease: str) -> None:
     """The keys end with the lease, and the audit log has each change."""
     for key in ("a", "%FF"):
         http(f"PUT /v1/keys/{key}?lease={lease}", b"1")
@@ -38,7 +38,7 @@ def test_grant_use_show_and_revoke(http: Served, world: World, lease: str) -> No
     assert [line["operation"] for line in world.lines("audit")] == ["grant", "put", "put", "revoke"]
 
 
-def test_a_lease_ends_unless_it_is_renewed(http: Served, world: World, lease: str) -> None:
+def test_a_lease_ends_unless_it_is_renewed(http: Served, world: GatewayWorld, lease: str) -> None:
     """Then each request that names it gets 404."""
     http(f"PUT /v1/keys/a?lease={lease}", b"1")
     world.store.run(8 * SECOND_US)
@@ -55,7 +55,7 @@ def test_a_lease_ends_unless_it_is_renewed(http: Served, world: World, lease: st
 
 @pytest.mark.parametrize("condition", [{}, {"If-Match": "*"}])
 def test_a_write_can_keep_the_lifetime(
-    http: Served, world: World, lease: str, condition: dict[str, str]
+    http: Served, world: GatewayWorld, lease: str, condition: dict[str, str]
 ) -> None:
     """That is a lease, a time to live, or none. An ordinary write ends it."""
     for key, lifetime in (("a", f"lease={lease}"), ("b", "ttl=5"), ("c", "")):
@@ -68,7 +68,7 @@ def test_a_write_can_keep_the_lifetime(
     assert [item["key"] for item in http("GET /v1/keys")["items"]] == ["c", "d"]
 
 
-def test_conditions_hold_with_a_lease(http: Served, world: World, lease: str) -> None:
+def test_conditions_hold_with_a_lease(http: Served, world: GatewayWorld, lease: str) -> None:
     """The ETag of such a write is that of the key."""
     put = f"PUT /v1/keys/a?lease={lease}"
     etag = http(put, b"1", {"If-None-Match": "*"}).headers["etag"]
@@ -102,7 +102,7 @@ def test_a_wrong_request(http: Served, request_line: str, body: Any, text: str) 
     assert answer.status == 400 and text in answer["error"]
 
 
-def test_long_lists_come_in_pages(http: Served, world: World, lease: str) -> None:
+def test_long_lists_come_in_pages(http: Served, world: GatewayWorld, lease: str) -> None:
     """`next` leads through all leases, and through all keys of one, until the data is replaced."""
     keys = [f"k &{number:04}" for number in range(LIST_ITEMS_MAXIMUM + 1)]
     leases = {lease}
@@ -120,7 +120,7 @@ def test_long_lists_come_in_pages(http: Served, world: World, lease: str) -> Non
 
 
 def test_a_token_needs_the_rights_for_all_keys_of_a_lease(
-    http: Served, world: World, lease: str
+    http: Served, world: GatewayWorld, lease: str
 ) -> None:
     """The refusal does not name the other key, and no page shows where it is."""
     token = world.add_token("app", read=["z/"], write=["z/"])
@@ -138,7 +138,9 @@ def test_a_token_needs_the_rights_for_all_keys_of_a_lease(
     assert world.store.value(b"secret") == b"1"
 
 
-def test_a_token_that_only_reads_changes_no_lease(http: Served, world: World, lease: str) -> None:
+def test_a_token_that_only_reads_changes_no_lease(
+    http: Served, world: GatewayWorld, lease: str
+) -> None:
     """Not even one without keys."""
     token = world.add_token("reader", read=[""])
     requests = ("POST /v1/leases?ttl=5", f"PUT /v1/leases/{lease}", f"DELETE /v1/leases/{lease}")
@@ -147,7 +149,7 @@ def test_a_token_that_only_reads_changes_no_lease(http: Served, world: World, le
 
 @pytest.mark.parametrize("request_line", ["DELETE /v1/leases/{}", "PUT /v1/keys/app/1?lease={}"])
 def test_the_rights_are_checked_inside_the_command(
-    http: Served, world: World, lease: str, request_line: str
+    http: Served, world: GatewayWorld, lease: str, request_line: str
 ) -> None:
     """Another caller adds its key just before the command arrives."""
     paused, token = world.gateway(), world.add_token("app", write=["app/"])
@@ -160,7 +162,7 @@ def test_the_rights_are_checked_inside_the_command(
     assert (world.store.value(b"secret"), world.store.value(b"app/1")) == (b"1", None)
 
 
-def test_a_repeated_grant_gets_the_same_lease(http: Served, world: World) -> None:
+def test_a_repeated_grant_gets_the_same_lease(http: Served, world: GatewayWorld) -> None:
     """It is renewed, so the time in the answer is true. A lease that has ended is not repeated."""
     lease = http("POST /v1/leases?ttl=10", headers=ONCE)["lease"]
     world.store.run(8 * SECOND_US)
@@ -177,7 +179,9 @@ def test_a_repeated_revocation_gets_the_first_answer(http: Served, lease: str) -
     assert (second.status, second.body) == (200, first.body)
 
 
-def test_a_write_that_found_no_lease_does_not_succeed_later(http: Served, world: World) -> None:
+def test_a_write_that_found_no_lease_does_not_succeed_later(
+    http: Served, world: GatewayWorld
+) -> None:
     """Clients of etcd can choose the ID of a new lease."""
     assert http("PUT /v1/keys/a?lease=7", headers=ONCE).status == 404
     world.run(http.client.keys.grant(10, 7))
@@ -191,7 +195,7 @@ def test_a_lost_answer_is_unknown(http: Served, lease: str) -> None:
     assert http(f"DELETE /v1/leases/{lease}").status == 504
 
 
-def test_a_read_tells_the_time_of_a_counter(http: Served, world: World) -> None:
+def test_a_read_tells_the_time_of_a_counter(http: Served, world: GatewayWorld) -> None:
     world.run(http.client.increment("n"))
     assert "raftudp-lifetime" not in http("GET /v1/keys/n?lifetime").headers
     world.run(http.client.increment("n", ttl=60))

@@ -12,7 +12,7 @@ from raftudp.core.store.commands import Put, PutWithTtl, RenewTtl, Transaction
 from raftudp.errors import NoAnswer, NotDone, OutcomeUnknown
 from raftudp.gateways.shared.gateway_log import URGENT_BYTES_MAXIMUM
 from raftudp.server.replica.requests.write_requests import WriteRequests
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 from tests.in_memory_async_client import Pause, failing
 
 KEY = b"raftudp/lock/job"
@@ -23,7 +23,7 @@ def sets_a_ttl(operation: Any) -> bool:
     return isinstance(operation, PutWithTtl | RenewTtl)
 
 
-def test_take_renew_and_release(http: Served, world: World) -> None:
+def test_take_renew_and_release(http: Served, world: GatewayWorld) -> None:
     """Only the fencing token of the holder works."""
     token = http("POST /v1/locks/job?ttl=5&owner=me")["token"]
     assert http("POST /v1/locks/job").status == http("POST /v1/locks/job?wait=0.05").status == 409
@@ -39,7 +39,7 @@ def test_take_renew_and_release(http: Served, world: World) -> None:
 
 @pytest.mark.parametrize("is_held_back", [lambda _: True, sets_a_ttl], ids=["read", "write"])
 def test_a_late_renewal_does_not_shorten_a_lock(
-    http: Served, world: World, is_held_back: Any
+    http: Served, world: GatewayWorld, is_held_back: Any
 ) -> None:
     """Its gateway is paused before it reads the lock, or just before it writes."""
     token, paused = http("POST /v1/locks/job?ttl=2")["token"], world.gateway()
@@ -61,7 +61,7 @@ def test_a_late_renewal_does_not_shorten_a_lock(
     ids=["write", "read of the token"],
 )
 def test_a_lost_answer_is_unknown(
-    world: World, fault: Any, monkeypatch: pytest.MonkeyPatch
+    world: GatewayWorld, fault: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The release in the background may never arrive. An older leader sends no token."""
     monkeypatch.setattr(WriteRequests, "_lock_receipt", lambda *_: None)
@@ -89,7 +89,7 @@ def test_a_refused_write_is_not_done(http: Served) -> None:
         assert (answer.status, answer["outcome"]) == (503, "not done")
 
 
-def test_a_stop_during_the_write_is_unknown(http: Served, world: World) -> None:
+def test_a_stop_during_the_write_is_unknown(http: Served, world: GatewayWorld) -> None:
     """The write may still be executed."""
     pause = http.client.after = Pause(sets_a_ttl)
     taking = http.begin("POST /v1/locks/job?wait=100")
@@ -104,7 +104,7 @@ def test_a_short_wait_does_not_limit_a_slow_cluster(http: Served) -> None:
     assert http("POST /v1/locks/job?wait=0.001").status == 200
 
 
-def test_a_late_release_leaves_the_next_holder_alone(http: Served, world: World) -> None:
+def test_a_late_release_leaves_the_next_holder_alone(http: Served, world: GatewayWorld) -> None:
     """Its gateway is paused after it has read the lock."""
     token, paused = http("POST /v1/locks/job")["token"], world.gateway()
     pause = paused.client.before = Pause(lambda each: isinstance(each, Transaction))
@@ -117,7 +117,7 @@ def test_a_late_release_leaves_the_next_holder_alone(http: Served, world: World)
     assert [lock["token"] for lock in http("GET /v1/locks")["locks"]] == [following]
 
 
-def test_a_lock_without_a_time_to_live_is_not_renewed(http: Served, world: World) -> None:
+def test_a_lock_without_a_time_to_live_is_not_renewed(http: Served, world: GatewayWorld) -> None:
     """Somebody has written its key by hand."""
     http("POST /v1/locks/job")
     world.store.write(Put(KEY, world.store.value(KEY)))
@@ -125,7 +125,7 @@ def test_a_lock_without_a_time_to_live_is_not_renewed(http: Served, world: World
     assert http(f"PUT /v1/locks/job?token={lock['token']}&ttl=5").status == 409
 
 
-def test_a_renewal_that_others_always_overtake(http: Served, world: World) -> None:
+def test_a_renewal_that_others_always_overtake(http: Served, world: GatewayWorld) -> None:
     """It gives up, but does not say that the lock is lost."""
     token, other = http("POST /v1/locks/job")["token"], world.gateway()
 
@@ -138,7 +138,7 @@ def test_a_renewal_that_others_always_overtake(http: Served, world: World) -> No
     assert (answer.status, answer["outcome"]) == (503, "not done")
 
 
-def test_the_key_of_the_lock_is_no_second_condition(http: Served, world: World) -> None:
+def test_the_key_of_the_lock_is_no_second_condition(http: Served, world: GatewayWorld) -> None:
     """One of the two conditions would be ignored."""
     lock = {"name": "job", "token": http("POST /v1/locks/job")["token"]}
     body = {"put": {"a": "1"}, "expect": {KEY.decode(): None}, "lock": lock}
@@ -147,7 +147,7 @@ def test_the_key_of_the_lock_is_no_second_condition(http: Served, world: World) 
     assert "remove it from expect" in answer["error"]
 
 
-def test_a_holder_can_renew_while_the_log_is_stalled(world: World) -> None:
+def test_a_holder_can_renew_while_the_log_is_stalled(world: GatewayWorld) -> None:
     """Until too many audit lines wait for the reader."""
     http = world.gateway(timeout_s=1)
     token = http("POST /v1/locks/job?ttl=60")["token"]

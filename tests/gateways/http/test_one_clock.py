@@ -1,4 +1,4 @@
-"""`World` has one clock, so the speed of the machine does not decide what is due."""
+"""`GatewayWorld` has one clock, so the speed of the machine does not decide what is due."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 
 from raftudp.common import clock
 from raftudp.gateways.shared import application, log_backlog
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 
 CENTURY_S = 100 * 365 * 86_400
 
@@ -26,7 +26,7 @@ def readings_s() -> list[float]:
     ]
 
 
-def test_all_clocks_follow_the_event_loop(world: World) -> None:
+def test_all_clocks_follow_the_event_loop(world: GatewayWorld) -> None:
     world.pause(60)
     for reading_s in readings_s():
         assert reading_s == pytest.approx(world.loop.time(), abs=1e-5)
@@ -34,13 +34,13 @@ def test_all_clocks_follow_the_event_loop(world: World) -> None:
 
 def test_other_threads_and_later_tests_have_real_clocks(tmp_path: Path) -> None:
     with ExitStack() as stack:
-        world = World(tmp_path, stack)
+        world = GatewayWorld(tmp_path, stack)
         world.pause(CENTURY_S)
         assert max(world.run(asyncio.to_thread(readings_s))) < CENTURY_S < min(readings_s())
     assert max(readings_s()) < CENTURY_S
 
 
-def test_skipped_time_ends_the_wait_for_a_lock(http: Served, world: World) -> None:
+def test_skipped_time_ends_the_wait_for_a_lock(http: Served, world: GatewayWorld) -> None:
     http("POST /v1/locks/job?ttl=600")
     waiting = http.begin("POST /v1/locks/job?wait=50")
     began_s = world.loop.time()

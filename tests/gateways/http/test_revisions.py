@@ -13,7 +13,7 @@ from raftudp.errors import Compacted
 from raftudp.feature_level import FLOOR
 from raftudp.limits import KEY_BYTES_MAXIMUM
 from tests.gateways.http.paging import pages_of
-from tests.gateways.http.world import Answer, Served, World
+from tests.gateways.http.world import Answer, GatewayWorld, Served
 from tests.in_memory_async_client import no_fault
 from tests.in_memory_cluster import InMemoryCluster
 
@@ -54,7 +54,7 @@ def test_a_read_at_an_earlier_revision(http: Served) -> None:
 @pytest.mark.parametrize(
     "path", ["/v1/keys/a?", "/v1/keys?", "/v1/keys?after=a&", "/v1/locks?", "/v1/locks?after=a&"]
 )
-def test_a_revision_that_can_not_be_read(http: Served, world: World, path: str) -> None:
+def test_a_revision_that_can_not_be_read(http: Served, world: GatewayWorld, path: str) -> None:
     """Each reason has its own status."""
     revision = http("PUT /v1/keys/a", b"1")["revision"]
     assert http(f"GET {path}revision={revision + 1}").status == 409
@@ -65,7 +65,7 @@ def test_a_revision_that_can_not_be_read(http: Served, world: World, path: str) 
     assert answer.status == 410 and "begin again" in answer["error"]
 
 
-def test_the_pages_of_a_list_show_one_moment(http: Served, world: World) -> None:
+def test_the_pages_of_a_list_show_one_moment(http: Served, world: GatewayWorld) -> None:
     """Also for a token with several prefixes, and after a compaction through etcd's API."""
     keys = ["a/1 &+%", "a/2", "a/3", "c/1", "c/2"]
     token = world.add_token("app", read=["a/", "c/"])
@@ -82,7 +82,7 @@ def test_the_pages_of_a_list_show_one_moment(http: Served, world: World) -> None
 @pytest.mark.parametrize("is_upgraded", [False, True])
 @pytest.mark.parametrize("is_recovered", [False, True])
 def test_the_prefixes_of_a_page_show_one_moment(
-    world: World, is_recovered: bool, is_upgraded: bool
+    world: GatewayWorld, is_recovered: bool, is_upgraded: bool
 ) -> None:
     """Keys change between the reads of two prefixes. If that moment is lost, the page begins
     again.
@@ -108,7 +108,7 @@ def test_the_prefixes_of_a_page_show_one_moment(
 
 @pytest.mark.parametrize(("losses", "status"), [(STARTS_MAXIMUM - 1, 200), (STARTS_MAXIMUM, 503)])
 def test_a_page_begins_as_often_as_a_list_of_the_client(
-    http: Served, world: World, losses: int, status: int
+    http: Served, world: GatewayWorld, losses: int, status: int
 ) -> None:
     """After that, the caller gets an error that it may retry."""
     left = [Compacted("not done")] * losses

@@ -17,11 +17,11 @@ from raftudp.gateways.shared.access.management import rights_from
 from raftudp.gateways.shared.access.tokens import hash_of, new_token, record_key
 from raftudp.gateways.shared.settings import parse_token_limits
 from raftudp.limits import KEY_BYTES_MAXIMUM, TOKEN_PREFIXES_MAXIMUM
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 
 
 @pytest.fixture
-def token(world: World) -> str:
+def token(world: GatewayWorld) -> str:
     return world.add_token("reports", read=["settings/"], write=["reports/"])
 
 
@@ -79,7 +79,7 @@ def test_the_right_to_write_reveals_nothing(http: Served, token: str) -> None:
 
 
 def test_a_slow_cluster_and_a_removed_token(
-    http: Served, world: World, token: str, monkeypatch: pytest.MonkeyPatch
+    http: Served, world: GatewayWorld, token: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each read takes 0.8 s. A request needs one for its token. A later one sees the removal."""
     reads = []
@@ -98,7 +98,7 @@ def test_a_slow_cluster_and_a_removed_token(
 
 @pytest.mark.parametrize("cause", ["expiry", "newer read", "user"])
 def test_a_token_that_was_just_accepted_can_end(
-    http: Served, world: World, token: str, monkeypatch: pytest.MonkeyPatch, cause: str
+    http: Served, world: GatewayWorld, token: str, monkeypatch: pytest.MonkeyPatch, cause: str
 ) -> None:
     """The server does not wait until its read of the record is old, if it knows better."""
     monkeypatch.setattr(authentication, "RECORD_AGE_US_MAXIMUM", 10**12)
@@ -113,7 +113,7 @@ def test_a_token_that_was_just_accepted_can_end(
     assert http("PUT /v1/keys/reports/1", token=token).status == 401
 
 
-def test_limits_for_each_token(world: World, token: str) -> None:
+def test_limits_for_each_token(world: GatewayWorld, token: str) -> None:
     """They don't apply to other tokens, and a watch that ends makes room."""
     limits = parse_token_limits("", "1,other=2")
     http = world.gateway(api=gateway_api(waiting_locks_per_token=limits), watches_per_token=limits)
@@ -134,7 +134,7 @@ def test_limits_for_each_token(world: World, token: str) -> None:
 
 
 def test_the_log_names_who_has_all_watches(
-    world: World, token: str, monkeypatch: pytest.MonkeyPatch
+    world: GatewayWorld, token: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """That is not the token that is refused."""
     monkeypatch.setattr(shared_state, "HTTP_WATCHES_MAXIMUM", 1)
@@ -145,7 +145,7 @@ def test_the_log_names_who_has_all_watches(
     assert (line["token_name"], line["top_token_name"]) == ("administrator", "reports")
 
 
-def test_one_token_cannot_have_all_watches(world: World, token: str) -> None:
+def test_one_token_cannot_have_all_watches(world: GatewayWorld, token: str) -> None:
     """A program with 2,000 keys has room, and one with more does not lock the others out."""
     http = world.gateway()
     http.shared.watch_quota.take(2_000, "reports")
@@ -167,7 +167,7 @@ def test_a_wrong_limit(text: str) -> None:
     [{"tokens": [{}]}, {"tokens": [{"sha256": "x", "expires_s": None}]}, {"read": [1]}, None],
 )
 def test_a_damaged_record_allows_nothing(
-    http: Served, world: World, token: str, damage: dict[str, Any] | None
+    http: Served, world: GatewayWorld, token: str, damage: dict[str, Any] | None
 ) -> None:
     """Its token is refused like an unknown one."""
     key = record_key("reports")
@@ -190,7 +190,7 @@ def test_wrong_prefixes(prefixes: list[str], text: str) -> None:
         rights_from(prefixes, [], [])
 
 
-def test_the_last_valid_token_file_stays_in_use(http: Served, world: World) -> None:
+def test_the_last_valid_token_file_stays_in_use(http: Served, world: GatewayWorld) -> None:
     """The log says so once. A valid file then replaces it."""
     file = http.gateway.settings.token_file
     file.write_text("short")

@@ -10,12 +10,12 @@ import pytest
 from raftudp.errors import ConfigurationError, NoAnswer, RaftudpError
 from raftudp.gateways.http import sign_in
 from raftudp.gateways.http.sign_in_link import request_link
-from tests.gateways.http.world import ADMINISTRATOR_TOKEN, Served, World
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, GatewayWorld, Served
 from tests.in_memory_async_client import failing, no_fault
 
 
 def test_unused_codes_have_a_limit(
-    http: Served, world: World, monkeypatch: pytest.MonkeyPatch
+    http: Served, world: GatewayWorld, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It is for each token, and a code that is used makes room."""
     monkeypatch.setattr(sign_in, "HTTP_CODES_MAXIMUM", 1)
@@ -64,7 +64,7 @@ def test_a_link_from_a_gateway_that_does_not_run() -> None:
     ],
     ids=["refusal", "control characters", "page", "deep", "not HTTP"],
 )
-def test_an_answer_without_a_link(world: World, answer: bytes, text: str) -> None:
+def test_an_answer_without_a_link(world: GatewayWorld, answer: bytes, text: str) -> None:
     """Only a gateway's own error is shown."""
 
     async def reply(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

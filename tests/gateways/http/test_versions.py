@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 from tests.shell.fakes import FakeCluster
 
 
@@ -22,7 +22,7 @@ from tests.shell.fakes import FakeCluster
     ],
 )
 def test_readiness(
-    world: World, http: Served, *, others: str, version: str, state: str, status: int
+    world: GatewayWorld, http: Served, *, others: str, version: str, state: str, status: int
 ) -> None:
     """The old gateways must serve on. One old replica that can't join takes no gateway away."""
     changes = [{"version": others}] * 2 + [{"version": version, "state": state}]

@@ -10,7 +10,7 @@ import pytest
 from raftudp.client.requests import ListKeys
 from raftudp.core.store.commands import Put
 from raftudp.errors import NoAnswer
-from tests.gateways.http.world import ADMINISTRATOR_TOKEN, Served, World
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, GatewayWorld, Served
 from tests.in_memory_async_client import Pause, failing, no_fault
 
 
@@ -19,7 +19,7 @@ def contents_of(events: list[dict[str, str]]) -> dict[str, str]:
     return {change["key"]: change["value"] for change in changes}
 
 
-def test_only_permitted_prefixes_are_read(http: Served, world: World) -> None:
+def test_only_permitted_prefixes_are_read(http: Served, world: GatewayWorld) -> None:
     """The keys between them never reach the gateway."""
     http("POST /v1/transaction", {"put": dict.fromkeys(["app/1", "other/1", "settings/1"], "")})
     token = world.add_token("app", read=["app/", "settings/"])
@@ -28,7 +28,7 @@ def test_only_permitted_prefixes_are_read(http: Served, world: World) -> None:
     assert http.client.listed == [b"app/1", b"settings/1"]
 
 
-def test_the_contents_are_those_of_one_moment(http: Served, world: World) -> None:
+def test_the_contents_are_those_of_one_moment(http: Served, world: GatewayWorld) -> None:
     """A transaction between the reads of two prefixes follows them as a whole."""
     http("POST /v1/transaction", {"put": {"a/1": "old", "a/2": "old", "c/1": "old"}})
     pause = http.client.before = Pause(
@@ -68,7 +68,7 @@ def test_a_browser_gets_an_event_instead_of_503(http: Served) -> None:
     assert [event["event"] for event in watch.events(b"data")] == ["unavailable"]
 
 
-def test_a_slow_reader_gets_every_change(http: Served, world: World) -> None:
+def test_a_slow_reader_gets_every_change(http: Served, world: GatewayWorld) -> None:
     """Its socket is full meanwhile. That does not hold up another watch."""
     head = f"Host: localhost\r\nAuthorization: Bearer {ADMINISTRATOR_TOKEN}\r\n\r\n"
     slow = http.connect(f"GET /v1/watch HTTP/1.1\r\n{head}".encode(), is_narrow=True)
@@ -83,7 +83,7 @@ def test_a_slow_reader_gets_every_change(http: Served, world: World) -> None:
     assert [*contents_of(slow.events(b"last")).items()] == [*values.items()]
 
 
-def test_the_contents_are_those_of_one_epoch(http: Served, world: World) -> None:
+def test_the_contents_are_those_of_one_epoch(http: Served, world: GatewayWorld) -> None:
     """After a recovery between the reads of two prefixes, both are read again."""
 
     async def recover(operation: Any) -> None:

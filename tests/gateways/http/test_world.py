@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from tests.gateways.http.world import World
+from tests.gateways.http.world import GatewayWorld
 
 
-def test_running_code_takes_no_time(world: World) -> None:
+def test_running_code_takes_no_time(world: GatewayWorld) -> None:
     before_s = world.loop.time()
     world.add_token("app", read=["a"])
     assert world.loop.time() == before_s

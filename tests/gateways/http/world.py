@@ -60,7 +60,7 @@ class TimedSelector(selectors.DefaultSelector):
         return events
 
 
-class World:
+class GatewayWorld:
     """One store, and any number of gateways.
 
     The clock of the event loop stands still while code runs, so slow code fires none of its timers.
@@ -146,7 +146,7 @@ class World:
 class Served:
     """A running gateway. Calling it sends a request, by default as the administrator."""
 
-    def __init__(self, world: World, token: str) -> None:
+    def __init__(self, world: GatewayWorld, token: str) -> None:
         self._world = world
         self._token = token
 
@@ -224,7 +224,7 @@ class Answer:
 class Call:
     """One connection of a caller. A reset raises ConnectionError."""
 
-    def __init__(self, world: World, connection: socket.socket) -> None:
+    def __init__(self, world: GatewayWorld, connection: socket.socket) -> None:
         self._world = world
         self.socket = connection
         connection.setblocking(False)

@@ -21,7 +21,7 @@ from raftudp.gateways.shared.client_rules import has_allowed_name
 from raftudp.gateways.shared.problem_reports import LOG_INTERVAL_S, ProblemReports
 from raftudp.gateways.shared.settings import GatewaySettings
 from raftudp.limits import CERTIFICATE_REPORT_PREFIX, CERTIFICATE_REPORT_S
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 from tests.gateways.shared.authority import Authority, write_bundle
 from tests.gateways.shared.tls_peers import DAY_S, VERSIONS, Caller, Gateway
 
@@ -129,7 +129,7 @@ def test_a_certificate_from_a_pipe(gateway: Gateway) -> None:
     assert certificate.expiries["certificate"].subject == "CN=server"
 
 
-def test_warnings_before_and_after_the_expiry(world: World, http: Served) -> None:
+def test_warnings_before_and_after_the_expiry(world: GatewayWorld, http: Served) -> None:
     """The log repeats them each hour. The key for `why` exists only while there is a reason."""
     warnings = ProblemReports("host:1", http.gateway)
     key = CERTIFICATE_REPORT_PREFIX + b"host:1/certificate"
@@ -246,7 +246,7 @@ def test_refusals_do_not_flood_the_log() -> None:
 
 
 def test_no_report_outlasts_its_reason(
-    world: World, http: Served, monkeypatch: pytest.MonkeyPatch
+    world: GatewayWorld, http: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Not that of an earlier process either, even if the first attempt to delete it fails."""
     key, client = CERTIFICATE_REPORT_PREFIX + b"host:1/refused/users_file", http.gateway.client
@@ -261,7 +261,7 @@ def test_no_report_outlasts_its_reason(
 
 
 def test_background_work_starts_again(
-    world: World, http: Served, monkeypatch: pytest.MonkeyPatch
+    world: GatewayWorld, http: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Otherwise a gateway would look healthy, and never read a file again."""
     monkeypatch.setattr("raftudp.gateways.shared.gateway.RESTART_PAUSE_S", 0)

@@ -21,7 +21,7 @@ from raftudp.limits import (
     HTTP_SMALL_BYTES,
     HTTP_TRANSFER_TIMEOUT_S,
 )
-from tests.gateways.http.world import ADMINISTRATOR_TOKEN, NARROW_BYTES, Served, World
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, NARROW_BYTES, GatewayWorld, Served
 from tests.in_memory_async_client import Pause
 
 CHUNKED = {"Content-Length": None, "Transfer-Encoding": "chunked"}
@@ -50,7 +50,9 @@ def test_the_discarded_rest_has_a_limit(http: Served, monkeypatch: pytest.Monkey
         http.begin("PUT /v1/keys/a", bytes(32 * VALUE_BYTES_OLD))
 
 
-def test_a_body_counts_with_its_real_size(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_body_counts_with_its_real_size(
+    world: GatewayWorld, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Small chunked bodies pass while a large one has used up the memory. Large ones wait."""
     monkeypatch.setattr("raftudp.gateways.shared.gateway.HTTP_BUFFER_BYTES_MAXIMUM", 1)
     http, large = world.gateway(), bytes(HTTP_SMALL_BYTES + 1)
@@ -70,7 +72,7 @@ def test_a_body_counts_with_its_real_size(world: World, monkeypatch: pytest.Monk
 
 @pytest.mark.parametrize(("framing", "body"), [({}, b"abc"), (CHUNKED, b"3\r\nabc\r\n0\r\n\r\n")])
 def test_an_offer_of_http_2_is_declined(
-    http: Served, world: World, framing: Any, body: bytes
+    http: Served, world: GatewayWorld, framing: Any, body: bytes
 ) -> None:
     """Java's client makes it in each request. The body is kept."""
     offer = {"Connection": "Upgrade, HTTP2-Settings", "Upgrade": "h2c", "HTTP2-Settings": "AA"}
@@ -111,7 +113,7 @@ def test_a_caller_that_waits_for_permission_to_send(http: Served) -> None:
     ],
 )
 def test_a_body_whose_end_is_not_clear(
-    http: Served, world: World, body: bytes, headers: Any
+    http: Served, world: GatewayWorld, body: bytes, headers: Any
 ) -> None:
     """Nothing is stored."""
     assert http("PUT /v1/keys/a", body, headers).status == 400
@@ -124,7 +126,7 @@ def test_headers_after_the_body_have_no_effect(http: Served) -> None:
     assert http("PUT /v1/keys/a", trailer, CHUNKED).status == 200
 
 
-def test_a_character_set_in_place_of_a_content_encoding(http: Served, world: World) -> None:
+def test_a_character_set_in_place_of_a_content_encoding(http: Served, world: GatewayWorld) -> None:
     """Many programs for Apache HttpClient send this. The body is not compressed."""
     assert http("PUT /v1/keys/a", b"1", {"Content-Encoding": "UTF-8"}).status == 200
     assert world.store.value(b"a") == b"1"
@@ -145,7 +147,7 @@ def test_http_1_0(http: Served) -> None:
     call.until(lambda: call.is_closed)
 
 
-def test_damaged_requests_cause_no_failure(http: Served, world: World) -> None:
+def test_damaged_requests_cause_no_failure(http: Served, world: GatewayWorld) -> None:
     """Each connection ends with its caller, and the gateway still answers."""
     random = Random(1)
     offer = b"Connection: Upgrade\r\nUpgrade: h2c\r\nExpect: 100-continue\r\n"
@@ -175,7 +177,7 @@ LARGE = bytes(range(256)) * (VALUE_BYTES_OLD // 256)
 GET_LARGE = b"GET /v1/keys/large HTTP/1.1\r\n" + HEAD + b"\r\n"
 
 
-def test_the_next_request_waits_until_an_answer_is_read(http: Served, world: World) -> None:
+def test_the_next_request_waits_until_an_answer_is_read(http: Served, world: GatewayWorld) -> None:
     """So a caller that reads nothing has only one answer in the gateway's memory."""
     world.store.write(Put(b"large", LARGE))
     put = b"PUT /v1/keys/a HTTP/1.1\r\n" + HEAD + b"Content-Length: 1\r\n\r\n1"
@@ -187,7 +189,7 @@ def test_the_next_request_waits_until_an_answer_is_read(http: Served, world: Wor
 
 
 def test_unread_answers_have_a_limit(
-    http: Served, world: World, monkeypatch: pytest.MonkeyPatch
+    http: Served, world: GatewayWorld, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The caller that has not read for the longest time loses its connection."""
     monkeypatch.setattr(connections, "HTTP_BUFFER_BYTES_MAXIMUM", 1)
@@ -201,7 +203,7 @@ def test_unread_answers_have_a_limit(
 
 
 def test_a_caller_that_never_reads_is_closed(
-    http: Served, world: World, monkeypatch: pytest.MonkeyPatch
+    http: Served, world: GatewayWorld, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its answer does not stay in memory."""
     world.store.write(Put(b"large", LARGE))
@@ -212,7 +214,9 @@ def test_a_caller_that_never_reads_is_closed(
     world.until(lambda: not http.connections.open)
 
 
-def test_a_stop_does_not_wait_for_a_caller_that_does_not_read(http: Served, world: World) -> None:
+def test_a_stop_does_not_wait_for_a_caller_that_does_not_read(
+    http: Served, world: GatewayWorld
+) -> None:
     """Its connection is closed when the time is over. Later ones are closed at once."""
     world.store.write(Put(b"large", LARGE))
     http.connect(GET_LARGE, is_narrow=True)
@@ -223,7 +227,7 @@ def test_a_stop_does_not_wait_for_a_caller_that_does_not_read(http: Served, worl
     late.until(lambda: late.is_closed)
 
 
-def test_a_body_that_is_cut_off_is_not_stored(http: Served, world: World) -> None:
+def test_a_body_that_is_cut_off_is_not_stored(http: Served, world: GatewayWorld) -> None:
     """Its caller has gone."""
     call = http.begin("PUT /v1/keys/a", b"half", {"Content-Length": "8"})
     world.until(lambda: http.connections.tasks)
@@ -263,7 +267,7 @@ def test_a_whole_url_in_place_of_a_path(http: Served) -> None:
     assert http("GET http://other.example/v1/keys/a").status == 403
 
 
-def test_a_length_with_very_many_digits(http: Served, world: World) -> None:
+def test_a_length_with_very_many_digits(http: Served, world: GatewayWorld) -> None:
     """Python can't convert so many, but they are zeros."""
     assert http("PUT /v1/keys/a", b"1", {"Content-Length": "0" * 5_000 + "1"}).status == 200
     assert http("PUT /v1/keys/a", b"2", {"Content-Length": "9" * 5_000}).status == 400
@@ -320,7 +324,7 @@ def test_lines_of_a_head_may_end_in_a_bare_lf(http: Served, line_end: bytes) -> 
     ],
 )
 def test_nothing_runs_after_a_request_whose_end_is_not_clear(
-    http: Served, world: World, rest: bytes
+    http: Served, world: GatewayWorld, rest: bytes
 ) -> None:
     """Sections 2.2, 5, 6.3 and 7.1. A proxy could take the next request for a part of this one."""
     put = b"PUT /v1/keys/a HTTP/1.1\r\n" + HEAD
@@ -366,7 +370,7 @@ def test_an_invalid_request_is_refused_in_its_turn(http: Served) -> None:
     assert [call.answer().status for _ in range(2)] == [200, 400]
 
 
-def test_nothing_runs_after_connection_close(http: Served, world: World) -> None:
+def test_nothing_runs_after_connection_close(http: Served, world: GatewayWorld) -> None:
     """Section 9.6."""
     first = b"GET /livez HTTP/1.1\r\nConnection: a, close\r\n" + HEAD + b"\r\n"
     call = http.connect(first + b"PUT /v1/keys/a HTTP/1.1\r\n" + HEAD + b"\r\n")
@@ -396,7 +400,9 @@ def test_expect_is_a_list(http: Served) -> None:
 
 
 @pytest.mark.parametrize("header", [b"", b"Connection: close\r\n"])
-def test_a_slow_reader_keeps_its_connection(http: Served, world: World, header: bytes) -> None:
+def test_a_slow_reader_keeps_its_connection(
+    http: Served, world: GatewayWorld, header: bytes
+) -> None:
     """Its answer takes many times the limits for a stall and for an idle connection."""
     world.store.write(Put(b"large", LARGE))
     slow = http.connect(GET_LARGE[:-2] + header + b"\r\n", is_narrow=True)
@@ -407,7 +413,7 @@ def test_a_slow_reader_keeps_its_connection(http: Served, world: World, header: 
     assert slow.answer().body == LARGE
 
 
-def test_a_reader_that_stops_is_closed(http: Served, world: World) -> None:
+def test_a_reader_that_stops_is_closed(http: Served, world: GatewayWorld) -> None:
     """Earlier progress does not help it."""
     world.store.write(Put(b"large", LARGE))
     slow = http.connect(GET_LARGE, is_narrow=True)
@@ -417,14 +423,16 @@ def test_a_reader_that_stops_is_closed(http: Served, world: World) -> None:
     assert world.skipped_s < HTTP_IDLE_TIMEOUT_S
 
 
-def test_an_idle_connection_is_closed_in_time(http: Served, world: World) -> None:
+def test_an_idle_connection_is_closed_in_time(http: Served, world: GatewayWorld) -> None:
     """Not earlier, because a proxy may still use it."""
     assert http("GET /livez").status == 200
     world.until(lambda: world.skip(1) or not http.connections.open)
     assert HTTP_IDLE_TIMEOUT_S - 10 < world.skipped_s < HTTP_IDLE_TIMEOUT_S + 10
 
 
-def test_a_slow_sender_keeps_its_connection_until_it_stalls(http: Served, world: World) -> None:
+def test_a_slow_sender_keeps_its_connection_until_it_stalls(
+    http: Served, world: GatewayWorld
+) -> None:
     """The limit is for each part of a body."""
     whole, half = (http.begin("PUT /v1/keys/a", b"", {"Content-Length": n}) for n in "45")
     for _ in range(4):
@@ -438,7 +446,7 @@ def test_a_slow_sender_keeps_its_connection_until_it_stalls(http: Served, world:
     assert world.store.value(b"a") == b"aaaa"
 
 
-def test_a_sender_without_a_token_must_not_be_very_slow(http: Served, world: World) -> None:
+def test_a_sender_without_a_token_must_not_be_very_slow(http: Served, world: GatewayWorld) -> None:
     """Otherwise anybody could hold all connections with a few bytes."""
     call = http.begin("POST /v1/session", b"", {"Content-Length": "4"})
     for _ in range(2):
@@ -450,7 +458,7 @@ def test_a_sender_without_a_token_must_not_be_very_slow(http: Served, world: Wor
 
 
 @pytest.mark.parametrize(("size", "status"), [(HTTP_PROGRESS_BYTES, 200), (1, 408)])
-def test_a_large_body_must_grow(http: Served, world: World, size: int, status: int) -> None:
+def test_a_large_body_must_grow(http: Served, world: GatewayWorld, size: int, status: int) -> None:
     """Others may wait for its memory."""
     start = bytes(HTTP_SMALL_BYTES + 1)
     call = http.begin("PUT /v1/keys/a", start, {"Content-Length": str(len(start) + 3 * size)})

@@ -21,7 +21,7 @@ from raftudp.gateways.shared.log_backlog import LogBacklog
 from raftudp.limits import MIB
 from tests.gateways.etcd.lock_calls import begin, error
 from tests.gateways.etcd.raw_http2 import RawClient, reset, serve
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 
 ETCD_CHANGES = [
     ("Put", {"key": b"a"}),
@@ -34,7 +34,7 @@ ETCD_CHANGES = [
 class Reader:
     """The reader of a pipe that is the log of the world's next gateways."""
 
-    def __init__(self, world: World, descriptor: int) -> None:
+    def __init__(self, world: GatewayWorld, descriptor: int) -> None:
         self._world = world
         self._descriptor = descriptor
         self.text = b""
@@ -57,7 +57,7 @@ class Reader:
 
 
 @pytest.fixture
-def reader(world: World) -> Iterator[Reader]:
+def reader(world: GatewayWorld) -> Iterator[Reader]:
     reading, writing = os.pipe()
     for descriptor in (reading, writing):
         world.stack.callback(os.close, descriptor)
@@ -70,7 +70,7 @@ def reader(world: World) -> Iterator[Reader]:
     assert b"http_failed" not in reader.text
 
 
-def let_pass(world: World, seconds: float) -> None:
+def let_pass(world: GatewayWorld, seconds: float) -> None:
     """Let time pass in enough iterations for a request to get as far as it can."""
     for _ in range(100):
         world.pause(seconds / 100)
@@ -81,7 +81,7 @@ def fails_readiness(http: Served) -> bool:
     return STALLED.encode() in http("GET /readyz").body
 
 
-def test_a_pause_refuses_nothing(world: World, reader: Reader) -> None:
+def test_a_pause_refuses_nothing(world: GatewayWorld, reader: Reader) -> None:
     http = world.gateway()
     token = http("POST /v1/locks/job?ttl=60")["token"]
     reader.pause()
@@ -93,7 +93,7 @@ def test_a_pause_refuses_nothing(world: World, reader: Reader) -> None:
     assert [call.answer().status for call in calls] == [200, 200]
 
 
-def test_a_request_is_refused_when_its_time_is_over(world: World, reader: Reader) -> None:
+def test_a_request_is_refused_when_its_time_is_over(world: GatewayWorld, reader: Reader) -> None:
     http = world.gateway()
     reader.pause()
     put, lock = http.begin("PUT /v1/keys/a"), http.begin("POST /v1/locks/job?wait=30")
@@ -108,7 +108,7 @@ def test_a_request_is_refused_when_its_time_is_over(world: World, reader: Reader
 
 @pytest.mark.parametrize(("pause_s", "status"), [(0.5, 200), (1.5, 503)])
 def test_a_stop_shortens_the_wait(
-    world: World, reader: Reader, pause_s: float, status: int
+    world: GatewayWorld, reader: Reader, pause_s: float, status: int
 ) -> None:
     http = world.gateway()
     reader.pause()
@@ -125,7 +125,7 @@ def test_a_stop_shortens_the_wait(
 
 
 def test_the_wait_for_the_log_is_part_of_the_wait_for_a_lock(
-    world: World, reader: Reader, monkeypatch: pytest.MonkeyPatch
+    world: GatewayWorld, reader: Reader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     http = world.gateway()
     http("POST /v1/locks/job?ttl=600")
@@ -147,7 +147,7 @@ def test_the_wait_for_the_log_is_part_of_the_wait_for_a_lock(
     assert 50 <= deadline_s - began_s < 55  # the request takes some simulated time to arrive
 
 
-def test_the_waits_of_one_call_share_its_timeout(world: World, reader: Reader) -> None:
+def test_the_waits_of_one_call_share_its_timeout(world: GatewayWorld, reader: Reader) -> None:
     client = RawClient(world, serve(world))
     reader.pause()
     lock = begin(client, "Lock", name=b"n")  # it waits before the grant and before the put
@@ -161,7 +161,7 @@ def test_the_waits_of_one_call_share_its_timeout(world: World, reader: Reader) -
     assert b'"grant"' in reader.text
 
 
-def test_a_change_does_not_wait_for_later_lines(world: World, reader: Reader) -> None:
+def test_a_change_does_not_wait_for_later_lines(world: GatewayWorld, reader: Reader) -> None:
     http = world.gateway()
     reader.pause()
     put = http.begin("PUT /v1/keys/a")
@@ -172,7 +172,7 @@ def test_a_change_does_not_wait_for_later_lines(world: World, reader: Reader) ->
 
 
 def test_a_token_that_ends_during_the_wait_changes_nothing(
-    world: World, reader: Reader, monkeypatch: pytest.MonkeyPatch
+    world: GatewayWorld, reader: Reader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(known_caller, "CHECK_AGE_US_MAXIMUM", 0)
     http = world.gateway()
@@ -187,7 +187,7 @@ def test_a_token_that_ends_during_the_wait_changes_nothing(
 
 @pytest.mark.parametrize(("call", "fields"), ETCD_CHANGES)
 def test_an_etcd_change_waits(
-    world: World, reader: Reader, call: str, fields: dict[str, Any]
+    world: GatewayWorld, reader: Reader, call: str, fields: dict[str, Any]
 ) -> None:
     client = RawClient(world, serve(world))
     reader.pause()
@@ -203,7 +203,7 @@ def test_an_etcd_change_waits(
 
 @pytest.mark.parametrize(("call", "fields"), ETCD_CHANGES)
 def test_a_cancelled_etcd_change_never_begins(
-    world: World, reader: Reader, call: str, fields: dict[str, Any]
+    world: GatewayWorld, reader: Reader, call: str, fields: dict[str, Any]
 ) -> None:
     client = RawClient(world, serve(world))
     reader.pause()

@@ -20,7 +20,7 @@ from raftudp.gateways.shared.password_checks import (
     PasswordChecks,
 )
 from raftudp.gateways.shared.responses import HttpError
-from tests.gateways.http.world import World
+from tests.gateways.http.world import GatewayWorld
 
 RIGHT = b"right"
 PASSWORD = Password(b"", hashlib.sha256(RIGHT).digest(), is_plain=False)
@@ -29,7 +29,7 @@ PASSWORD = Password(b"", hashlib.sha256(RIGHT).digest(), is_plain=False)
 class Callers:
     """Attempts for one user. The slow hash is a quick one, which runs in the event loop."""
 
-    def __init__(self, world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    def __init__(self, world: GatewayWorld, monkeypatch: pytest.MonkeyPatch) -> None:
         self.world, self.checks = world, PasswordChecks()
         self.hashed: list[bytes] = []
         self._tasks: list[asyncio.Task[bool]] = []
@@ -70,7 +70,7 @@ class Callers:
 
 
 @pytest.fixture
-def callers(world: World, monkeypatch: pytest.MonkeyPatch) -> Callers:
+def callers(world: GatewayWorld, monkeypatch: pytest.MonkeyPatch) -> Callers:
     return Callers(world, monkeypatch)
 
 

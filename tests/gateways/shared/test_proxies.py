@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftudp.gateways.shared.settings import parse_networks
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 
 FORWARDED = {"X-Forwarded-Proto": "https", "X-Forwarded-Prefix": "/store/"}
 
@@ -25,7 +25,7 @@ def test_the_link(http: Served, headers: dict[str, str], url: str) -> None:
     assert http("POST /v1/codes", headers=headers)["url"].startswith(f"{url}/#code=")
 
 
-def test_two_gateways_below_one_host(http: Served, world: World) -> None:
+def test_two_gateways_below_one_host(http: Served, world: GatewayWorld) -> None:
     """A browser is signed in to both, also if the proxy does not tell the path."""
     gateways = [http, world.gateway("b" * 16)]
     cookies = [each("POST /v1/session").headers["set-cookie"].split(";")[0] for each in gateways]
@@ -47,7 +47,9 @@ def test_two_gateways_below_one_host(http: Served, world: World) -> None:
         ("127.0.0.1", "192.0.2.9, unknown", "127.0.0.1"),
     ],
 )
-def test_the_address_in_the_audit_line(world: World, trusted: str, hops: str, address: str) -> None:
+def test_the_address_in_the_audit_line(
+    world: GatewayWorld, trusted: str, hops: str, address: str
+) -> None:
     """Only a trusted proxy can name another one."""
     http = world.gateway(trusted_proxies=parse_networks("", trusted))
     http("PUT /v1/keys/a", headers={"X-Forwarded-For": hops})
@@ -55,7 +57,7 @@ def test_the_address_in_the_audit_line(world: World, trusted: str, hops: str, ad
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1:8080", "store.example", "store.example:8443"])
-def test_the_advice_for_a_refused_page_works(http: Served, world: World, host: str) -> None:
+def test_the_advice_for_a_refused_page_works(http: Served, world: GatewayWorld, host: str) -> None:
     """That holds whatever the proxy sends as `Host`. Pages on other ports stay refused."""
     page = {"Host": host, "Origin": "https://store.example:8443"}
     advised = http("PUT /v1/keys/a", headers=page)["error"].partition("--allow-host ")[2]

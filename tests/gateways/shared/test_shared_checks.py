@@ -7,11 +7,13 @@ import asyncio
 import pytest
 
 from raftudp.errors import NoAnswer
-from tests.gateways.http.world import World
+from tests.gateways.http.world import GatewayWorld
 
 
 @pytest.mark.parametrize(("outage_s", "status"), [(1_500, 404), (9_000, 503)])
-def test_a_call_outlasts_the_check_that_it_joined(world: World, outage_s: int, status: int) -> None:
+def test_a_call_outlasts_the_check_that_it_joined(
+    world: GatewayWorld, outage_s: int, status: int
+) -> None:
     """But it does not wait longer than its own timeout."""
     token, served = world.add_token("app", read=[""]), world.gateway(timeout_s=1_000)
     end_s, asked = world.loop.time() + outage_s, []

@@ -28,13 +28,13 @@ from raftudp.limits import (
     TOKEN_PREFIXES_MAXIMUM,
     USER_NAME_BYTES_MAXIMUM,
 )
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 
 RIGHTS = rights_from(["a"], ["b"], [Right.ASK])
 
 
 @pytest.fixture
-def client(world: World, http: Served) -> Any:
+def client(world: GatewayWorld, http: Served) -> Any:
     """A blocking client of the store in memory."""
 
     class Blocking:

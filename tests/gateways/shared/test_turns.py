@@ -6,7 +6,7 @@ import asyncio
 from collections import Counter
 
 from raftudp.gateways.shared.turns import ITERATION_WORK, PIECE_WORK, Share, Turns, pieces
-from tests.gateways.http.world import Served, World
+from tests.gateways.http.world import GatewayWorld, Served
 from tests.gateways.shared.loop_iterations import Iterations
 from tests.in_memory_async_client import Pause
 
@@ -71,7 +71,7 @@ def test_pieces_have_all_items_in_order() -> None:
     assert [*pieces(items, int)] == [([1, PIECE_WORK], PIECE_WORK + 1), ([2, 3], 5)]
 
 
-def test_a_renewal_does_not_wait_for_new_work(http: Served, world: World) -> None:
+def test_a_renewal_does_not_wait_for_new_work(http: Served, world: GatewayWorld) -> None:
     """Nor does a probe. A request whose caller leaves meanwhile never starts."""
     token = http("POST /v1/locks/a")["token"]
     turns = http.gateway.turns
@@ -94,7 +94,7 @@ def test_a_renewal_does_not_wait_for_new_work(http: Served, world: World) -> Non
     assert not http.client.listed
 
 
-def test_a_read_ends_with_its_connection(http: Served, world: World) -> None:
+def test_a_read_ends_with_its_connection(http: Served, world: GatewayWorld) -> None:
     """It is not repeated at the cluster until its time is over."""
     pause = http.client.before = Pause(lambda _: True)
     waiting = http.begin("GET /v1/keys/a")

@@ -14,7 +14,7 @@ from raftudp.core.store.commands import Put
 from raftudp.errors import DecodeError
 from raftudp.formats.wire.admin_messages import OpenCluster, Transfer
 from raftudp.formats.wire.codec import encode_answer
-from tests.client.world import CLUSTER, MS, SECOND, World
+from tests.client.world import CLUSTER, MS, SECOND, SessionWorld
 from tests.suites.fuzz.false_requests import FalseRequests
 
 ANSWERS = 60
@@ -34,7 +34,7 @@ def test_every_operation_ends_once_whatever_is_answered(seed: int) -> None:
     session either raises DecodeError or accepts them.
     """
     random = Random(seed)
-    world = World(seed=seed)
+    world = SessionWorld(seed=seed)
     world.change(version=random.choice(["0.6.0", "0.7.0", "0.9.0", "0.10.0"]))
     processes = [replica.process for replica in world.replicas.values()]
     false_requests = FalseRequests(random, [*processes, b"client-id-000000", b"x" * 16], CLUSTER)

@@ -27,7 +27,7 @@ from raftudp.gateways.shared.access.tokens import (
 )
 from tests.gateways.etcd.raw_http2 import WATCH, RawClient, grpc_fields, message, serve
 from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
-from tests.gateways.http.world import Answer, World
+from tests.gateways.http.world import Answer, GatewayWorld
 from tests.in_memory_async_client import InMemoryAsyncClient
 from tests.in_memory_cluster import InMemoryCluster, Node, Watcher
 from tests.marks import thorough
@@ -51,7 +51,7 @@ OUTSIDE = (
     ModuleType,
     asyncio.AbstractEventLoop,
     asyncio.Handle,
-    World,
+    GatewayWorld,
     InMemoryCluster,
     Node,
     Watcher,
@@ -90,7 +90,7 @@ def references(*roots: object) -> Counter[str]:
 class Deployment:
     """Three replicas, both gateways and a client. Each request has a new connection."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: GatewayWorld) -> None:
         self.world = world
         world.store = InMemoryCluster(3).create_cluster()
         self.http_gateway = world.gateway(timeout_s=TIMEOUT_S)
@@ -259,7 +259,7 @@ ETCD_CYCLES = [etcd_lease_and_watch, etcd_lock_and_election]
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("count", [2, *thorough(4), pytest.param(30, marks=pytest.mark.release)])
 def test_cycles_leave_nothing_behind(
-    world: World, monkeypatch: pytest.MonkeyPatch, count: int
+    world: GatewayWorld, monkeypatch: pytest.MonkeyPatch, count: int
 ) -> None:
     """The smallest leak is one reference for each cycle."""
     for name, limit in SMALL_LIMITS.items():
