@@ -27,27 +27,40 @@ from raftudp.feature_level import FLOOR
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as wire
 from raftudp.formats.wire.replica_states import CATCHING_UP
-from tests.client.world import CLUSTER, MS, SECOND, SessionWorld, expect, for_kind, ignores, once
+from tests.client.world import CLUSTER, MS, SECOND, SessionWorld, for_kind, ignores, once
 
 PUT = Put(b"k", b"v")
+AT_ONCE_US = SECOND // 2
+"""The timeout of calls that must be refused at once."""
 
 
 def below_the_floor(version: str = "0.10.0") -> SessionWorld:
+    """Replicas of this version, one feature level below the floor. A datagram takes 1 ms."""
     world = SessionWorld(delay_us=(MS, MS))
     world.state.level = FLOOR - 1
     world.change(version=version)
     return world
 
 
+def was_asked_to_raise_the_level(world: SessionWorld) -> bool:
+    """Any request for administration counts."""
+    return bool(world.received(admin_wire.Admin))
+
+
+def is_stored(world: SessionWorld, key: bytes) -> bool:
+    return world.state.machine.get(key) is not None
+
+
 def test_reads_and_writes_raise_no_level() -> None:
     """So such a cluster can still go back to the release before it."""
     world = below_the_floor()
-    expect(world.ask(Get(b"k"), 4 * MS + 1), Found)
-    expect(world.ask(ListKeys(stale=True)), Listing)
-    expect(world.ask(new_watch("", 1).next_request(1)), RangeKeys)
+    two_round_trips_us = 4 * MS
+    assert isinstance(world.ask(Get(b"k"), timeout_us=two_round_trips_us + 1), Found)
+    assert isinstance(world.ask(ListKeys(stale=True)), Listing)
+    assert isinstance(world.ask(new_watch("", 1).next_request(1)), RangeKeys)
     for operation in (PUT, calls.put("lock", "1", 5), Put(bytes(2_000), b"")):
-        expect(world.ask(operation), Written)
-    assert not world.received(admin_wire.Admin)
+        assert isinstance(world.ask(operation), Written)
+    assert not was_asked_to_raise_the_level(world)
 
 
 def test_increment_raises_no_level(silent_server: str, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -58,15 +71,18 @@ def test_increment_raises_no_level(silent_server: str, monkeypatch: pytest.Monke
 
     def result_of(operation: ClientOperation, _timeout_s: float) -> object:
         result = world.ask(operation)
-        assert not world.received(admin_wire.Admin) and world.state.machine.get(b"n") is None
+        assert not was_asked_to_raise_the_level(world)
+        assert not is_stored(world, b"n")
         return result
 
     with Client(silent_server) as client:
         client._result_of = AsyncMock(side_effect=result_of)
-        for swaps in (1, 2):
-            assert client.increment("n") == 1 and swap.call_count == swaps
+        for increments in (1, 2):
+            assert client.increment("n") == 1  # the mock stores nothing, so each call starts at 0
+            assert swap.call_count == increments
             for _ in range(2):  # the next call finds an open session, and the fast path
-                expect(world.ask(PUT), Written)
+                assert isinstance(world.ask(PUT), Written)
+    # At the floor, the replicas apply the command itself.
     world.state.level = FLOOR
     world.ask(Increment(b"n", 5))
     assert world.state.machine.get(b"n").value == b"5"
@@ -74,11 +90,13 @@ def test_increment_raises_no_level(silent_server: str, monkeypatch: pytest.Monke
 
 @pytest.mark.parametrize("version", ["0.6.0", "0.7.0", "0.8.0", "0.9.0"])
 def test_nothing_is_written_before_the_version_is_known(version: str) -> None:
-    """The question for it is repeated."""
+    """The first request for the status is lost. The session asks again, and refuses the write."""
     world = below_the_floor(version)
     world.change(script=once(ignores(wire.Status)))
-    expect(world.ask(PUT), NotDone, f"runs {version}")
-    assert world.state.machine.get(b"k") is None
+    error = world.ask(PUT)
+    assert isinstance(error, NotDone)
+    assert f"runs {version}" in str(error)
+    assert not is_stored(world, b"k")
 
 
 @pytest.mark.parametrize(
@@ -96,8 +114,12 @@ def test_older_replicas_are_named_at_once(operation: ClientOperation) -> None:
     """Nothing is changed. The same session works after they were upgraded."""
     world = below_the_floor("0.6.0")
     for _ in range(3):
-        expect(world.ask(operation, SECOND // 2), NotDone, "runs 0.6.0", "Install 0.10.0")
-    assert not world.received(admin_wire.Admin) and world.state.machine.get(b"k") is None
+        error = world.ask(operation, timeout_us=AT_ONCE_US)
+        assert isinstance(error, NotDone)
+        assert "runs 0.6.0" in str(error)
+        assert "Install 0.10.0" in str(error)
+    assert not was_asked_to_raise_the_level(world)
+    assert not is_stored(world, b"k")
     world.run_for(SECOND)
     for replica in world.replicas.values():
         replica.restart()
@@ -112,7 +134,9 @@ def test_older_replicas_are_named_to_a_restore(action: admin_wire.AdminAction) -
     """They can't decode its requests, so it would wait for its whole timeout."""
     world = below_the_floor("0.9.0")
     world.change(script=for_kind(admin_wire.Admin, lambda _: []))
-    expect(world.ask(Administer(None, action), SECOND // 2), NotDone, "runs 0.9.0")
+    error = world.ask(Administer(None, action), timeout_us=AT_ONCE_US)
+    assert isinstance(error, NotDone)
+    assert "runs 0.9.0" in str(error)
 
 
 def test_older_replicas_give_a_backup() -> None:
@@ -121,8 +145,8 @@ def test_older_replicas_give_a_backup() -> None:
     world.change(
         script=for_kind(wire.Backup, lambda one: [wire.BackupBlock(one.request, 1, 1, 1, b"x")])
     )
-    expect(world.ask(PUT), NotDone)
-    expect(world.ask(Question(wire.Backup(0, bytes(16), 0))), Fetched)
+    assert isinstance(world.ask(PUT), NotDone)
+    assert isinstance(world.ask(Question(wire.Backup(0, bytes(16), 0))), Fetched)
 
 
 @pytest.mark.parametrize("state", ["ready", CATCHING_UP])
@@ -137,20 +161,25 @@ def test_an_older_follower_fails_no_call(operation: ClientOperation, state: str)
             status = status._replace(leader=wire.LeaderHint("", ""))
         old.version = "0.9.0"
         old.script = for_kind(wire.Status, lambda one, s=status: [s._replace(request=one.request)])
-        expect(world.ask(Question(wire.Status(0), old.address)), wire.StatusAnswer)
+        assert isinstance(world.ask(Question(wire.Status(0), old.address)), wire.StatusAnswer)
         assert not isinstance(world.ask(operation), ClientError)
 
 
 @pytest.mark.parametrize("version", ["0.9.0", "0.10.0", "0.10.0+native", "0.11.0"])
 def test_an_older_follower_stops_no_gateway(version: str) -> None:
-    """Unless the leader counts on it."""
+    """A leader of 0.11.0 serves without it. An earlier one counts on it, so the gateway stops."""
     old = next(iter(SessionWorld().replicas.values())).status(0)._replace(version="0.9.0")
     leader = old._replace(role="leader", version=version)
-    assert (unusable_cluster([leader, old]) is None) == (version == "0.11.0")
+    objection = unusable_cluster([leader, old])
+    if version == "0.11.0":
+        assert objection is None
+    else:
+        assert objection is not None
 
 
 def test_an_empty_replica_does_not_know_the_level() -> None:
-    """When a rollout has stopped, no other one tells a level."""
+    """It reports 0. If no other one reports a level, as in a stopped rollout, that is unknown."""
     status = next(iter(SessionWorld().replicas.values())).status(0)._replace(cluster=None)
     told = {"a:1": admin_wire.DiagnosisAnswer(0, (), "", (("level", 0),))}
-    assert feature_level_of([ServerReport("a:1", "a", status, None)], told).level is None
+    empty_replica = ServerReport("a:1", "a", status, None)
+    assert feature_level_of([empty_replica], told).level is None

@@ -16,20 +16,20 @@ import pytest
 from raftudp import limits
 from raftudp.core.consensus.inputs import CommandsProposed
 from raftudp.core.consensus.vocabulary import Role
-from raftudp.core.store import commands as c
+from raftudp.core.store import commands
 from raftudp.core.store.commands import Operation, Outcome
-from raftudp.core.store.keys import commands as k
+from raftudp.core.store.keys import commands as key_commands
 from raftudp.core.store.keys.changes import Place
 from raftudp.core.store.keys.leases import lease_name
 from raftudp.core.store.keys.records import KeyValue, record_of
 from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
-from raftudp.core.store.restores import commands as r
+from raftudp.core.store.restores import commands as restore_commands
 from raftudp.core.store.slices import CallResultsSlice, FrozenSession, SessionsSlice
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.formats.encoding.changes import decode_page
 from raftudp.formats.encoding.keyspace import decode_result, encode_operation
 from raftudp.formats.wire import admin_messages as admin_wire
-from raftudp.formats.wire import client_messages as w
+from raftudp.formats.wire import client_messages as wire
 from raftudp.formats.wire.all_decoders import REQUESTS
 from raftudp.formats.wire.compat import messages as old_wire
 from raftudp.formats.wire.compat.parts import PartsReceived, parts_received
@@ -126,35 +126,37 @@ def cluster(request: pytest.FixtureRequest, start: Start) -> MeteredCluster:
 def in_trouble(start: Start, callers: int) -> MeteredCluster:
     cluster = start(callers, are_applications=True, data_bytes_maximum=1_831 * limits.MIB)
     cluster.add_keys(LONG_KEYS)
-    cluster.ask([w.Backup(0, TOKEN, 0)], [cluster.administrator])
-    cluster.execute([c.Put(b"a", b"")])
+    cluster.ask([wire.Backup(0, TOKEN, 0)], [cluster.administrator])
+    cluster.execute([commands.Put(b"a", b"")])
     assert cluster.store.is_frozen and cluster.leader.replica.service.writes.data_limit.is_near
     return cluster
 
 
-def each(cluster: MeteredCluster, request: w.Request, most: int = CROWD) -> list[Any]:
+def each(cluster: MeteredCluster, request: wire.Request, most: int = CROWD) -> list[Any]:
     """Each caller sends this request."""
     return cluster.ask([request] * min(most, len(cluster.callers)))
 
 
-def outcomes(results: Sequence[w.WriteResult]) -> set[Outcome]:
+def outcomes(results: Sequence[wire.WriteResult]) -> set[Outcome]:
     return {result.outcome for result in results}
 
 
-def receipts(results: Sequence[w.Called]) -> list[k.Receipt]:
+def receipts(results: Sequence[wire.Called]) -> list[key_commands.Receipt]:
     return [decode_result(result.data)[0] for result in results]
 
 
-def assign(name: bytes, *, keeps_value: bool = False) -> k.PutKey:
-    return k.PutKey(name, b"", 0, keeps_value, False)
+def assign(name: bytes, *, keeps_value: bool = False) -> key_commands.PutKey:
+    return key_commands.PutKey(name, b"", 0, keeps_value, False)
 
 
-def steps(*all_steps: k.Step | k.Txn) -> k.Txn:
-    return k.Txn((), all_steps, ())
+def steps(*all_steps: key_commands.Step | key_commands.Txn) -> key_commands.Txn:
+    return key_commands.Txn((), all_steps, ())
 
 
-def exists(name: bytes, end: bytes = b"") -> k.Compare:
-    return k.Compare(name, end, k.Target.VERSION, k.Relation.GREATER, 0)
+def exists(name: bytes, end: bytes = b"") -> key_commands.Compare:
+    return key_commands.Compare(
+        name, end, key_commands.Target.VERSION, key_commands.Relation.GREATER, 0
+    )
 
 
 def names(prefix: bytes, count: int) -> list[bytes]:
@@ -165,33 +167,35 @@ def names(prefix: bytes, count: int) -> list[bytes]:
 
 
 @row(
-    w.Hello,
-    w.Status,
+    wire.Hello,
+    wire.Status,
     admin_wire.HistoryRequest,
     admin_wire.RestoreRequest,
     admin_wire.ChallengeRequest,
-    w.LifetimeRequest,
+    wire.LifetimeRequest,
 )
 def test_small_questions(start: Start) -> None:
     """A full batch of each kind, for the largest cluster."""
     cluster = start(CROWD, size=limits.VOTERS_MAXIMUM)
-    cluster.execute([c.PutWithTtl(b"a", b"", HOUR_MS, None, None)] * CROWD)
-    assert all(one.is_open for one in each(cluster, w.Hello(0)))
-    assert {len(one.followers) for one in each(cluster, w.Status(0))} == {6}
+    cluster.execute([commands.PutWithTtl(b"a", b"", HOUR_MS, None, None)] * CROWD)
+    assert all(one.is_open for one in each(cluster, wire.Hello(0)))
+    assert {len(one.followers) for one in each(cluster, wire.Status(0))} == {6}
     history = admin_wire.HistoryRequest(0, limits.INTEGER_MAXIMUM, limits.LOG_ENTRIES_MAXIMUM)
     assert {len(one.entries) for one in each(cluster, history)} == {limits.LOG_ENTRIES_MAXIMUM}
     summaries = each(cluster, history._replace(with_summaries=True), most=40)
     assert {one.entries[-1].summary for one in summaries} == {"put with ttl a"}
     assert {one.restore_id for one in each(cluster, admin_wire.RestoreRequest(0))} == {0}
     assert len({one.challenge for one in each(cluster, admin_wire.ChallengeRequest(0))}) == CROWD
-    assert all(one.left_us for one in each(cluster, w.LifetimeRequest(0, b"a")))
+    assert all(one.left_us for one in each(cluster, wire.LifetimeRequest(0, b"a")))
 
 
-@row(w.AddressRequest, admin_wire.DiagnosisRequest)
+@row(wire.AddressRequest, admin_wire.DiagnosisRequest)
 def test_requests_for_the_transport(start: Start) -> None:
     """They reach a replica only in parts, and are then malformed."""
     cluster = start(CROWD)
-    cluster.send([w.AddressRequest(0, "ss-0:6000"), admin_wire.DiagnosisRequest(0)] * (CROWD // 2))
+    cluster.send(
+        [wire.AddressRequest(0, "ss-0:6000"), admin_wire.DiagnosisRequest(0)] * (CROWD // 2)
+    )
     cluster.settle()
     assert cluster.leader.replica.service.refusals["malformed"] == CROWD
 
@@ -213,12 +217,12 @@ def test_administration(start: Start) -> None:
     expected: dict[admin_wire.AdminAction, object] = {
         admin_wire.CreateCluster(
             CLUSTER._replace(cluster_id=b"another cluster!"), cluster.cluster.membership
-        ): (w.RefusalReason.ALREADY_BOUND),
+        ): (wire.RefusalReason.ALREADY_BOUND),
         admin_wire.OpenCluster(CLUSTER): None,
-        admin_wire.OpenForRestore(CLUSTER._replace(epoch=9)): w.RefusalReason.ALREADY_BOUND,
+        admin_wire.OpenForRestore(CLUSTER._replace(epoch=9)): wire.RefusalReason.ALREADY_BOUND,
         admin_wire.RaiseLevel(LEVEL_SUPPORTED): None,
         admin_wire.ForceLevel(LEVEL_SUPPORTED - 1): None,
-        admin_wire.AddMember("ss-0"): w.RefusalReason.ALREADY_MEMBER,
+        admin_wire.AddMember("ss-0"): wire.RefusalReason.ALREADY_MEMBER,
         admin_wire.Stop(): None,
     }
     for action, refusal in expected.items():
@@ -250,31 +254,31 @@ def follower(cluster: MeteredCluster) -> Node:
 # ---- reads
 
 
-@row(w.Read)
+@row(wire.Read)
 @pytest.mark.parametrize("stale", [True, False])
 def test_most_gets(cluster: MeteredCluster, stale: bool) -> None:
     """Keys all over the store."""
-    gets = tuple(w.GetRequest(0, key(977 * n)) for n in range(COMMANDS_PER_REQUEST_MAXIMUM))
-    assert {one.value for one in each(cluster, w.Read(stale, gets), 20)} == {VALUE}
-    assert {one.value for one in each(cluster, w.Read(stale, gets[:8]))} == {VALUE}
+    gets = tuple(wire.GetRequest(0, key(977 * n)) for n in range(COMMANDS_PER_REQUEST_MAXIMUM))
+    assert {one.value for one in each(cluster, wire.Read(stale, gets), 20)} == {VALUE}
+    assert {one.value for one in each(cluster, wire.Read(stale, gets[:8]))} == {VALUE}
 
 
-@row(w.Read, w.PartsArrived)
+@row(wire.Read, wire.PartsArrived)
 def test_gets_of_the_largest_values(cluster: MeteredCluster) -> None:
     """Together they are more than the memory for answers."""
     gets = tuple(
-        w.GetRequest(old_wire.NEW_CLIENT, one)
+        wire.GetRequest(old_wire.NEW_CLIENT, one)
         for one in LARGE_KEYS[: 40 // len(cluster.callers) + 1]
     )
-    assert all(one.value == LARGEST for one in each(cluster, w.Read(False, gets), 160))
+    assert all(one.value == LARGEST for one in each(cluster, wire.Read(False, gets), 160))
 
 
-@row(w.PartsArrived, PartsReceived)
+@row(wire.PartsArrived, PartsReceived)
 def test_answers_in_the_smallest_datagrams(start: Start) -> None:
     """Also with the acknowledgements of old clients."""
     cluster = start(CROWD, body_bytes=BODY_BYTES)
     cluster.add_keys([b"medium"], bytes(32_000))
-    results = cluster.send([w.Read(False, (w.GetRequest(0, b"medium"),))] * CROWD)
+    results = cluster.send([wire.Read(False, (wire.GetRequest(0, b"medium"),))] * CROWD)
     cluster.run(100)
     senders = cluster.leader.replica.service.sender.large_messages._clients
     cluster.post(
@@ -296,7 +300,7 @@ def test_lists(cluster: MeteredCluster) -> None:
     pages = each(cluster, old_wire.List(old_wire.NEW_CLIENT, True, b"large", None, 2), 64)
     assert all(one.page.records[0].endswith(LARGEST) for one in pages)
     refusals = each(cluster, old_wire.List(0, True, b"large", None, 2), 64)
-    assert set(refusals) == {w.RefusalReason.TOO_LARGE}
+    assert set(refusals) == {wire.RefusalReason.TOO_LARGE}
 
 
 @row(old_wire.ListPages)
@@ -309,8 +313,10 @@ def test_lists_of_many_pages(cluster: MeteredCluster) -> None:
     assert {one.items[-1].key for one in last} == {key(64_000 // count - 1)}
 
 
-def range_of(start: bytes, end: bytes, revision: int = 0, limit: int | None = None) -> w.Request:
-    return old_wire.RangeRequest(0, False, k.GetRange(start, end, limit, False), revision, None)
+def range_of(start: bytes, end: bytes, revision: int = 0, limit: int | None = None) -> wire.Request:
+    return old_wire.RangeRequest(
+        0, False, key_commands.GetRange(start, end, limit, False), revision, None
+    )
 
 
 @row(old_wire.RangeRequest)
@@ -327,93 +333,101 @@ def test_ranges(cluster: MeteredCluster) -> None:
 def test_ranges_at_an_old_revision(cluster: MeteredCluster) -> None:
     """Before many changes in the range, and before the deletion of half the store."""
     revision = cluster.add_history(map(key, range(MANY)))
-    cluster.execute([steps(k.DeleteRange(key(MANY), key(MANY + 100_000)))])
+    cluster.execute([steps(key_commands.DeleteRange(key(MANY), key(MANY + 100_000)))])
     answers = each(cluster, range_of(key(7), b"", revision))
     assert {one.page.records[0][-len(VALUE) :] for one in answers} == {VALUE}
     answers = each(cluster, range_of(b"k", b"l", revision), FEW)
     assert {(one.page.total, one.page.keys[-1]) for one in answers} == {(KEYS, key(999))}
 
 
-@row(w.RangePages)
+@row(wire.RangePages)
 def test_series_of_pages_at_an_old_revision(cluster: MeteredCluster) -> None:
     """Each page undoes many changes, in steps."""
     revision = cluster.add_history(map(key, range(MANY)))
-    fetch, most = k.GetRange(b"k", b"l", 3_000, False), limits.LIST_PAGES_BYTES_MAXIMUM
+    fetch, most = key_commands.GetRange(b"k", b"l", 3_000, False), limits.LIST_PAGES_BYTES_MAXIMUM
     for for_etcd in (False, True):
-        last = each(cluster, w.RangePages(0, False, fetch, revision, None, for_etcd, most), FEW)
+        last = each(cluster, wire.RangePages(0, False, fetch, revision, None, for_etcd, most), FEW)
         assert {(one.page.keys[-1], one.revision) for one in last} == {(key(2_999), revision)}
-    firsts = each(cluster, w.RangePages(0, True, fetch, 0, None, False, 0), 64)
+    firsts = each(cluster, wire.RangePages(0, True, fetch, 0, None, False, 0), 64)
     assert {(one.page.total, len(one.page.keys)) for one in firsts} == {(1_001, 1_000)}
 
 
 COMPARED = limits.COMPARED_KEYS_MAXIMUM // (1 + VALUE_BYTES_MAXIMUM // limits.COMPARED_KEY_BYTES)
 READING = {
-    "counts": steps(*[k.GetRange(*EVERYTHING, 0, False)] * PARTS),
-    "pages": steps(*[k.GetRange(b"k", b"l", None, True)] * PARTS),
-    "large values": steps(*[k.GetRange(LARGE_KEYS[0], b"", None, False)] * PARTS),
-    "comparisons": k.Txn(tuple(exists(key(211 * n)) for n in range(PARTS)), (), ()),
-    "compared keys": k.Txn((exists(key(0), key(limits.COMPARED_KEYS_MAXIMUM)),), (), ()),
-    "compared values": k.Txn(
-        (k.Compare(b"large", LARGE_KEYS[COMPARED], k.Target.VALUE, k.Relation.EQUAL, LARGEST),),
+    "counts": steps(*[key_commands.GetRange(*EVERYTHING, 0, False)] * PARTS),
+    "pages": steps(*[key_commands.GetRange(b"k", b"l", None, True)] * PARTS),
+    "large values": steps(*[key_commands.GetRange(LARGE_KEYS[0], b"", None, False)] * PARTS),
+    "comparisons": key_commands.Txn(tuple(exists(key(211 * n)) for n in range(PARTS)), (), ()),
+    "compared keys": key_commands.Txn((exists(key(0), key(limits.COMPARED_KEYS_MAXIMUM)),), (), ()),
+    "compared values": key_commands.Txn(
+        (
+            key_commands.Compare(
+                b"large",
+                LARGE_KEYS[COMPARED],
+                key_commands.Target.VALUE,
+                key_commands.Relation.EQUAL,
+                LARGEST,
+            ),
+        ),
         (),
         (),
     ),
 }
 
 
-@row(w.TxnRequest)
+@row(wire.TxnRequest)
 @pytest.mark.parametrize("name", READING)
 def test_transactions_that_read(start: Start, name: str) -> None:
     """They succeed, so nothing has ended early."""
     cluster = start()
-    answers = each(cluster, w.TxnRequest(0, False, encode_operation(READING[name])))
+    answers = each(cluster, wire.TxnRequest(0, False, encode_operation(READING[name])))
     assert {decode_result(one.result)[0].succeeded for one in answers} == {(True,)}
 
 
-@row(w.TxnRequest)
+@row(wire.TxnRequest)
 def test_small_transactions_that_read(cluster: MeteredCluster) -> None:
     """They are decoded for their estimate."""
-    transaction = encode_operation(steps(*[k.GetRange(b"a", b"", 0, False)] * 30))
-    answers = each(cluster, w.TxnRequest(0, True, transaction))
+    transaction = encode_operation(steps(*[key_commands.GetRange(b"a", b"", 0, False)] * 30))
+    answers = each(cluster, wire.TxnRequest(0, True, transaction))
     assert {len(decode_result(one.result)[1]) for one in answers} == {30}
 
 
-@row(w.LeaseRequest, w.LeaseCheck, w.RenewLeases, w.LeasesRequest)
+@row(wire.LeaseRequest, wire.LeaseCheck, wire.RenewLeases, wire.LeasesRequest)
 def test_questions_about_leases(start: Start) -> None:
     """The longest pages, and the largest renewals."""
     cluster = start(CROWD)
     leases = [lease_name(number) for number in range(1, 5_000)]
     cluster.add_times(leases, HOUR_MS, are_leases=True)
     cluster.add_keys(LONG_KEYS, lease=1)
-    pages = each(cluster, w.LeaseRequest(old_wire.NEW_CLIENT, 1, b"\0\0"), 64)
+    pages = each(cluster, wire.LeaseRequest(old_wire.NEW_CLIENT, 1, b"\0\0"), 64)
     assert {len(one.keys) for one in pages} == {limits.LIST_BYTES_MAXIMUM // KEY_BYTES_MAXIMUM}
     assert all(
         one.more
-        for one in each(cluster, w.LeaseRequest(old_wire.NEW_CLIENT, 1, old_wire.LOWEST_KEY))
+        for one in each(cluster, wire.LeaseRequest(old_wire.NEW_CLIENT, 1, old_wire.LOWEST_KEY))
     )
-    assert all(one.more for one in each(cluster, w.LeasesRequest(0, None)))
-    renewal = w.renewal_of(b"".join(leases[: w.RENEWALS_MAXIMUM]))
+    assert all(one.more for one in each(cluster, wire.LeasesRequest(0, None)))
+    renewal = wire.renewal_of(b"".join(leases[: wire.RENEWALS_MAXIMUM]))
     assert {ttl_ms for one in each(cluster, renewal) for ttl_ms in one.ttls_ms} == {HOUR_MS}
 
 
-@row(w.Backup, w.BackupSaved)
+@row(wire.Backup, wire.BackupSaved)
 def test_backup(start: Start) -> None:
     """With as many sessions and results as a store keeps. The crowd asks for blocks."""
     cluster = start(CROWD, size=2)
     add_sessions(cluster)
-    cluster.ask([w.Backup(0, TOKEN, 0)])
+    cluster.ask([wire.Backup(0, TOKEN, 0)])
     cluster.run_until(lambda: cluster.store.is_frozen)
     cluster.settle()
-    assert {len(one.data) for one in each(cluster, w.Backup(0, TOKEN, 0))} == {256 * limits.KIB}
-    assert set(map(type, each(cluster, w.BackupSaved(0, TOKEN)))) == {w.BackupNoted}
+    assert {len(one.data) for one in each(cluster, wire.Backup(0, TOKEN, 0))} == {256 * limits.KIB}
+    assert set(map(type, each(cluster, wire.BackupSaved(0, TOKEN)))) == {wire.BackupNoted}
 
 
-@row(w.MemberBackup)
+@row(wire.MemberBackup)
 def test_member_backup(start: Start) -> None:
     """The same for a member's own copy."""
     cluster = start(CROWD, size=2)
     add_sessions(cluster)
-    request = w.MemberBackup(0, TOKEN, 0)
+    request = wire.MemberBackup(0, TOKEN, 0)
     cluster.ask([request])
     cluster.settle()
     assert {len(one.data) for one in each(cluster, request)} == {256 * limits.KIB}
@@ -431,10 +445,10 @@ def add_sessions(cluster: MeteredCluster, full_count: int = 50) -> None:
 def test_digest(start: Start) -> None:
     """The crowd asks while it is computed."""
     cluster = start(CROWD)
-    cluster.execute([k.DeletePrefix(b"large/0")])
+    cluster.execute([key_commands.DeletePrefix(b"large/0")])
     request = admin_wire.DigestRequest(0, cluster.leader.replica.last_applied + 1)
     assert all(one.is_expected for one in each(cluster, request))
-    cluster.execute([c.Put(key(0), b"")])
+    cluster.execute([commands.Put(key(0), b"")])
     cluster.settle()
     assert {one.keys_count for one in each(cluster, request)} == {KEYS + 24}
 
@@ -442,11 +456,11 @@ def test_digest(start: Start) -> None:
 # ---- watches and locks
 
 
-def events_after(revision: int, start: bytes, end: bytes, wait_ms: int = 0) -> w.Request:
+def events_after(revision: int, start: bytes, end: bytes, wait_ms: int = 0) -> wire.Request:
     return old_wire.EventsRequest(0, start, end, Place(revision), True, True, wait_ms)
 
 
-@row(w.Watch, old_wire.WatchRequest, old_wire.EventsRequest)
+@row(wire.Watch, old_wire.WatchRequest, old_wire.EventsRequest)
 def test_watches_that_resume(cluster: MeteredCluster) -> None:
     """Far back, for quiet keys and for keys with many changes."""
     after = cluster.add_history(map(key, range(MANY)))
@@ -473,10 +487,10 @@ def test_a_watch_from_before_the_history(start: Start) -> None:
     """The records of its keys prove that nothing was missed."""
     cluster = start()
     after = cluster.add_history(())
-    cluster.execute([c.Put(b"z", b"")])
+    cluster.execute([commands.Put(b"z", b"")])
     cluster.store.history.changes.begins_after = after + 1
     (answer,) = each(cluster, events_after(after, key(0), key(2 * MANY)))
-    assert (answer.failure, answer.events) == (k.Failure.NONE, ())
+    assert (answer.failure, answer.events) == (key_commands.Failure.NONE, ())
 
 
 def watches(cluster: MeteredCluster, prefixes: Sequence[bytes], number: int = 0) -> Any:
@@ -493,7 +507,7 @@ def test_all_watches_wake_at_once(start: Start, prefixes: int) -> None:
     """One transaction changes the keys of all."""
     cluster = start(CROWD)
     results = watches(cluster, [key(n % prefixes) for n in range(WATCHES_MAXIMUM)])
-    cluster.execute([c.Transaction((), tuple((key(n), b"") for n in range(prefixes)), ())])
+    cluster.execute([commands.Transaction((), tuple((key(n), b"") for n in range(prefixes)), ())])
     assert {len(decode_changes(one.changes, 0, one.revision)) for one in results()} == {1}
 
 
@@ -502,7 +516,7 @@ def test_watches_of_a_large_change(start: Start) -> None:
     """Prefixes of each length. All get the largest value."""
     cluster = start(CROWD)
     results = watches(cluster, [LONG_KEYS[0][: 16 * n] for n in range(CROWD)], old_wire.NEW_CLIENT)
-    cluster.execute([c.Put(LONG_KEYS[0], LARGEST)])
+    cluster.execute([commands.Put(LONG_KEYS[0], LARGEST)])
     assert all(len(one.changes) > VALUE_BYTES_MAXIMUM for one in results())
 
 
@@ -516,13 +530,13 @@ def test_all_watches_end_at_once(start: Start, number: int) -> None:
     assert {one.changes for one in results()} == {b""}
 
 
-@row(old_wire.WatchRequest, w.LockWait)
+@row(old_wire.WatchRequest, wire.LockWait)
 def test_the_longest_queue_of_a_lock(start: Start) -> None:
     """The crowd releases it."""
     cluster = start(CROWD)
     watches(cluster, [key(0)] * WATCHES_MAXIMUM, old_wire.WAITS_FOR_LOCK)
-    cluster.execute([c.Transaction((), (), (key(0),))] * CROWD)
-    assert any(isinstance(one, w.LockTurn) for one in cluster.results.values())
+    cluster.execute([commands.Transaction((), (), (key(0),))] * CROWD)
+    assert any(isinstance(one, wire.LockTurn) for one in cluster.results.values())
 
 
 @row(old_wire.WatchRequest)
@@ -531,66 +545,72 @@ def test_all_locks_are_released_at_once(start: Start) -> None:
     cluster = start(CROWD)
     locks = [*LARGE_KEYS, *map(key, range(WATCHES_MAXIMUM - len(LARGE_KEYS)))]
     results = watches(cluster, locks, old_wire.WAITS_FOR_LOCK)
-    cluster.execute([k.DeletePrefix(b"")])
-    assert set(map(type, results())) == {w.LockTurn}
+    cluster.execute([key_commands.DeletePrefix(b"")])
+    assert set(map(type, results())) == {wire.LockTurn}
 
 
 # ---- writes
 
 
-@row(w.Write, c.Put, k.PlainPut, c.Delete)
+@row(wire.Write, commands.Put, key_commands.PlainPut, commands.Delete)
 def test_most_commands(cluster: MeteredCluster) -> None:
     """Full Writes, and a full batch of small ones."""
     keys = [key(977 * number) for number in range(COMMANDS_PER_REQUEST_MAXIMUM)]
-    for make in (lambda one: c.Put(one, b""), lambda one: k.PlainPut(one, b""), c.Delete):
+    for make in (
+        lambda one: commands.Put(one, b""),
+        lambda one: key_commands.PlainPut(one, b""),
+        commands.Delete,
+    ):
         operations = [*map(make, keys)]
         writes = [cluster.write(one, operations) for one in cluster.callers[:6]]
         assert Outcome.DONE in outcomes(cluster.ask(writes)) <= {Outcome.DONE, Outcome.ABSENT}
-    assert outcomes(cluster.execute([c.Put(one, bytes(400)) for one in LONG_KEYS])) == {
+    assert outcomes(cluster.execute([commands.Put(one, bytes(400)) for one in LONG_KEYS])) == {
         Outcome.DONE
     }
 
 
-@row(w.Part, c.CompareAndSet)
+@row(wire.Part, commands.CompareAndSet)
 def test_the_largest_commands(start: Start) -> None:
     """The last parts of many arrive together."""
     cluster = start(24)
-    swaps = [c.CompareAndSet(one, LARGEST, LARGEST) for one in LARGE_KEYS]
+    swaps = [commands.CompareAndSet(one, LARGEST, LARGEST) for one in LARGE_KEYS]
     assert outcomes(cluster.execute(swaps)) == {Outcome.DONE}
 
 
-@row(w.Part, c.Put)
+@row(wire.Part, commands.Put)
 def test_large_commands_with_followers(start: Start) -> None:
     """In the smallest datagrams."""
     cluster = start(4, size=3, body_bytes=BODY_BYTES)
-    assert outcomes(cluster.execute([c.Put(one, LARGEST) for one in LONG_KEYS])) == {Outcome.DONE}
+    assert outcomes(cluster.execute([commands.Put(one, LARGEST) for one in LONG_KEYS])) == {
+        Outcome.DONE
+    }
 
 
-@row(c.CompareAndSet, c.PutWithTtl, c.RenewTtl, c.Delete)
+@row(commands.CompareAndSet, commands.PutWithTtl, commands.RenewTtl, commands.Delete)
 def test_small_commands_for_large_values(cluster: MeteredCluster) -> None:
     """The values are not copied to compare them."""
     for make in (
-        lambda one: c.CompareAndSet(one, b"", b""),
-        lambda one: c.PutWithTtl(one, b"", HOUR_MS, b"", 1),
-        lambda one: c.RenewTtl(one, b"", HOUR_MS),
+        lambda one: commands.CompareAndSet(one, b"", b""),
+        lambda one: commands.PutWithTtl(one, b"", HOUR_MS, b"", 1),
+        lambda one: commands.RenewTtl(one, b"", HOUR_MS),
     ):
         assert outcomes(cluster.execute([*map(make, LARGE_KEYS)])) == {Outcome.DIFFERENT}
-    assert outcomes(cluster.execute([*map(c.Delete, LARGE_KEYS)])) == {Outcome.DONE}
+    assert outcomes(cluster.execute([*map(commands.Delete, LARGE_KEYS)])) == {Outcome.DONE}
 
 
-@row(c.PutWithTtl, c.RenewTtl)
+@row(commands.PutWithTtl, commands.RenewTtl)
 def test_most_times_to_live(start: Start) -> None:
     """With fencing tokens, for which the leader encodes each command again."""
     cluster = start(FEW)
     size_bytes = limits.COMMAND_BYTES_MAXIMUM // COMMANDS_PER_REQUEST_MAXIMUM - 64
     keys = [one[-size_bytes:] for one in LONG_KEYS[:COMMANDS_PER_REQUEST_MAXIMUM]]
-    puts = [c.PutWithTtl(one, b"", HOUR_MS, None, 1) for one in keys]
+    puts = [commands.PutWithTtl(one, b"", HOUR_MS, None, 1) for one in keys]
     assert outcomes(cluster.ask(cluster.writes(puts))) == {Outcome.DONE}
-    renewals = [c.RenewTtl(one, cluster.store.get(one).revision, HOUR_MS) for one in keys]
+    renewals = [commands.RenewTtl(one, cluster.store.get(one).revision, HOUR_MS) for one in keys]
     assert outcomes(cluster.ask(cluster.writes(renewals))) == {Outcome.DONE}
 
 
-@row(c.OpenSession)
+@row(commands.OpenSession)
 def test_sessions_that_push_out_full_ones(start: Start) -> None:
     """Each new session frees the results of an old one."""
     cluster = start()
@@ -599,31 +619,31 @@ def test_sessions_that_push_out_full_ones(start: Start) -> None:
     assert cluster.leader.state._sessions.results_count == 0
 
 
-@row(c.Put, c.Delete)
+@row(commands.Put, commands.Delete)
 def test_commands_that_skip_sequence_numbers(start: Start) -> None:
     """Each one says that the client has the results of a whole window."""
     cluster = start(CROWD)
-    for operation in (c.Put(b"a", b""), c.Delete(b"b")):
+    for operation in (commands.Put(b"a", b""), commands.Delete(b"b")):
         for caller in cluster.callers:
             caller.sequence += limits.SESSION_OUTSTANDING_MAXIMUM
         assert outcomes(cluster.execute([operation] * CROWD)) <= {Outcome.DONE, Outcome.ABSENT}
 
 
-@row(c.Transaction)
+@row(commands.Transaction)
 def test_transactions(cluster: MeteredCluster) -> None:
     """The most changes, the most expectations, and the most that never wait for their turn."""
     keys = [key(211 * number) for number in range(TRANSACTION_KEYS_MAXIMUM)]
     for transaction in (
-        c.Transaction(tuple((one, VALUE) for one in keys), (), ()),
-        c.Transaction((), tuple((one, bytes(760)) for one in keys), ()),
-        c.Transaction((), (), tuple(keys)),
+        commands.Transaction(tuple((one, VALUE) for one in keys), (), ()),
+        commands.Transaction((), tuple((one, bytes(760)) for one in keys), ()),
+        commands.Transaction((), (), tuple(keys)),
     ):
         assert outcomes(cluster.execute([transaction] * 2)) == {Outcome.DONE}
-    small = c.Transaction(((b"", 0),) * (SMALL_COMMAND_BYTES // 2 - 32), (), ())
+    small = commands.Transaction(((b"", 0),) * (SMALL_COMMAND_BYTES // 2 - 32), (), ())
     assert outcomes(cluster.execute([small] * 32)) == {Outcome.DONE}
 
 
-def nested(depth: int) -> k.Txn:
+def nested(depth: int) -> key_commands.Txn:
     own = [
         part for n in range(60) for part in (assign(key(60 * depth + n)), READING["counts"][1][0])
     ]
@@ -631,17 +651,19 @@ def nested(depth: int) -> k.Txn:
 
 
 WRITING = {
-    "puts": steps(*[k.PutKey(key(211 * n), bytes(755), 0, False, False) for n in range(PARTS)]),
+    "puts": steps(
+        *[key_commands.PutKey(key(211 * n), bytes(755), 0, False, False) for n in range(PARTS)]
+    ),
     "kept values": steps(*[assign(one, keeps_value=True) for one in LARGE_KEYS[:10]]),
     "deleted ranges": steps(
-        *[k.DeleteRange(key(200 * n), key(200 * n + 20)) for n in range(PARTS)]
+        *[key_commands.DeleteRange(key(200 * n), key(200 * n + 20)) for n in range(PARTS)]
     ),
     "nested puts and counts": nested(limits.TRANSACTION_DEPTH_MAXIMUM),
     **{name: READING[name] for name in ("comparisons", "compared keys", "compared values")},
 }
 
 
-@row(k.Txn)
+@row(key_commands.Txn)
 @pytest.mark.parametrize("name", WRITING)
 def test_transactions_of_etcd(start: Start, name: str) -> None:
     """With the application key, on a store near its limit, during a backup."""
@@ -650,82 +672,97 @@ def test_transactions_of_etcd(start: Start, name: str) -> None:
     assert {(one.failure, one.succeeded[0]) for one in receipts(results)} == {(0, True)}
 
 
-@row(k.Txn)
+@row(key_commands.Txn)
 def test_small_transactions_of_etcd(cluster: MeteredCluster) -> None:
     """Each has as many parts as a command can have that never waits for its turn."""
     transaction = steps(*[steps()] * (SMALL_COMMAND_BYTES // 5 - 16))
     assert {one.failure for one in receipts(cluster.execute([transaction] * 32))} == {0}
-    transaction = k.Txn((exists(key(0)),), (assign(key(0)),), ())
+    transaction = key_commands.Txn((exists(key(0)),), (assign(key(0)),), ())
     assert {one.failure for one in receipts(cluster.execute([transaction] * CROWD))} == {0}
 
 
-@row(k.Txn, c.Put)
+@row(key_commands.Txn, commands.Put)
 def test_writes_after_many_deleted_ranges_during_a_backup(start: Start) -> None:
     """The backup still needs these ranges."""
     cluster = in_trouble(start, CROWD)
-    ranges = [k.DeleteRange(key(KEYS - 20 * n - 20), key(KEYS)) for n in range(PARTS)]
+    ranges = [key_commands.DeleteRange(key(KEYS - 20 * n - 20), key(KEYS)) for n in range(PARTS)]
     assert sum(receipts(cluster.execute([steps(*ranges)]))[0].numbers) == 20 * PARTS
     assert cluster.store.is_frozen
-    assert outcomes(cluster.execute([c.Put(one, b"") for one in names(b"n", CROWD)])) == {0}
+    assert outcomes(cluster.execute([commands.Put(one, b"") for one in names(b"n", CROWD)])) == {0}
 
 
-@row(k.Increment)
+@row(key_commands.Increment)
 def test_increments(cluster: MeteredCluster) -> None:
     """Each creates a key and a lease. A large value is not copied."""
-    new = [k.Increment(one, 1, n, 60_000) for n, one in enumerate(names(b"n", CROWD), 2**40)]
-    assert {one.failure for one in receipts(cluster.execute(new))} == {k.Failure.NONE}
-    results = cluster.execute([k.Increment(LARGE_KEYS[0], 1)] * CROWD)
-    assert {one.failure for one in receipts(results)} == {k.Failure.DIFFERENT}
+    new = [
+        key_commands.Increment(one, 1, n, 60_000) for n, one in enumerate(names(b"n", CROWD), 2**40)
+    ]
+    assert {one.failure for one in receipts(cluster.execute(new))} == {key_commands.Failure.NONE}
+    results = cluster.execute([key_commands.Increment(LARGE_KEYS[0], 1)] * CROWD)
+    assert {one.failure for one in receipts(results)} == {key_commands.Failure.DIFFERENT}
 
 
-@row(k.DeletePrefix)
+@row(key_commands.DeletePrefix)
 def test_deletions_of_prefixes(cluster: MeteredCluster) -> None:
     """The most keys that are deleted one by one, and then all others. The clean-up follows."""
-    results = cluster.execute([k.DeletePrefix(key(1_000 * n)[:-3]) for n in range(24)])
+    results = cluster.execute([key_commands.DeletePrefix(key(1_000 * n)[:-3]) for n in range(24)])
     assert {one.numbers for one in receipts(results)} == {(1_000,)}
     count = len(cluster.store)
-    results = cluster.execute([k.DeletePrefix(b"")] * CROWD)
+    results = cluster.execute([key_commands.DeletePrefix(b"")] * CROWD)
     assert sum(one.numbers[0] for one in receipts(results)) == count
 
 
-@row(k.GrantLease, k.KeepLease, k.RevokeLease, k.Compact, k.AdvanceRevision, k.RestoreKey)
+@row(
+    key_commands.GrantLease,
+    key_commands.KeepLease,
+    key_commands.RevokeLease,
+    key_commands.Compact,
+    key_commands.AdvanceRevision,
+    key_commands.RestoreKey,
+)
 def test_short_commands_of_etcd(start: Start) -> None:
     """Full Writes of each kind."""
     cluster, numbers = start(), range(1, COMMANDS_PER_REQUEST_MAXIMUM + 1)
     for operations, failure in (
-        ([k.GrantLease(number, HOUR_MS) for number in numbers], k.Failure.NONE),
-        ([*map(k.KeepLease, numbers)], k.Failure.NONE),
         (
-            [k.RestoreKey(one, b"", b"", 1, 1, 0, HOUR_MS) for one in LARGE_KEYS],
-            k.Failure.DIFFERENT,
+            [key_commands.GrantLease(number, HOUR_MS) for number in numbers],
+            key_commands.Failure.NONE,
         ),
-        ([*map(k.RevokeLease, numbers)], k.Failure.NONE),
-        ([k.AdvanceRevision(number << 40) for number in numbers], k.Failure.NONE),
-        ([k.Compact(1 << 52)] * len(numbers), k.Failure.FUTURE_REVISION),
+        ([*map(key_commands.KeepLease, numbers)], key_commands.Failure.NONE),
+        (
+            [key_commands.RestoreKey(one, b"", b"", 1, 1, 0, HOUR_MS) for one in LARGE_KEYS],
+            key_commands.Failure.DIFFERENT,
+        ),
+        ([*map(key_commands.RevokeLease, numbers)], key_commands.Failure.NONE),
+        (
+            [key_commands.AdvanceRevision(number << 40) for number in numbers],
+            key_commands.Failure.NONE,
+        ),
+        ([key_commands.Compact(1 << 52)] * len(numbers), key_commands.Failure.FUTURE_REVISION),
     ):
         results = cluster.ask(cluster.writes(operations))
         assert {one.failure for one in receipts(results)} == {failure}, operations[0]
 
 
-@row(k.AdvanceEpoch)
+@row(key_commands.AdvanceEpoch)
 def test_the_first_reads_after_a_recovery(start: Start) -> None:
     """They wait until the revisions have advanced."""
     cluster = start(CROWD)
     cluster.leader.replica.service._keyspace.epoch += 1
     before = cluster.store.revision
-    assert set(each(cluster, range_of(key(0), b""))) == {w.RefusalReason.NOT_READY}
-    cluster.execute([c.Put(b"a", b"")])
+    assert set(each(cluster, range_of(key(0), b""))) == {wire.RefusalReason.NOT_READY}
+    cluster.execute([commands.Put(b"a", b"")])
     assert all(one.revision > before + 9 for one in each(cluster, range_of(key(0), b"")))
 
 
-@row(k.AdvanceEpoch)
+@row(key_commands.AdvanceEpoch)
 def test_a_recovery_that_has_no_confirmed_key(start: Start) -> None:
     """The survivor has restarted, and no leader has told it what is committed."""
     cluster = start(2)
     cluster.add_keys(names(b"n", MANY))
-    advance = leader_command(k.AdvanceEpoch(0, 2, confirmed=0))
+    advance = leader_command(key_commands.AdvanceEpoch(0, 2, confirmed=0))
     cluster.leader.replica._inputs.append(CommandsProposed("revisions", [advance]))
-    cluster.execute([c.Put(b"a", b"")])
+    cluster.execute([commands.Put(b"a", b"")])
     assert (
         min(item.revision for item in cluster.store.items())
         > cluster.store.revisions.before_advance
@@ -733,38 +770,43 @@ def test_a_recovery_that_has_no_confirmed_key(start: Start) -> None:
     )
 
 
-@row(k.FinishRestore)
+@row(key_commands.FinishRestore)
 def test_the_end_of_a_restore(start: Start) -> None:
     """It looks at all keys."""
     cluster = start(2)
     cluster.add_keys(names(b"n", MANY))
-    results = cluster.execute([k.FinishRestore(1 << 40, 0)] * 2)
+    results = cluster.execute([key_commands.FinishRestore(1 << 40, 0)] * 2)
     assert receipts(results)[-1].revision == cluster.store.revisions.compacted
 
 
-def largest_blocks() -> list[r.RestoreBlock]:
+def largest_blocks() -> list[restore_commands.RestoreBlock]:
     """Keys that the store has, each with a lease and a time to live, and the most slices."""
     numbers = range(1, 1 + limits.RESTORE_BLOCK_RECORDS_MAXIMUM)
     keys, times = [*map(key, numbers)], [HOUR_MS.to_bytes(16)] * len(numbers)
     records = [record_of(1, KeyValue(b"", bytes(128), 1, 1, 1, lease)) for lease in numbers]
     singles = names(b"n", limits.RESTORE_BLOCK_SLICES_MAXIMUM)
     return [
-        r.RestoreBlock(1, 0, (RecordsSlice(keys, records),)),
-        r.RestoreBlock(1, 1, (TtlsSlice(0, keys, times),)),
-        r.RestoreBlock(1, 2, (LeasesSlice([*map(lease_name, numbers)], times),)),
-        r.RestoreBlock(1, 3, tuple(RecordsSlice([one], records[:1]) for one in singles)),
+        restore_commands.RestoreBlock(1, 0, (RecordsSlice(keys, records),)),
+        restore_commands.RestoreBlock(1, 1, (TtlsSlice(0, keys, times),)),
+        restore_commands.RestoreBlock(1, 2, (LeasesSlice([*map(lease_name, numbers)], times),)),
+        restore_commands.RestoreBlock(
+            1, 3, tuple(RecordsSlice([one], records[:1]) for one in singles)
+        ),
     ]
 
 
-@row(*r.RESTORE_OPERATIONS)
+@row(*restore_commands.RESTORE_OPERATIONS)
 def test_a_restore(start: Start) -> None:
     """One is given up. The next one replaces a million keys, and keeps many locks."""
     blocks = largest_blocks()
     cluster = start(len(blocks))
     cluster.add_keys(locks := names(limits.LOCK_PREFIX, MANY // 10))
     cluster.administer(admin_wire.RaiseLevel(LEVEL_SUPPORTED))
-    begin = r.BeginRestore(1, "", r.Source.SAME_CLUSTER, 0, 0, False)
-    for end in (r.CancelRestore(), r.SwitchRestore(1, len(blocks), 0)):
+    begin = restore_commands.BeginRestore(1, "", restore_commands.Source.SAME_CLUSTER, 0, 0, False)
+    for end in (
+        restore_commands.CancelRestore(),
+        restore_commands.SwitchRestore(1, len(blocks), 0),
+    ):
         results = cluster.execute([begin]) + cluster.execute(blocks) + cluster.execute([end])
         assert outcomes(results) == {Outcome.DONE}
     assert len(cluster.store) == len(locks) + blocks[0].records + blocks[-1].records
@@ -772,19 +814,26 @@ def test_a_restore(start: Start) -> None:
 
 def begin_keeping_switch(cluster: MeteredCluster, *prefixes: bytes) -> Callable[[], list[Any]]:
     cluster.administer(admin_wire.RaiseLevel(LEVEL_SUPPORTED))
-    keeping, sender = r.Keeping(r.LeaseRule.LIVE, prefixes), [cluster.administrator]
+    keeping, sender = (
+        restore_commands.Keeping(restore_commands.LeaseRule.LIVE, prefixes),
+        [cluster.administrator],
+    )
     blocks, state = largest_blocks(), cluster.leader.state
     for one in (
-        r.BeginRestore(1, "", r.Source.SAME_CLUSTER, 0, 0, False, keeping=keeping),
+        restore_commands.BeginRestore(
+            1, "", restore_commands.Source.SAME_CLUSTER, 0, 0, False, keeping=keeping
+        ),
         *blocks,
     ):
         assert outcomes(cluster.execute([one], sender)) == {Outcome.DONE}
-    results = cluster.send([cluster.write(*sender, [r.SwitchRestore(1, len(blocks), 0)])], sender)
+    results = cluster.send(
+        [cluster.write(*sender, [restore_commands.SwitchRestore(1, len(blocks), 0)])], sender
+    )
     cluster.run_until(lambda: state.restore.new_store is not None)
     return results
 
 
-@row(r.SwitchRestore)
+@row(restore_commands.SwitchRestore)
 def test_a_switch_that_keeps_many_keys(start: Start) -> None:
     """By a huge lease, among many other leases, and by the most prefixes."""
     cluster, most = start(), limits.RESTORE_KEPT_PREFIXES_MAXIMUM
@@ -795,22 +844,27 @@ def test_a_switch_that_keeps_many_keys(start: Start) -> None:
     assert len(cluster.store) == len(held) + 100 * most
 
 
-@row(c.RenewTtl, k.KeepLease, w.RenewLeases, w.Read, w.LifetimeRequest)
+@row(commands.RenewTtl, key_commands.KeepLease, wire.RenewLeases, wire.Read, wire.LifetimeRequest)
 def test_renewals_during_a_switch(start: Start) -> None:
     """A crowd gets each kind of early answer, while the sessions have many results."""
     cluster, lock = start(CROWD), limits.LOCK_PREFIX + b"large"
     add_sessions(cluster, full_count=500)
     taken, _ = cluster.execute(
-        [c.PutWithTtl(lock, bytes(32_000), HOUR_MS, None, None), k.GrantLease(1, HOUR_MS)]
+        [
+            commands.PutWithTtl(lock, bytes(32_000), HOUR_MS, None, None),
+            key_commands.GrantLease(1, HOUR_MS),
+        ]
     )
     results, before = begin_keeping_switch(cluster, key(0)[:-5]), cluster.store
-    renewals = cluster.ask(cluster.writes([c.RenewTtl(lock, taken.revision, HOUR_MS)] * FEW))
+    renewals = cluster.ask(cluster.writes([commands.RenewTtl(lock, taken.revision, HOUR_MS)] * FEW))
     assert outcomes(renewals) == {Outcome.DONE}
-    assert not any(one.failure for one in receipts(cluster.execute([k.KeepLease(1)] * CROWD)))
-    assert {one.ttls_ms for one in each(cluster, w.renewal_of(lease_name(1)))} == {(HOUR_MS,)}
-    read = w.Read(False, (w.GetRequest(0, lock),))
+    assert not any(
+        one.failure for one in receipts(cluster.execute([key_commands.KeepLease(1)] * CROWD))
+    )
+    assert {one.ttls_ms for one in each(cluster, wire.renewal_of(lease_name(1)))} == {(HOUR_MS,)}
+    read = wire.Read(False, (wire.GetRequest(0, lock),))
     assert {one.revision for one in each(cluster, read)} == {taken.revision}
-    assert all(one.left_us for one in each(cluster, w.LifetimeRequest(0, lock)))
+    assert all(one.left_us for one in each(cluster, wire.LifetimeRequest(0, lock)))
     assert cluster.store is before and outcomes(results()) == {Outcome.DONE}
 
 
@@ -824,7 +878,7 @@ def with_huge_lease(start: Start, ttl_ms: int) -> MeteredCluster:
     return cluster
 
 
-@row(k.ExpireLease)
+@row(key_commands.ExpireLease)
 def test_a_huge_lease_expires(start: Start) -> None:
     """All its keys are deleted by one command."""
     cluster = with_huge_lease(start, 1_000)
@@ -834,29 +888,36 @@ def test_a_huge_lease_expires(start: Start) -> None:
     assert len(cluster.store) == KEYS + len(LARGE_KEYS)
 
 
-@row(k.RevokeLease, w.LeaseRequest)
+@row(key_commands.RevokeLease, wire.LeaseRequest)
 def test_a_huge_lease_whose_keys_were_just_deleted(start: Start) -> None:
     """Its index still has them."""
     cluster = with_huge_lease(start, HOUR_MS)
-    cluster.execute([steps(k.DeleteRange(b"n", b"n/%07d" % (MANY - 1)))])
-    assert each(cluster, w.LeaseRequest(0, 1, b""), 1)[0].keys == (b"n/%07d" % (MANY - 1),)
-    assert receipts(cluster.execute([k.RevokeLease(1)]))[0].failure is k.Failure.NONE
+    cluster.execute([steps(key_commands.DeleteRange(b"n", b"n/%07d" % (MANY - 1)))])
+    assert each(cluster, wire.LeaseRequest(0, 1, b""), 1)[0].keys == (b"n/%07d" % (MANY - 1),)
+    assert (
+        receipts(cluster.execute([key_commands.RevokeLease(1)]))[0].failure
+        is key_commands.Failure.NONE
+    )
     assert len(cluster.store) == KEYS + len(LARGE_KEYS)
 
 
-@row(k.Txn, k.RevokeLease)
+@row(key_commands.Txn, key_commands.RevokeLease)
 def test_the_rights_on_a_huge_lease(start: Start) -> None:
     """With the most prefixes, and then with an index that is full of deleted keys."""
     cluster = with_huge_lease(start, HOUR_MS)
-    put = k.Txn((), (k.PutKey(b"own", b"", 1),))
+    put = key_commands.Txn((), (key_commands.PutKey(b"own", b"", 1),))
     tenths = tuple(b"n/%04d" % number for number in range(TOKEN_PREFIXES_MAXIMUM))
-    results = cluster.execute([put._replace(within=tenths), k.RevokeLease(1, tenths)] * 16)
-    assert {one.failure for one in receipts(results)} == {k.Failure.LEASE_FORBIDDEN}
-    results = cluster.execute([steps(k.DeleteRange(b"n", b"o")), put._replace(within=(b"own",))])
-    assert {one.failure for one in receipts(results)} == {k.Failure.NONE}
+    results = cluster.execute(
+        [put._replace(within=tenths), key_commands.RevokeLease(1, tenths)] * 16
+    )
+    assert {one.failure for one in receipts(results)} == {key_commands.Failure.LEASE_FORBIDDEN}
+    results = cluster.execute(
+        [steps(key_commands.DeleteRange(b"n", b"o")), put._replace(within=(b"own",))]
+    )
+    assert {one.failure for one in receipts(results)} == {key_commands.Failure.NONE}
 
 
-@row(c.ExpireKey, k.ExpireLease)
+@row(commands.ExpireKey, key_commands.ExpireLease)
 def test_many_times_to_live_end_at_once(start: Start) -> None:
     """Of keys and of leases."""
     cluster = start()
@@ -866,14 +927,14 @@ def test_many_times_to_live_end_at_once(start: Start) -> None:
     assert cluster.store.get(key(0)) is None
 
 
-@row(k.Tick, k.LogRenewal, w.RenewLeases)
+@row(key_commands.Tick, key_commands.LogRenewal, wire.RenewLeases)
 def test_many_long_leases_are_renewed_after_a_tick(start: Start) -> None:
     """Each needs a log entry."""
-    cluster, size = start(), w.RENEWALS_MAXIMUM
+    cluster, size = start(), wire.RENEWALS_MAXIMUM
     leases = [*map(lease_name, range(1, 1 + 50 * size))]
     cluster.add_times(leases, HOUR_MS, are_leases=True)
     cluster.run_until(lambda: cluster.store.clock.reading_us)
-    renewals = [w.renewal_of(b"".join(leases[at::50])) for at in range(50)]
+    renewals = [wire.renewal_of(b"".join(leases[at::50])) for at in range(50)]
     cluster.ask(renewals)
     cluster.settle()
     assert {one.ttls_ms for one in cluster.ask(renewals)} == {(HOUR_MS,) * size}
@@ -892,15 +953,15 @@ def test_a_new_leader_takes_over(start: Start) -> None:
     assert len(successor.replica.service.ttl_expiry._ends) == MANY
 
 
-@row(w.Write, w.Read, old_wire.WatchRequest)
+@row(wire.Write, wire.Read, old_wire.WatchRequest)
 def test_a_leader_with_full_queues_steps_down(start: Start) -> None:
     """It refuses all that wait."""
     cluster = start(64, size=2)
     locks = watches(cluster, [*map(key, range(WATCHES_MAXIMUM))], old_wire.WAITS_FOR_LOCK)
     cluster.cluster.cut_off.add(follower(cluster).name)
     cluster.is_time_stopped = True
-    gets = w.Read(False, (w.GetRequest(0, b"a"),) * COMMANDS_PER_REQUEST_MAXIMUM)
-    puts = [c.Put(b"a", b"")] * COMMANDS_PER_REQUEST_MAXIMUM
+    gets = wire.Read(False, (wire.GetRequest(0, b"a"),) * COMMANDS_PER_REQUEST_MAXIMUM)
+    puts = [commands.Put(b"a", b"")] * COMMANDS_PER_REQUEST_MAXIMUM
     waiting = []
     for caller in cluster.callers:
         waiting.append(cluster.send([gets, cluster.write(caller, puts)], [caller]))
@@ -911,10 +972,10 @@ def test_a_leader_with_full_queues_steps_down(start: Start) -> None:
     cluster.run_until(lambda: cluster.leader.replica.latest_status.role is not Role.LEADER)
     cluster.settle()
     refusals = {one for results in (locks, *waiting) for one in results()}
-    assert refusals == {w.RefusalReason.NOT_LEADER, w.RefusalReason.PENDING_LOST}
+    assert refusals == {wire.RefusalReason.NOT_LEADER, wire.RefusalReason.PENDING_LOST}
 
 
-@row(c.Put)
+@row(commands.Put)
 def test_a_snapshot_is_made_loaded_and_freed(start: Start) -> None:
     """The follower replaces a store of the same size."""
     cluster = start(CROWD, size=3, compaction=Compaction(entries=16))
@@ -924,25 +985,27 @@ def test_a_snapshot_is_made_loaded_and_freed(start: Start) -> None:
     behind = follower(cluster).replica
     old_store = behind._state_machine.store
     cluster.cluster.cut_off.add(behind.latest_status.identity.name)
-    cluster.execute([c.Put(one, b"") for one in names(b"o", CROWD)])
+    cluster.execute([commands.Put(one, b"") for one in names(b"o", CROWD)])
     cluster.run(SECOND)
     cluster.cluster.cut_off.clear()
     cluster.run_until(lambda: not old_store.records.blocks)
     assert behind.keys_count == len(cluster.store)
 
 
-@row(k.Txn, w.TxnRequest, w.RenewLeases)
+@row(key_commands.Txn, wire.TxnRequest, wire.RenewLeases)
 def test_the_largest_steps_together(start: Start) -> None:
     """Transactions are taken in, applied and read, with a full batch of renewals."""
     cluster = in_trouble(start, 4)
-    leases = [lease_name(number + 1) for number in range(w.RENEWALS_MAXIMUM)]
+    leases = [lease_name(number + 1) for number in range(wire.RENEWALS_MAXIMUM)]
     cluster.add_times(leases, HOUR_MS, are_leases=True)
-    reading = w.TxnRequest(
-        0, True, encode_operation(steps(*[k.GetRange(b"", b"", 0, True)] * PARTS))
+    reading = wire.TxnRequest(
+        0, True, encode_operation(steps(*[key_commands.GetRange(b"", b"", 0, True)] * PARTS))
     )
     writing = [cluster.write(one, [READING["comparisons"]]) for one in cluster.callers]
-    results = cluster.ask([*writing, *[reading] * 4, *[w.renewal_of(b"".join(leases))] * 248])
-    assert [*map(type, results)] == [w.Called] * 4 + [w.TxnAnswer] * 4 + [w.RenewalAnswer] * 248
+    results = cluster.ask([*writing, *[reading] * 4, *[wire.renewal_of(b"".join(leases))] * 248])
+    assert [*map(type, results)] == [wire.Called] * 4 + [wire.TxnAnswer] * 4 + [
+        wire.RenewalAnswer
+    ] * 248
 
 
 # ---- a user's state machine
@@ -978,33 +1041,42 @@ def with_machine(start: Start, callers: int) -> MeteredCluster:
     return cluster
 
 
-@row(admin_wire.StartMachine, c.UseMachine, c.Call, c.CompareMachines, w.Ask, c.RestoreMachine)
+@row(
+    admin_wire.StartMachine,
+    commands.UseMachine,
+    commands.Call,
+    commands.CompareMachines,
+    wire.Ask,
+    commands.RestoreMachine,
+)
 def test_calls_and_queries(start: Start) -> None:
     """The largest commands and results. Repeated calls get their results again."""
     cluster = with_machine(start, CROWD)
-    write = cluster.write(cluster.callers[0], [c.Call(b"")] * 400)
+    write = cluster.write(cluster.callers[0], [commands.Call(b"")] * 400)
     for _ in range(2):
         assert {len(one.data) for one in cluster.ask([write])} == {64 * limits.KIB}
         cluster.run(6 * SECOND)
-    assert {one.status for one in cluster.execute([c.Call(LARGEST_CALL)] * FEW)} == {
-        c.CallStatus.DONE
+    assert {one.status for one in cluster.execute([commands.Call(LARGEST_CALL)] * FEW)} == {
+        commands.CallStatus.DONE
     }
     assert all(
-        one.data == LARGEST_CALL for one in each(cluster, w.Ask(0, False, LARGEST_CALL), 100)
+        one.data == LARGEST_CALL for one in each(cluster, wire.Ask(0, False, LARGEST_CALL), 100)
     )
     state = LARGEST_CALL[: -limits.DIGEST_BYTES]
-    restore = c.RestoreMachine("Talkative", 0, 1, b"", state + hashlib.sha256(state).digest())
-    assert {one.data for one in cluster.execute([restore] * FEW)} == {c.RESTORED}
+    restore = commands.RestoreMachine(
+        "Talkative", 0, 1, b"", state + hashlib.sha256(state).digest()
+    )
+    assert {one.data for one in cluster.execute([restore] * FEW)} == {commands.RESTORED}
 
 
-@row(w.Backup)
+@row(wire.Backup)
 def test_a_backup_of_many_results_of_calls(start: Start) -> None:
     """They are cut into slices when they are read."""
     cluster = with_machine(start, 1)
     results = CallResultsSlice(range(-6 * MANY, 0), [b"\0"] * (6 * MANY))
     cluster.leader.state._sessions.load_call_results(results)
-    cluster.ask([w.Backup(0, TOKEN, 0)])
-    cluster.execute([c.Put(b"a", b"")])
+    cluster.ask([wire.Backup(0, TOKEN, 0)])
+    cluster.execute([commands.Put(b"a", b"")])
     assert cluster.store.is_frozen
 
 
@@ -1016,8 +1088,8 @@ def skip_a_command(start: Start, action: Callable[[int], admin_wire.AdminAction]
     cluster.administer(admin_wire.StartMachine())
     add_sessions(cluster)
     Talkative.has_memory = True
-    index = cluster.execute([c.Call(b"too much")])[0].revision
-    cluster.ask(cluster.writes([c.Put(b"a", b"")] * COMMANDS_PER_REQUEST_MAXIMUM))
+    index = cluster.execute([commands.Call(b"too much")])[0].revision
+    cluster.ask(cluster.writes([commands.Put(b"a", b"")] * COMMANDS_PER_REQUEST_MAXIMUM))
     cluster.cluster.cut_off.add(cluster.leader.name)
     cluster.run(2 * SECOND)
     cluster.leader = cluster.cluster.leader()

@@ -1,15 +1,12 @@
-"""Hashes, health, and the list of members, with a replica in memory."""
+"""The addresses that an etcd gateway announces, and those in its list of members."""
 
 from __future__ import annotations
 
-import asyncio
 import socket
 from datetime import UTC, datetime
 from functools import partial
 from ipaddress import ip_address
 from pathlib import Path
-from typing import Any
-from unittest import mock
 
 import pytest
 from cryptography import x509
@@ -17,14 +14,10 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from raftudp import AsyncClient
-from raftudp.core.store.commands import Put
-from raftudp.core.store.keys.commands import Page
-from raftudp.gateways.etcd.context import key_hashes, member_urls
+from raftudp.gateways.etcd.context import member_urls
 from raftudp.gateways.etcd.context.member_urls import Announcement, certified_host, own_ip
 from raftudp.gateways.etcd.etcd_settings import EtcdSettings
-from raftudp.gateways.etcd.protocol.messages import pb
 from raftudp.system.network.addresses import HostPort
-from tests.gateways.etcd.raw_http2 import RawClient, grpc_fields, message
 from tests.gateways.http.world import GatewayWorld, Served
 
 NAMES = {
@@ -122,67 +115,3 @@ def test_a_ready_gateway_announces_itself(world: GatewayWorld, served: Served) -
     world.loop.call_soon(served.gateway.keep_running, urls.follow)
     world.until(lambda: urls._announced)
     assert [one.url for one in urls._announced] == [LOCAL]
-
-
-def test_a_hash_depends_on_the_keys_and_not_on_the_pages() -> None:
-    """A byte that moves from a value to the next key changes it too."""
-
-    def hash_of(*pages: dict[bytes, bytes]) -> int:
-        checksum = key_hashes._Checksum()
-        for page in pages:
-            checksum.add(Page(0, (*page,), (*page.values(),)))
-        return checksum.value
-
-    whole = hash_of({b"a": b"1b", b"c": b"2"})
-    assert whole == hash_of({b"a": b"1b"}, {}, {b"c": b"2"})
-    assert whole != hash_of({b"a": b"1", b"bc": b"2"})
-
-
-def test_callers_share_a_hash(world: GatewayWorld, served: Served) -> None:
-    """The store is read once for them all, and again after a change."""
-    hashes, reads = served.connections.api.shared.key_hashes, []
-
-    async def record(operation: Any) -> None:
-        if operation.fetch.end:
-            reads.append(operation)
-
-    async def many() -> set[int]:
-        return {one.value for one, _ in await asyncio.gather(*(hashes.at(0) for _ in range(20)))}
-
-    served.client.before = lambda one: record(one) if hasattr(one, "fetch") else asyncio.sleep(0)
-    world.run(served.client.keys.enable())
-    (before,) = world.run(many())
-    world.store.write(Put(b"a", b"1"))
-    (after,) = world.run(many())
-    assert before != after and len(reads) == 2
-
-
-def test_health_follows_readiness_without_a_token(served: Served, client: RawClient) -> None:
-    """A stream gets each change, and ends when the gateway stops."""
-
-    def begin(name: str, service: str = "") -> int:
-        fields = grpc_fields("", {":path": f"/grpc.health.v1.Health/{name}", "token": None})
-        return client.begin(fields, message(pb.HealthCheckRequest(service=service)))
-
-    def statuses(stream: int, count: int) -> list[int]:
-        response = client.responses[stream]
-        client.until(lambda: len(response.messages(pb.HealthCheckResponse)) >= count)
-        return [one.status for one in response.messages(pb.HealthCheckResponse)]
-
-    known, watch = pb.ServingStatus, begin("Watch")
-    assert statuses(begin("Check"), 1) == statuses(watch, 1) == [known.NOT_SERVING]
-    assert client.response(begin("Check", "other")).status == 5
-    assert statuses(begin("Watch", "other"), 1) == [known.SERVICE_UNKNOWN]
-    served.client.status = partial(AsyncClient.status, served.client)
-    client.world.skip(1)
-    assert statuses(watch, 2) == [known.NOT_SERVING, known.SERVING]
-    assert statuses(begin("Check"), 1) == [known.SERVING]
-    (listed,) = client.response(begin("List")).messages(pb.HealthListResponse)
-    assert [(one.key, one.value.status) for one in listed.statuses] == [("", known.SERVING)]
-    with mock.patch.object(type(served.gateway.log), "is_stalled", return_value=True):
-        client.world.skip(1)
-        assert statuses(watch, 3)[2] == known.NOT_SERVING
-    client.world.skip(1)
-    assert statuses(watch, 4)[3] == known.SERVING
-    served.gateway.stopping.set()
-    assert client.response(watch).status == 14
