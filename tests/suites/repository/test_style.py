@@ -58,10 +58,8 @@ def test_unit_tests_do_not_import_time() -> None:
 
 
 def test_nothing_imports_a_test_file() -> None:
-    """So each one can be changed or deleted alone. Programs inside of strings count too."""
-    imports = re.compile(
-        r"^ *(?:from (?:tests|\.)\S* import (?:\([^)]*|.*)|import tests.*)", re.MULTILINE
-    )
+    """So each one can be changed or deleted alone. Programs and module names in strings count."""
+    imports = re.compile(r"from (?:tests|\.)\S* import (?:\([^)]*|.*)|tests(?:\.\w+)+")
     assert not [
         f"{path.relative_to(ROOT)}: {statement}"
         for path in TESTS
