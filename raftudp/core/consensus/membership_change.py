@@ -375,7 +375,7 @@ def _keeps_quorum(state: State, resulting: Membership, now_us: int, asked_us: in
 def _is_everyone_healthy(state: State, asked_us: int, now_us: int, besides: str = "") -> bool:
     """Whether *every* member except this leader and `besides` has a running replica that is caught
     up and was heard from recently. Each must have answered a message that was sent after the change
-    was requested, at `asked_us`.
+    was requested, at `asked_us`, and must have the latest membership.
 
     Voluntary membership changes require this. Otherwise a change could stop the cluster although
     only one replica lost its data.
@@ -385,7 +385,7 @@ def _is_everyone_healthy(state: State, asked_us: int, now_us: int, besides: str 
         _is_healthy(state, member, since_us, asked_us)
         for member in state.membership.members
         if member.name not in (besides, state.identity.name)
-    )
+    ) and all(state.knows_membership(other) for other in state.others() if other.name != besides)
 
 
 def _fits(state: State, resulting: Membership) -> bool:

@@ -219,6 +219,15 @@ class State:
             and progress.caught_up_us >= max(asked_us, since_us - progress.delay_us)
         )
 
+    def knows_membership(self, identity: ServerId) -> bool:
+        """Whether a member is this leader, or has acknowledged the latest membership.
+
+        Until then, a new member may take itself for a learner, which stops without permission.
+        """
+        if identity == self.identity:
+            return True
+        return self.as_leader.progress[identity].match_index >= self.log.membership_index
+
     def is_left_behind(self, follower: ServerId) -> bool:
         """Whether this follower is known not to support the committed feature level."""
         supported = self.as_leader.progress[follower].level

@@ -57,7 +57,7 @@ def handle_request(state: State, sender: ServerId, now_us: int) -> MayStop | Non
     # alone leaves a quorum. A server with permission does not count as healthy.
     remaining = sum(
         # A round sent in the same microsecond may have begun before the request.
-        state.is_healthy(identity, since_us, asked_us + 1)
+        state.is_healthy(identity, since_us, asked_us + 1) and state.knows_membership(identity)
         for identity in state.membership.identities()
         if identity != sender
     )

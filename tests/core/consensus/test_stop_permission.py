@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from raftudp.core.consensus.inputs import StopRequested, TransferRequested
-from raftudp.core.consensus.messages import MayStop, Stopping
+from raftudp.core.consensus.messages import Leave, MayStop, Stopping
 from raftudp.core.consensus.replication_messages import AppendEntries
 from raftudp.core.consensus.state import RELEASE_ELECTION_TIMEOUTS
 from raftudp.core.consensus.trace import Action
@@ -204,3 +204,27 @@ def test_permission_ends_with_the_term() -> None:
     one.receive("c", AppendEntries(3, 1, 1, 1, 1, ()))
     assert not one.state.shutdown.may_stop
     assert one.sent(Stopping, "c") == [Stopping()]
+
+
+@pytest.mark.parametrize("leaves", [False, True])
+def test_a_new_member_counts_only_when_it_knows_that_it_is_one(leaves: bool) -> None:
+    """A learner ends without permission, perhaps just before the leader makes it a member."""
+    one = vacating()
+    (learner,) = one.proving
+
+    def may_go() -> bool:
+        if not leaves:
+            return asks(one, "b")
+        one.receive("b", Leave(one.state.log.membership_term, one.state.log.membership_index))
+        one.beat()
+        return Action.REMOVE in one.actions
+
+    assert not may_go()
+    one.until(Action.FILL, is_answered=False)
+    one.ends(learner)
+    one.answer_heartbeat()
+    assert one.state.commit_index == one.state.log.membership_index
+    assert not may_go()
+    one.answering.add(learner)
+    one.beat()
+    assert may_go()
