@@ -36,6 +36,12 @@ FILES = {
     """,
 }
 """By folder. The other files test internal parts or replicas, or mostly wait for timeouts."""
+_FILES_SINCE_0_11_2 = {
+    "client": "claims counting",
+    "suites/features": "durations shell_class shell_scripts",
+    "suites/real_time": "repeated_signals",
+    "suites/integration": "django signals_at_exit",
+}
 LATER_FILES = {
     "0.11.0": {
         "client": "claims counting",
@@ -48,18 +54,9 @@ LATER_FILES = {
         "suites/real_time": "repeated_signals",
         "suites/integration": "django signals_at_exit",
     },
-    "0.11.2": {
-        "client": "claims counting",
-        "suites/features": "durations shell_class shell_scripts",
-        "suites/real_time": "repeated_signals",
-        "suites/integration": "django signals_at_exit",
-    },
-    "0.11.3": {
-        "client": "claims counting",
-        "suites/features": "durations shell_class shell_scripts",
-        "suites/real_time": "repeated_signals",
-        "suites/integration": "django signals_at_exit",
-    },
+    "0.11.2": _FILES_SINCE_0_11_2,
+    "0.11.3": _FILES_SINCE_0_11_2,
+    "0.11.4": _FILES_SINCE_0_11_2,
 }
 """By release: its files that the previous release lacks."""
 _SINCE_0_11_1 = {
