@@ -250,6 +250,11 @@ class NoAnswer(ClientError):
     (a majority lost its data) and `total-loss` (all servers did).
     """
 
+    _send_error = ""
+    """After a request to one server, the kernel's error if no datagram could be sent there."""
+    _aliases: frozenset[str] = frozenset()
+    """After a request to one server, the other known `host:port` with the same IP address."""
+
     def __init__(self, message: str, reason: str) -> None:
         super().__init__(message)
         self.reason = reason

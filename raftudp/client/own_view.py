@@ -47,8 +47,8 @@ async def view_of(client: ClientBase) -> ClientView:
 
 
 def _located(reports: Sequence[ServerReport]) -> list[SeenServer]:
-    """Return each server's report with its IP address, or with the reason why its name can't be
-    resolved. For a server that did not answer, also test whether its port is closed.
+    """Return each server's report with its IP addresses, or with the reason why its name can't be
+    resolved. For a server that did not answer, also test whether its port is closed at all of them.
     """
     news, deadline_s = Event(), monotonic_s() + DNS_TIMEOUT_S
     addresses = ServerAddresses(look_up_for(socket.AF_INET6), news.set)
@@ -61,10 +61,12 @@ def _located(reports: Sequence[ServerReport]) -> list[SeenServer]:
         addresses.refresh()
     seen = []
     for report in reports:
-        if address := addresses.address_of(report.server, 0):
-            ip = address[0].removeprefix("::ffff:")
-            ports = {} if report.answer else listening([f"{ip}:{address[1]}"])
-            seen.append(SeenServer(report, ip, is_closed=False in ports.values()))
+        if found := addresses.all_addresses_of(report.server):
+            ips = [address[0].removeprefix("::ffff:") for address in found]
+            ports = [f"{ip}:{found[0][1]}" for ip in ips]
+            listens = {} if report.answer else listening(ports)
+            is_closed = all(listens.get(port) is False for port in ports)
+            seen.append(SeenServer(report, ", ".join(ips), is_closed=is_closed))
         else:
             seen.append(SeenServer(report, unresolved=addresses.resolution_problem(report.server)))
     return seen

@@ -407,6 +407,8 @@ ALL_STOPPED = Case("not-running", "All servers are stopped.", is_urgent=True)
 NO_ANSWER = Case(
     "no-answer", "No server answers: they are stopped, can't be reached, or have another key."
 )
+_CHECK_THIS_MACHINE = "Check the address, and this machine's routes, IPv6 support and firewall"
+CANT_SEND = Case("no-answer", "This machine can't send to {unsent}.", _CHECK_THIS_MACHINE + ".")
 WRONG_KEY = Case(
     "wrong-key",
     "No server answers, although processes listen at their addresses.",
@@ -723,7 +725,7 @@ INIT_NO_LOSS = Case(
 )
 INIT_SILENT = Case(
     "",
-    "No cluster was created: no answer from {names} within {timeout_s:g} s{unresolved}.",
+    "No cluster was created: no answer from {names} within {timeout_s:g} s{unsent}.",
     "Start all servers. If they run, read their logs, and check their addresses, the key, and that"
     " firewalls admit UDP. " + RUN_AGAIN,
 )
@@ -973,6 +975,8 @@ HINT_SILENT_POD = (
 )
 HINT_UNRESOLVED_POD = "has no address now: its pod may be missing or starting. 'why' shows more"
 HINT_UNREACHED = "does not answer this client at {address}, but is heard by {others}"
+HINT_CANT_SEND = "this machine can't send to {unsent}"
+HINT_WRONG_REPLICA = "{address} leads to {other}. If this lasts, check the address and DNS"
 HINT_GONE = "is stopped. Its data was in memory, and is lost"
 HINT_NO_POD = "has no pod, because the StatefulSet was scaled down"
 HINT_NO_MEMBER = "is not a member of the cluster: it has left, or has not joined yet"
@@ -1130,6 +1134,7 @@ ERROR_NO_STATUS = Case(
     "no server answered{no_key}.",
     "Start the servers, or check their addresses (--servers) and the key (--key-file)",
 )
+ERROR_CANT_SEND = Case("no-answer", "this machine can't send to {unsent}.", _CHECK_THIS_MACHINE)
 ERROR_ONE_UNRESOLVED = Case("name-not-resolved", "can't resolve {unresolved}. {resolve}")
 ERROR_UNRESOLVED = Case(
     "name-not-resolved", "no server could be asked: " + ERROR_ONE_UNRESOLVED.problem
@@ -1147,6 +1152,6 @@ ERROR_MEMBERS_APART = Case(
 ERROR_NO_MAJORITY = Case(
     "members-down",
     "this client finds no leader, so it can't read or write: only {count} of {members} servers"
-    " answered{how} ({servers}), and {needed} are needed.",
+    " answered{how} ({answered}), and {needed} are needed{also}.",
     "What to do: {action}",
 )

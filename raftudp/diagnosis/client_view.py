@@ -8,10 +8,11 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from raftudp.common.sentences import Names
+from raftudp.diagnosis.advice import CANT_SEND, HINT_CANT_SEND
 from raftudp.diagnosis.commands import Remedy
-from raftudp.diagnosis.failed_request import resolve_advice
+from raftudp.diagnosis.failed_request import resolve_advice, with_errors
 from raftudp.diagnosis.finding import Finding
-from raftudp.diagnosis.reports import Explanation, ServerExplanation, ServerReport
+from raftudp.diagnosis.reports import Explanation, ServerExplanation, ServerReport, send_errors_of
 from raftudp.errors import ClientError
 from raftudp.system.kubernetes.pod_names import set_and_ordinal
 from raftudp.system.network.addresses import is_numeric
@@ -40,6 +41,7 @@ class SeenServer(NamedTuple):
 
     report: ServerReport
     ip: str = ""
+    """The IP addresses of the server's host, separated by commas."""
     unresolved: str = ""
     """Why the server's host name can't be resolved. Empty if it was resolved."""
     is_closed: bool = False
@@ -57,6 +59,8 @@ class SeenServer(NamedTuple):
         at = f"{address} ({self.ip})" if self.ip and not is_numeric(address) else address
         if answer is None and self.unresolved:
             return f"{address} can't be resolved: {self.unresolved}"
+        if send_errors := send_errors_of([self.report]):
+            return HINT_CANT_SEND.format(unsent=with_errors(send_errors))
         if answer is None:
             return f"{at} {'refuses UDP' if self.is_closed else 'does not answer over UDP'}"
         if answer.cluster is None:
@@ -116,6 +120,9 @@ class ClientView(NamedTuple):
         """List the possible reasons why these servers are silent. A client can't tell
         them apart.
         """
+        send_errors = send_errors_of(one.report for one in servers)
+        if len(send_errors) == len(servers):
+            return CANT_SEND.found(unsent=with_errors(send_errors))
         resolved = [one for one in servers if not one.unresolved]
         silent = [one for one in resolved if not one.is_closed]
         checks = []

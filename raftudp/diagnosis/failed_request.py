@@ -71,6 +71,14 @@ def resolve_advice(unresolved: Mapping[str, str], *, is_in_pod: bool) -> str:
     )
 
 
+def with_errors(send_errors: Mapping[str, str]) -> str:
+    """List addresses with the kernel's errors, as in "a:1, b:1 (Network is unreachable)"."""
+    by_error: dict[str, list[str]] = {}
+    for address, error in send_errors.items():
+        by_error.setdefault(error, []).append(address)
+    return ", ".join(f"{', '.join(addresses)} ({error})" for error, addresses in by_error.items())
+
+
 class Contact(Protocol):
     """A server, as a client knows it from its latest answer."""
 
@@ -85,10 +93,11 @@ class FailedRequest(NamedTuple):
     """What a client knows when a request fails: which servers it asked, and what they answered."""
 
     asked: Sequence[Contact]
+    """The servers that the client knows. A replica with several addresses appears once."""
     answered: Sequence[Contact]
-    members: int
-    """The number of members of the cluster, or 0 if it is not known. The user may have named only
-    some of them.
+    members: Sequence[str]
+    """The names of the cluster's members, or none if they are not known. The user may have listed
+    only some of them.
     """
     cluster: Cluster | None
     """The ID and recovery epoch of the cluster that the client has used, or None if it has used
@@ -96,6 +105,8 @@ class FailedRequest(NamedTuple):
     """
     unresolved: Mapping[str, str]
     """Maps each server address whose host name can't be resolved to the reason."""
+    send_errors: Mapping[str, str]
+    """Maps each server address to which this machine can't send to the kernel's error."""
     has_key: bool
     places: Places
     is_directed: bool

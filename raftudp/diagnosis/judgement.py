@@ -37,10 +37,12 @@ from raftudp.diagnosis.failed_request import (
     Contact,
     FailedRequest,
     resolve_advice,
+    with_errors,
 )
 from raftudp.diagnosis.finding import Case, Finding
 from raftudp.diagnosis.path_figures import ELECTION_TIMEOUT, LAG_BYTES, LASTING_LOSS, ROUND_TRIP
 from raftudp.diagnosis.places import Prompt
+from raftudp.diagnosis.reports import send_errors_of
 from raftudp.diagnosis.restore_report import RestoreReport, restore_report
 from raftudp.diagnosis.stopped_machine import stopped_machine
 from raftudp.diagnosis.wait_figures import (
@@ -875,6 +877,8 @@ def _nobody_answers(evidence: Evidence) -> Finding:
     if unresolved:
         found = advice.UNRESOLVED.found(evidence.site, map(evidence.names.__getitem__, unresolved))
         return found.then(_on_kubernetes(advice.NAMES_OF_PODS, evidence))
+    if (send_errors := send_errors_of(evidence.reports)) and len(send_errors) == len(silent):
+        return advice.CANT_SEND.found(servers=silent, unsent=with_errors(send_errors))
     if runs == {False}:
         case = advice.ALL_STOPPED if evidence.processes else advice.NOT_RUNNING
     else:
@@ -1320,25 +1324,20 @@ def _not_ready(own: OwnState) -> Finding:
 
 def _request(failed: FailedRequest) -> Finding:
     condition, holding, asked = failed.condition, failed.holding, failed.asked
-    members = max(len(asked), failed.members)
-    is_minority = not failed.is_directed and len(holding) < _majority_of(members)
-    if condition is Condition.NO_LEADER and is_minority:
-        silent = _names([server for server in asked if server not in failed.answered])
-        return advice.ERROR_NO_MAJORITY.found(
-            servers=_names(holding),
-            count=len(holding),
-            members=members,
-            needed=_majority_of(members),
-            how="" if holding == failed.answered else " with data",
-            action=f"start {silent}" if silent else "wait",
-        )
+    unsent = with_errors(failed.send_errors)
+    also_unsent = unsent and f". This machine can't send to {unsent}"
+    if condition is Condition.NO_LEADER and (found := _too_few_answers(failed, also_unsent)):
+        return found
     case = advice.ERRORS[condition]
     if condition is Condition.NO_LEADER and failed.leaderless_us >= LEADER_MISSED_US:
         case = advice.ERROR_MEMBERS_APART
     if leader := failed.silent_leader:
         case = advice.ERROR_LEADER_SILENT
     servers = [(server.name or UNKNOWN_NAME, server.address) for server in asked]
-    if condition is Condition.SILENT and len(failed.unresolved) == len(asked):
+    addresses = {server.address for server in asked}
+    if condition is Condition.SILENT and addresses <= failed.send_errors.keys():
+        case = advice.ERROR_CANT_SEND
+    elif condition is Condition.SILENT and addresses <= failed.unresolved.keys():
         case = advice.ERROR_ONE_UNRESOLVED if failed.is_directed else advice.ERROR_UNRESOLVED
     elif condition is Condition.SILENT and failed.places.is_found_up:
         case = advice.ERROR_ONE_OF_UP_SILENT if failed.is_directed else advice.ERROR_UP_SILENT
@@ -1360,12 +1359,35 @@ def _request(failed: FailedRequest) -> Finding:
         asked=", ".join(server.address for server in asked),
         no_key="" if failed.has_key else NO_KEY,
         unresolved=hosts,
-        also=hosts and f". Can't resolve {hosts}. {resolve}",
+        unsent=unsent,
+        also=also_unsent + (hosts and f". Can't resolve {hosts}. {resolve}"),
         resolve=resolve,
         leader=leader,
         ours=ours,
         theirs=theirs and theirs.cluster_id.hex(),
         used=f", but this client used the cluster {ours} before" if ours else "",
+    )
+
+
+def _too_few_answers(failed: FailedRequest, also: str) -> Finding | None:
+    """Return a finding if fewer than a majority of the members answered with their data. Without
+    the member list, the servers that were asked count as the members. `also` ends the problem.
+    """
+    members, answered = failed.members or _names(failed.asked), _names(failed.answered)
+    holding = Names(name for name in _names(failed.holding) if name in members)
+    needed = _majority_of(len(members))
+    if failed.is_directed or len(holding) >= needed:
+        return None
+    silent = Names(name for name in members if name not in answered)
+    return advice.ERROR_NO_MAJORITY.found(
+        servers=holding,
+        answered=holding or f"{answered} can't vote",
+        count=len(holding),
+        members=len(members),
+        needed=needed,
+        how="" if failed.holding == failed.answered else " with data",
+        also=also,
+        action=f"start {silent}" if silent else "wait",
     )
 
 

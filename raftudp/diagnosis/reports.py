@@ -1,19 +1,22 @@
 """What `status()` and `explain()` of a client return."""
 
+from collections.abc import Iterable
 from typing import NamedTuple
 
-from raftudp.errors import ClientError
+from raftudp.errors import ClientError, NoAnswer
 from raftudp.formats.wire.client_messages import StatusAnswer
 
 
 class _ErrorText(str):
-    """An error message that also carries the name of its cause.
+    """An error message that also carries the name of its cause, and the kernel's error if the
+    request could not be sent.
 
-    The cause is not a field of `ServerReport`, because a fifth field would break programs that
+    These are not fields of `ServerReport`, because a fifth field would break programs that
     unpack reports.
     """
 
     cause = ""
+    send_error = ""
 
 
 class ServerReport(NamedTuple):
@@ -40,7 +43,18 @@ def failure_report(server: str, name: str | None, error: object, cause: str = ""
     text.cause = cause
     if isinstance(error, ClientError) and error.finding is not None:
         text.cause = error.finding.cause
+    if isinstance(error, NoAnswer):
+        text.send_error = error._send_error
     return ServerReport(server, name, None, text)
+
+
+def send_errors_of(reports: Iterable[ServerReport]) -> dict[str, str]:
+    """The kernel's error for each server to which no datagram could be sent, by address."""
+    return {
+        server: error.send_error
+        for server, _, _, error in reports
+        if isinstance(error, _ErrorText) and error.send_error
+    }
 
 
 class ServerExplanation(NamedTuple):

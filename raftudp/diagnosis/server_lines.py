@@ -6,8 +6,9 @@ from raftudp.common.sentences import Names, listed
 from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.diagnosis import advice, versions
 from raftudp.diagnosis.evidence import UNHEARD_US, Evidence, log_position
+from raftudp.diagnosis.failed_request import with_errors
 from raftudp.diagnosis.finding import Finding
-from raftudp.diagnosis.reports import Explanation, ServerExplanation, ServerReport
+from raftudp.diagnosis.reports import Explanation, ServerExplanation, ServerReport, send_errors_of
 from raftudp.formats.wire import replica_states
 from raftudp.formats.wire.client_messages import Follower, StatusAnswer
 
@@ -55,14 +56,8 @@ def _line(evidence: Evidence, report: ServerReport) -> str:
         return evidence.processes.failures[name]
     if evidence.processes and name in evidence.processes.paused:
         return "is paused"
-    if report.cause == advice.UNRESOLVED.cause:
-        return f"its name can't be resolved: {address}"
-    if name in evidence.without_pod:
-        return advice.HINT_NO_POD
-    if report.answer is None and (hearing := evidence.unreached.get(name)):
-        return advice.HINT_UNREACHED.format(address=address, others=Names(hearing))
     if report.answer is None:
-        return _SILENCES[evidence.runs(name)].format(address)
+        return _silence(evidence, report)
     if name in versions.left_behind(evidence):
         return f"gets no data, because it runs version {report.answer.version}"
     parts = [_role(evidence, report.answer)]
@@ -72,6 +67,19 @@ def _line(evidence: Evidence, report: ServerReport) -> str:
         unheard = [f"{o.name} for {o.ago_us / 1e6:.0f} s" for o in heard if o.ago_us > UNHEARD_US]
         parts += [f"has not heard {listed(unheard)}"] if unheard else []
     return "; ".join(parts + evidence.refused_votes(address))
+
+
+def _silence(evidence: Evidence, report: ServerReport) -> str:
+    address, name = report.server, evidence.names[report.server]
+    if report.cause == advice.UNRESOLVED.cause:
+        return f"its name can't be resolved: {address}"
+    if name in evidence.without_pod:
+        return advice.HINT_NO_POD
+    if send_errors := send_errors_of([report]):
+        return advice.HINT_CANT_SEND.format(unsent=with_errors(send_errors))
+    if hearing := evidence.unreached.get(name):
+        return advice.HINT_UNREACHED.format(address=address, others=Names(hearing))
+    return _SILENCES[evidence.runs(name)].format(address)
 
 
 def _role(evidence: Evidence, answer: StatusAnswer) -> str:

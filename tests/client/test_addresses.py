@@ -79,6 +79,7 @@ def test_an_address_that_the_socket_cannot_reach_is_no_unknown_name() -> None:
     addresses = ServerAddresses(look_up_for(socket.AF_INET), lambda: None, pytest.fail)
     assert addresses.address_of("[::1]:6000", 0) is None
     assert addresses.resolution_problem("[::1]:6000") == ""
+    assert addresses.send_error("[::1]:6000", {})
 
 
 def test_an_ip_address_needs_no_look_up() -> None:
@@ -92,22 +93,54 @@ def test_an_ip_address_needs_no_look_up() -> None:
     assert not addresses.is_loopback("192.0.2.1:6000")
 
 
-def test_a_silent_server_is_looked_up_again_and_its_next_address_tried() -> None:
-    """There is a shortest time between two look-ups."""
-    addresses = ScriptedAddresses()
-    first: SocketAddress = ("10.0.0.1", 6000)
-    second: SocketAddress = ("10.0.0.2", 6000)
-    addresses.answers["one"] = [first, second]
+FIRST, SECOND, THIRD = (("10.0.0.1", 6000), ("10.0.0.2", 6000), ("10.0.0.3", 6000))
+
+
+def resolved_to(*found: SocketAddress) -> ScriptedAddresses:
+    """The addresses of a client that has resolved the name `one`."""
+    addresses = ScriptedAddresses({"one": [*found]})
     addresses.address_of("one:6000", 0)
     addresses.end_all()
+    return addresses
+
+
+def test_a_silent_server_is_looked_up_again() -> None:
+    """There is a shortest time between two look-ups."""
+    addresses = resolved_to(FIRST, SECOND)
     addresses.fell_silent(["one:6000"], LOOK_UP_US - 1)
-    assert addresses.address_of("one:6000", 0) == first
+    assert not addresses.started
     addresses.fell_silent(["one:6000"], LOOK_UP_US)
-    assert addresses.address_of("one:6000", 0) == second
-    addresses.answers["one"] = [("10.0.0.3", 6000)]
+    addresses.answers["one"] = [THIRD]
     addresses.end_all()
-    assert addresses.address_of("one:6000", 0) == ("10.0.0.3", 6000)
-    assert addresses.server_of(first) == ""
+    addresses.use_spare([SECOND])  # a late answer
+    assert addresses.address_of("one:6000", 0) == THIRD
+    assert addresses.server_of(FIRST) == ""
+
+
+def test_a_silent_server_gets_the_first_of_its_other_addresses_that_answers() -> None:
+    addresses = resolved_to(FIRST, SECOND, THIRD)
+    assert not addresses.spares_to_try
+    addresses.fell_silent(["one:6000"], 1)
+    assert addresses.spares_to_try == {"one:6000": [SECOND, THIRD]}
+    assert addresses.address_of("one:6000", 1) == FIRST
+    addresses.use_spare([THIRD])
+    addresses.use_spare([SECOND])
+    assert addresses.address_of("one:6000", 1) == THIRD and addresses.moved == {"one:6000"}
+
+
+def test_an_address_stays_in_use_if_its_name_gets_further_ones() -> None:
+    addresses = resolved_to(SECOND)
+    addresses.answers["one"] = [FIRST, SECOND]
+    addresses.fell_silent(["one:6000"], LOOK_UP_US)
+    addresses.end_all()
+    assert addresses.all_addresses_of("one:6000") == [SECOND, FIRST]
+
+
+def test_a_send_error_counts_only_if_all_addresses_have_one() -> None:
+    """Many machines have no route for IPv6, and that does not explain a silent server."""
+    addresses = resolved_to(FIRST, SECOND)
+    assert addresses.send_error("one:6000", {FIRST: "no route"}) == ""
+    assert addresses.send_error("one:6000", {FIRST: "no route", SECOND: "no route"}) == "no route"
 
 
 @pytest.mark.parametrize("later", [{}, {"one": [("10.0.0.1", 6000)]}], ids=["fails", "same"])

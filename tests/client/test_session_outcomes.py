@@ -15,7 +15,7 @@ from raftudp.client.requests import Get, Question
 from raftudp.client.results import Found, Written
 from raftudp.client.session.refusals import TEXTS
 from raftudp.client.session.roster import AnswerSource, Condition, Roster
-from raftudp.core.consensus.vocabulary import Cluster, ServerId
+from raftudp.core.consensus.vocabulary import Cluster, Member, Membership, ServerId
 from raftudp.core.store.commands import Outcome, Put, RenewTtl
 from raftudp.errors import (
     ClientError,
@@ -409,7 +409,8 @@ def test_a_majority_counts_all_members() -> None:
     world = SessionWorld()
     world.state.leader = None
     world["ss-0"].is_up = world["ss-1"].is_up = False
-    world.session.roster.members = tuple(f"member-{number}:6000" for number in range(5))
+    members = (Member(f"ss-{number}", f"member-{number}:6000", None) for number in range(5))
+    world.session.roster.note_names(Membership(tuple(members)))
     world.ask(Get(b"k"), SECOND)
     assert "of 5 servers answered (ss-2), and 3 are needed" in str(outcome_of(world))
 

@@ -117,3 +117,44 @@ def test_the_member_list_is_requested_only_once_while_dns_is_outdated() -> None:
     world = with_outdated_dns()
     world.ask(Put(b"a", b"1"), 5 * SECOND)
     assert len(world.received(Status)) == 1
+
+
+def test_the_status_lists_a_replica_once_while_dns_is_outdated() -> None:
+    """The short name of ss-1 first leads to ss-0, and is then silent."""
+    directory, world = Directory(SHORT), world_with(FULL, {})
+    zero, one, two = (replica.status(0) for replica in world.replicas.values())
+    for outcome in (zero, NoAnswer("no", "silent")):
+        outcomes = {SHORT[0]: zero, SHORT[1]: outcome, SHORT[2]: two, FULL[1]: one}
+        directory.learn(outcomes)
+        assert [report[:2] for report in directory.report(outcomes)] == [
+            (SHORT[0], "ss-0"),
+            (FULL[1], "ss-1"),
+            (SHORT[2], "ss-2"),
+        ]
+
+
+def test_an_error_counts_the_members_that_the_client_was_not_given() -> None:
+    """The cluster grows between two outages."""
+    world = world_with(FULL, dict(zip(SHORT, ("ss-0", "ss-1", "ss-2"), strict=True)))
+    members = world["ss-2"].membership.members
+    added = tuple(members[0]._replace(name=name, address=f"{name}:1") for name in ("ss-3", "ss-4"))
+    for membership in (members, members + added):
+        world.state.leader = "ss-1"
+        world.change(is_up=True, membership=Membership(membership))
+        expect(world.ask(Put(b"a", b"1")), Written)
+        world.run_for(60 * SECOND)
+        world.state.leader = None
+        world.change("ss-0", "ss-1", is_up=False)
+        error = str(world.ask(Get(b"a", stale=False), 3 * SECOND))
+        assert f"only 1 of {len(membership)} servers answered (ss-2)" in error
+    assert error.endswith("start ss-0, ss-1, ss-3 and ss-4")
+    assert len(world.received(Status)) == 2
+
+
+def test_a_member_is_listed_although_another_replica_answers_at_its_address() -> None:
+    directory, world = Directory(FULL), with_outdated_dns()
+    outcomes = {address: world.ask(Question(Status(0), address), SECOND) for address in FULL}
+    directory.learn(outcomes)
+    zero, one, two = directory.report(outcomes)
+    assert (zero.name, one.name, two.name) == ("ss-0", "ss-1", "ss-2")
+    assert f"{FULL[1]} leads to ss-2" in one.error and two.server == FULL[2]

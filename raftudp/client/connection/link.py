@@ -10,6 +10,7 @@ import encodings.idna  # noqa: F401  # or the resolver's thread would import it
 import logging
 import os
 from collections.abc import Callable, Sequence
+from functools import partial
 from random import Random
 from typing import Final
 
@@ -38,6 +39,7 @@ from raftudp.formats.wire.client_messages import (
     PartsArrived,
     RefusalReason,
     Request,
+    RequestRefused,
     probe_arrived,
 )
 from raftudp.formats.wire.envelope import (
@@ -68,7 +70,7 @@ time.
 """
 
 SPARE_HELLO: Final = Hello(INTEGER_MAXIMUM)
-"""The Hello that tests a server's alternative address (see `server_addresses`). The session never
+"""The Hello that tests a server's spare address (see `server_addresses`). The session never
 uses its request number.
 """
 
@@ -170,6 +172,10 @@ class Link:
         self.socket.use_gro()
         self._addresses = ServerAddresses(look_up_for(self.socket.family), wake, _start_look_up)
         self.session.roster.resolution_problem = self._addresses.resolution_problem
+        self.session.roster.aliases_of = self._addresses.aliases_of
+        self.session.roster.send_error = partial(
+            self._addresses.send_error, errors=self.socket.send_errors
+        )
         self.session.roster.has_key = self._keys.ring is not None
         self.session.roster.is_in_pod = is_in_pod()
         for server in self.servers:
@@ -307,8 +313,9 @@ class Link:
         session, addresses = self.session, self._addresses
         addresses.fell_silent(session.roster.take_newly_silent(), time_us)
         while addresses.spares_to_try:
-            hello = [((addresses.spares_to_try.popitem()[1], None), SPARE_HELLO)]
-            self.socket.send_batch(encrypt_requests(self._encryptor, self._identity, hello))
+            _, spares = addresses.spares_to_try.popitem()
+            hellos = [((address, None), SPARE_HELLO) for address in spares]
+            self.socket.send_batch(encrypt_requests(self._encryptor, self._identity, hellos))
         wanted = unresolved.union(filter(addresses.has_name, session.roster.maybe_moved))
         session.roster.maybe_moved.clear()
         if wanted:
@@ -327,12 +334,15 @@ class Link:
             return False
         if session.take_usual_answer((sender, process, cluster), answer, time_us):
             return True
-        if type(answer) is HelloAnswer and answer.request == SPARE_HELLO.request:
+        # A replica refuses each Hello while its cluster has lost the quorum or all data.
+        if (type(answer) is HelloAnswer and answer.request == SPARE_HELLO.request) or (
+            type(answer) is RequestRefused and SPARE_HELLO.request in answer.requests
+        ):
             # Behind NAT, a private address can lead to another cluster.
             if cluster is None or session.cluster_id in (None, cluster.cluster_id):
                 servers = session.roster.servers.values()
                 others = {one.address for one in servers if one.name not in (None, sender.name)}
-                self._addresses.use_spare(address, others)
+                self._addresses.use_spare([address], others)
             return False
         server = self._addresses.server_of(address)
         if type(answer) is Part and answer.transfer >= PROBE:

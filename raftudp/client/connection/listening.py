@@ -23,6 +23,7 @@ def listening(servers: Iterable[str]) -> dict[str, bool]:
     """
     found: dict[str, bool] = {}
     with ExitStack() as stack:
+        poll = select.poll()  # `select.select` fails in a process with over 1,024 open files
         asked: dict[int, tuple[str, socket.socket]] = {}
         for server in servers:
             host, _, port = server.rpartition(":")
@@ -33,11 +34,13 @@ def listening(servers: Iterable[str]) -> dict[str, bool]:
                 probe.connect((str(address), int(port)))
                 probe.send(b"")
                 asked[probe.fileno()] = server, probe
+                poll.register(probe, select.POLLIN)
                 if address.is_loopback:
                     found[server] = True  # unless it is refused, which this machine does at once
         deadline = monotonic_s() + WAIT_S
         while asked and (remaining_s := deadline - monotonic_s()) > 0:
-            for descriptor in select.select([*asked], [], [], remaining_s)[0]:
+            for descriptor, _ in poll.poll(remaining_s * 1_000):
+                poll.unregister(descriptor)
                 server, probe = asked.pop(descriptor)
                 try:
                     probe.recv(1)

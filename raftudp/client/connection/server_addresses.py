@@ -1,13 +1,12 @@
 """The addresses of the servers. Names are resolved on another thread.
 
-A name can have several addresses. The client uses one until its server stops answering. Then it
-uses the next one and resolves the name again, because the server may have moved.
+A name stands for all its addresses: those from DNS, and one that another replica has reported. Any
+of them may be wrong. A replica often listens on only one address of its name, a cache of DNS keeps
+the address of a deleted pod, and behind NAT only the address from DNS works.
 
-Other replicas can report a server's address too. The client uses that address at once if the name
-can't be resolved. Otherwise either may be wrong: a cache of DNS keeps the address of a deleted pod,
-and behind NAT only the address from DNS works. So while the server is silent, the client sends a
-Hello to the *spare* address, which is the one not in use, and changes to it if it answers. No other
-request goes to both addresses, because a write must not arrive twice.
+The client sends its requests to one address, because a write must not arrive twice. The others are
+*spare* addresses. While the server is silent, the client sends a Hello to each spare address, and
+changes to one that answers. It also resolves the name again, because the server may have moved.
 """
 
 import os
@@ -76,6 +75,11 @@ def _is_loopback(address: SocketAddress) -> bool:
     return (mapped or ip).is_loopback
 
 
+def _with_first(first: SocketAddress, addresses: list[SocketAddress]) -> list[SocketAddress]:
+    """Return `addresses`, with `first` moved to the front if it is among them."""
+    return sorted(addresses, key=lambda address: address != first)
+
+
 class _Found(NamedTuple):
     """The result of a lookup, or an address that another server reported."""
 
@@ -94,10 +98,10 @@ class _ServerAddress:
         """The server's socket addresses. The client uses the first one."""
         self.is_reported = False
         """Whether another server reported `addresses`. Otherwise they come from DNS."""
-        self.spare: list[SocketAddress] = []
-        """The alternative socket addresses, which are tested with a Hello while the server is
-        silent. They come from DNS if `is_reported`, and otherwise from another replica's report.
-        """
+        self.from_other_source: list[SocketAddress] = []
+        """The addresses from DNS if `is_reported`, and otherwise those from a replica's report."""
+        self.tested: list[SocketAddress] = []
+        """The spare addresses that have got a Hello, and will be used if they answer it."""
         self.problem = NOT_ANSWERED
         """Why the host name could not be resolved. It is meaningful only while `addresses` is
         empty.
@@ -130,9 +134,9 @@ class ServerAddresses:
         """Unprocessed results of lookups, and reported addresses. Other threads append to the deque
         while `refresh` empties it, which is thread-safe.
         """
-        self.spares_to_try: dict[str, SocketAddress] = {}
-        """The alternative socket address to test for each silent server, by the server's
-        `host:port`. `Link` sends a Hello to each, and empties the dict.
+        self.spares_to_try: dict[str, list[SocketAddress]] = {}
+        """The spare addresses of each silent server, by the server's `host:port`. `Link` sends a
+        Hello to each address, and empties the dict.
         """
         self.moved: set[str] = set()
         """The `host:port` of the servers whose IP address has changed. `Link` has their unanswered
@@ -148,6 +152,27 @@ class ServerAddresses:
             place = self._places[server] = _ServerAddress()
             self._ask(server, now_us)
         return place.addresses[0] if place.addresses else None
+
+    def all_addresses_of(self, server: str) -> list[SocketAddress]:
+        """The known addresses of a server. The one in use comes first."""
+        place = self._places.get(server)
+        return [] if place is None else [*dict.fromkeys(place.addresses + place.from_other_source)]
+
+    def aliases_of(self, server: str) -> frozenset[str]:
+        """The other servers that have an IP address and port in common with `server`."""
+        own = set(self.all_addresses_of(server))
+        sharing = (one for one in self._places if own.intersection(self.all_addresses_of(one)))
+        return frozenset(sharing) - {server}
+
+    def send_error(self, server: str, errors: Mapping[SocketAddress, str]) -> str:
+        """Why this machine can't send to a server, given the socket's `errors`. Empty if any of the
+        server's addresses has no error.
+        """
+        place = self._places.get(server)
+        if place is not None and place.is_fixed and not place.addresses:
+            return place.problem  # for example, an IPv6 address on a machine without IPv6
+        found = [errors.get(address, "") for address in self.all_addresses_of(server)]
+        return ", ".join(dict.fromkeys(found)) if all(found) else ""
 
     def server_of(self, address: SocketAddress) -> str:
         """The server with this address. Empty if there is none."""
@@ -186,39 +211,43 @@ class ServerAddresses:
 
     def fell_silent(self, servers: Iterable[str], now_us: int) -> None:
         """Look for other addresses of servers that did not answer. Their spare addresses are
-        tested. At most once per `LOOK_UP_US`, each server also moves to its next address and has
-        its name resolved again.
+        tested, and their names are resolved again, at most once per `LOOK_UP_US`.
         """
         for server in servers:
             place = self._places.get(server)
             if place is None or place.is_fixed:
                 continue
-            self._try_spare(server, place)
+            self._try_spares(server, place)
             if place.is_under_way:
                 continue
             if place.asked_us is None or now_us - place.asked_us >= LOOK_UP_US:
-                self._use(server, place, place.addresses[1:] + place.addresses[:1])
                 self._ask(server, now_us)
 
-    def _try_spare(self, server: str, place: _ServerAddress) -> None:
-        if place.spare:
-            place.spare.append(address := place.spare.pop(0))
-            if address != place.addresses[0]:
-                self.spares_to_try[server] = address
+    def _try_spares(self, server: str, place: _ServerAddress) -> None:
+        place.tested = self.all_addresses_of(server)[1:]
+        if place.tested:
+            self.spares_to_try[server] = place.tested
 
-    def use_spare(self, address: SocketAddress, others: Collection[str] = ()) -> None:
-        """Switch a server to its alternative address `address`, from which a replica has answered a
-        Hello.
+    def use_spare(self, answering: Collection[SocketAddress], others: Collection[str] = ()) -> None:
+        """Switch servers to a spare address in `answering`, where a replica has answered a Hello.
 
         `others` are the servers whose names differ from that replica's. They are not switched back
         to an address from DNS, because a new pod can get the former address of another pod.
         """
         for server, place in self._places.items():
-            if place.is_reported and server in others:
+            address = next((one for one in place.tested if one in answering), None)
+            if address is None or (place.is_reported and server in others):
                 continue
-            if address in place.spare and address != place.addresses[0]:
-                answering_first = sorted(place.spare, key=lambda one: one != address)
-                self._replace(place, _Found(server, answering_first, "", not place.is_reported))
+            if address in place.addresses:
+                # A reported address may still answer. It is preferred, because DNS can be outdated.
+                place.tested = place.from_other_source
+                addresses, is_reported = place.addresses, place.is_reported
+            elif address in place.from_other_source:
+                place.tested = []
+                addresses, is_reported = place.from_other_source, not place.is_reported
+            else:
+                continue  # the name has lost this address since the Hello was sent
+            self._replace(place, _Found(server, _with_first(address, addresses), "", is_reported))
 
     @property
     def has_news(self) -> bool:
@@ -273,7 +302,7 @@ class ServerAddresses:
 
     def _take(self, place: _ServerAddress, found: _Found) -> None:
         """Process a lookup or a report. If it has no address, the old ones stay in use."""
-        from_dns = place.spare if place.is_reported else place.addresses
+        from_dns = place.from_other_source if place.is_reported else place.addresses
         if not found.addresses:
             place.problem = found.problem
         elif found.is_reported and found.addresses[0] in from_dns:
@@ -281,23 +310,27 @@ class ServerAddresses:
             # displace another replica's report.
             return
         elif found.is_reported and place.addresses and not place.is_reported:
-            if found.addresses != place.spare:
-                place.spare = found.addresses
-                self._try_spare(found.server, place)
+            if found.addresses != place.from_other_source:
+                place.from_other_source = found.addresses
+                self._try_spares(found.server, place)
         else:
             # An unchanged answer of DNS must not displace the reported address that replaced it.
-            known = place.addresses if found.is_reported == place.is_reported else place.spare
+            is_same_source = found.is_reported == place.is_reported
+            known = place.addresses if is_same_source else place.from_other_source
             if set(found.addresses) != set(known):
+                if place.addresses:  # the address in use may be the only one that answers
+                    addresses = _with_first(place.addresses[0], found.addresses)
+                    found = found._replace(addresses=addresses)
                 self._replace(place, found)
 
     def _replace(self, place: _ServerAddress, found: _Found) -> None:
         """Switch a server to the addresses in `found`. If its previous addresses came from the
-        other source (DNS, or a replica's report), keep them as the spare addresses.
+        other source (DNS, or a replica's report), keep them as spare addresses.
         """
         if place.addresses and place.addresses[0] != found.addresses[0]:
             self.moved.add(found.server)
         if found.is_reported != place.is_reported:
-            place.spare, place.is_reported = list(place.addresses), found.is_reported
+            place.from_other_source, place.is_reported = list(place.addresses), found.is_reported
         self._use(found.server, place, found.addresses)
 
     def _use(self, server: str, place: _ServerAddress, addresses: list[SocketAddress]) -> None:

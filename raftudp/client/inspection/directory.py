@@ -9,7 +9,7 @@ from raftudp.client.requests import Question, TimedQuestions
 from raftudp.client.results import ServerReport, Value
 from raftudp.client.same_replica import is_same_replica
 from raftudp.core.consensus.vocabulary import Member
-from raftudp.diagnosis.advice import SILENT_ADVICE
+from raftudp.diagnosis.advice import HINT_WRONG_REPLICA, NO_ANSWER, SILENT_ADVICE
 from raftudp.diagnosis.reports import failure_report
 from raftudp.errors import ClientError, InvalidRequest, NoAnswer, NotDone
 from raftudp.formats.wire.client_messages import LeaderHint, Status, StatusAnswer
@@ -32,6 +32,8 @@ class Directory:
         """
         self._answered_as: dict[str, str] = {}
         """The name of the replica that last answered, by configured address."""
+        self._members: Sequence[Member] = ()
+        """The member list of the latest answer that had one."""
         self._silent: set[str] = set()
         """The addresses of the servers that did not answer their latest status request, or were
         told to stop.
@@ -69,10 +71,14 @@ class Directory:
         self._addresses = {
             name: address for name, address in self._addresses.items() if address != server
         }
-        self._addresses[answer.name] = server
+        members = answer.membership.members
+        self._members = members or self._members
+        if self._member_at(server) in (None, answer.name):
+            self._addresses[answer.name] = server
+        else:  # DNS is outdated, and this address will soon lead to another replica
+            self._addresses.setdefault(answer.name, server)
         if server in self.servers:
             self._answered_as[server] = answer.name
-        members = answer.membership.members
         for member in members:
             known = self._addresses.get(member.name, "")
             if known in self.servers and known not in self._answered_as:
@@ -121,16 +127,51 @@ class Directory:
         raise NotDone(f"not done: {text}") if is_change else NoAnswer(text, "silent")
 
     def report(self, outcomes: Mapping[str, Value | ClientError]) -> list[ServerReport]:
-        """One report for each server, ordered by name. Servers without a known name are last."""
-        reports = [
-            ServerReport(server, outcome.name, outcome, None)
-            if isinstance(outcome, StatusAnswer)
-            else failure_report(server, self.name_of(server), outcome)
-            for server, outcome in outcomes.items()
-        ]
+        """One report for each replica, ordered by name. Silent addresses that belong to no known
+        replica are last.
+        """
+        # Two instances with one name are two processes, and the diagnosis must see both.
+        by_instance: dict[object, ServerReport] = {}
+        for server, answer in outcomes.items():
+            if not isinstance(answer, StatusAnswer):
+                continue
+            instance = answer.name, answer.instance_id, answer.cluster
+            if instance not in by_instance or server == self._addresses.get(answer.name):
+                by_instance[instance] = ServerReport(server, answer.name, answer, None)
+        reports = [*by_instance.values()]
+        listed = {report.server for report in reports}
+        for server, outcome in outcomes.items():
+            name = self.name_of(server)
+            if not isinstance(outcome, StatusAnswer):
+                if not self._is_further_address(server, outcomes):
+                    reports.append(failure_report(server, name, outcome))
+            elif server not in listed and name is not None:
+                text = HINT_WRONG_REPLICA.format(address=server, other=outcome.name)
+                reports.append(failure_report(server, name, text, NO_ANSWER.cause))
         return sorted(
             reports, key=lambda report: (report.name is None, numbers_in_order(report.name or ""))
         )
+
+    def _is_further_address(self, server: str, outcomes: Mapping[str, Value | ClientError]) -> bool:
+        """Whether the silent address `server` belongs to a replica that is listed at another one:
+        it is a form of that member's address, or both lead to the same IP address and port.
+        """
+        if self.name_of(server) is not None:
+            return False
+        return self._member_at(server) is not None or any(
+            other in _aliases_in(outcomes[server]) or server in _aliases_in(outcome)
+            for other, outcome in outcomes.items()
+            if self.name_of(other) is not None
+        )
+
+    def _member_at(self, server: str) -> str | None:
+        """The name of the member to which `server` should lead, whichever replica answers there."""
+        members = self._members
+        return next((m.name for m in members if is_same_replica(server, None, m, members)), None)
+
+
+def _aliases_in(outcome: Value | ClientError) -> frozenset[str]:
+    return outcome._aliases if isinstance(outcome, NoAnswer) else frozenset()
 
 
 def numbers_in_order(name: str) -> tuple[str, int, str]:

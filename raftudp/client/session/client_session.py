@@ -412,7 +412,7 @@ class Session:
         if self._watched is not None:
             self._watched.note_hello(server, now_us)
         if not answer.leader.name:
-            self._member_discovery.has_no_leader(server)
+            self._member_discovery.has_no_leader(server, now_us)
         else:
             self._member_discovery.has_leader(server, answer.leader, now_us)
 

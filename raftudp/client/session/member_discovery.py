@@ -2,7 +2,7 @@
 
 A client that was given only one server would know no other if that server failed. So the client
 asks the leader for the member list. It also asks for the list while there is no leader, so that its
-error messages can name the servers that have never answered and need to be started. Finally,
+error messages can count the members, and name those that need to be started. Finally,
 it asks if a short host name may or may not mean the leader.
 
 A leader that the client was not given shows that its list of servers is incomplete or outdated.
@@ -16,6 +16,7 @@ from typing import Final
 from raftudp.client.session.pending import PendingRequests
 from raftudp.client.session.roster import KnownServer
 from raftudp.client.session.timers import Timer, Timers
+from raftudp.diagnosis.failed_request import Condition
 from raftudp.formats.wire.client_messages import LeaderHint, Status, StatusAnswer
 from raftudp.system.network.addresses import is_same_server
 
@@ -24,6 +25,9 @@ ENOUGH_SERVERS: Final = 3
 member list. With that many, the client still knows a server after two have failed.
 """
 ASK_AGAIN_US: Final = 500_000
+ELECTION_US: Final = 500_000
+"""The time within which an election usually ends. A longer time without a leader is an outage."""
+OUTAGE_ASK_US: Final = 5_000_000
 TRIES_MAXIMUM: Final = 3
 
 
@@ -40,6 +44,8 @@ class MemberDiscovery:
         self._timer: Timer | None = None
         self._names_wanted_from: KnownServer | None = None
         self._name_tries = 0
+        self._outage_due_us = 0
+        """The earliest time at which an outage causes another request."""
         self._hint_due_us = 0
         """The earliest time at which a leader hint causes another request."""
 
@@ -55,13 +61,22 @@ class MemberDiscovery:
             self._end()
             self._is_due = True
 
-    def has_no_leader(self, server: KnownServer) -> None:
+    def has_no_leader(self, server: KnownServer, now_us: int) -> None:
         """Handle the answer of `server` that it knows no leader. If the name of any server is
         unknown, the next `flush` asks `server` for the member list, at most `TRIES_MAXIMUM` times
-        per session.
+        per session. In an outage it asks once per `OUTAGE_ASK_US`, because the members may have
+        changed since the client was given its servers.
         """
         is_named = all(known.name is not None for known in self._roster.servers.values())
-        if not is_named and self._name_tries < TRIES_MAXIMUM:
+        is_outage = (
+            server.condition is Condition.NO_LEADER
+            and server.changed_us is not None
+            and now_us - server.changed_us >= ELECTION_US
+        )
+        if (not is_named and self._name_tries < TRIES_MAXIMUM) or (
+            is_outage and now_us >= self._outage_due_us
+        ):
+            self._outage_due_us = now_us + OUTAGE_ASK_US
             self._names_wanted_from = server
 
     def has_leader(self, server: KnownServer, hint: LeaderHint, now_us: int) -> None:

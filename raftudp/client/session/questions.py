@@ -47,6 +47,7 @@ from raftudp.formats.wire.client_messages import (
     TxnAnswer,
 )
 from raftudp.limits import BODY_BYTES_MINIMUM, COMMANDS_PER_REQUEST_MAXIMUM, RIGHTS_PREFIXES
+from raftudp.system.network.addresses import is_numeric
 
 READ_OVERHEAD_BYTES: Final = 16
 """Bytes of a datagram that are reserved for a `Read` message, not counting its gets."""
@@ -60,6 +61,17 @@ GETS_AT_A_TIME: Final = 1_024
 """The initial limit on unanswered gets. It is higher than `QUESTIONS_AT_A_TIME`, because gets share
 datagrams.
 """
+
+
+def _is_from_wrong_replica(answer: StatusAnswer, address: str) -> bool:
+    """Whether the answer itself says that `address` belongs to another replica than its sender."""
+    members = answer.membership.members
+    if not members:
+        return answer.leader.address == address and answer.leader.name != answer.name
+    return any(
+        member.name != answer.name and is_same_replica(address, None, member, members)
+        for member in members
+    )
 
 
 class PendingQuestion(PendingRequest):
@@ -76,6 +88,10 @@ class PendingQuestion(PendingRequest):
     stale read has tried all servers.
     """
     _was_refused_for_epoch = False
+    _wrong_status: StatusAnswer | None = None
+    """The status of another replica that answered at the requested host name. It becomes the result
+    if the right replica does not answer in time.
+    """
     _stale_read: StaleRead | None = None
     """The check that rejects answers that are too old for a stale read. None if this is not a stale
     read, or if the caller has named a server.
@@ -152,13 +168,13 @@ class PendingQuestion(PendingRequest):
     def _take(self, source: AnswerSource, answer: Answer, _now_us: int) -> None:
         roster, address = self.requests.roster, self.directed_to
         if isinstance(answer, StatusAnswer) and address is not None:
-            members = answer.membership.members
-            if any(
-                member.name != answer.name and is_same_replica(address, None, member, members)
-                for member in members
-            ):
-                # Another server answers at this member's address, so DNS was out of date.
+            if _is_from_wrong_replica(answer, address):
                 roster.went_unanswered(roster.server_at(address))
+                if not is_numeric(address):
+                    # DNS is outdated. The request is repeated while the client looks for the right
+                    # IP address.
+                    self._wrong_status = answer
+                    return
         if isinstance(answer, AskAnswer):  # the same result as that of a command
             if not self._rejects(roster.server_of(source), answer.applied_index):
                 self.finish(Replied(answer.data, answer.status, answer.applied_index))
@@ -233,6 +249,9 @@ class PendingQuestion(PendingRequest):
         return super().why_unanswered()
 
     def give_up(self, why: NoAnswer | None = None) -> None:
+        if why is None and self._wrong_status is not None:
+            self.finish(self._wrong_status)
+            return
         # If the time is over, the timer runs on: later questions then avoid a silent server.
         if why is None and self.response_timer and not self.response_timer.delivery.is_under_way:
             self.response_timer = None

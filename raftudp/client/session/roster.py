@@ -114,6 +114,18 @@ def _leaderless_us(answered: list[KnownServer], since_us: int) -> int:
     return max([begin_us, *(server.condition_us or 0 for server in servers)]) - begin_us
 
 
+def _one_per_replica(servers: list[KnownServer], answered: list[KnownServer]) -> list[KnownServer]:
+    """Return `servers` without further addresses of the same replica. The address with the latest
+    answer is kept, or else the first one.
+    """
+    by_name: dict[str, KnownServer] = {}
+    for server in servers:
+        by_name.setdefault(server.name or server.address, server)
+    for server in sorted(answered, key=lambda server: server.condition_us or 0):
+        by_name[server.name or server.address] = server
+    return [*by_name.values()]
+
+
 class Roster:
     """All known servers, configured ones and those from hints, and their cluster."""
 
@@ -131,6 +143,14 @@ class Roster:
         self.resolution_problem: Callable[[str], str] = lambda _server: ""
         """A function that returns why the host name in a server's address can't be resolved, or ""
         if no problem is known. `Link` sets it.
+        """
+        self.send_error: Callable[[str], str] = lambda _server: ""
+        """A function that returns why this machine can't send datagrams to a server, or "" if no
+        error is known. `Link` sets it.
+        """
+        self.aliases_of: Callable[[str], frozenset[str]] = lambda _server: frozenset()
+        """A function that returns the other known `host:port` that lead to the IP address and port
+        of a server. `Link` sets it.
         """
         self.is_leader: Callable[[KnownServer], bool] = lambda _server: False
         """A function that returns whether the session takes a server for the leader. `LeaderSearch`
@@ -321,7 +341,9 @@ class Roster:
                 if self._reaches(server, member):
                     server.member_address = member.address
                     return server
-        return self.server_at(member.address)
+        server = self.server_at(member.address)
+        server.name = server.name or member.name
+        return server
 
     def _reaches(self, server: KnownServer, member: Member | LeaderHint) -> bool:
         return (
@@ -467,7 +489,9 @@ class Roster:
 
     def explain_silence(self, address: str) -> NoAnswer:
         """Why this one server did not answer, as far as is known."""
-        return self._error([KnownServer(address, configured=False)], [], is_directed=True)
+        error = self._error([KnownServer(address, configured=False)], [], is_directed=True)
+        error._send_error, error._aliases = self.send_error(address), self.aliases_of(address)
+        return error
 
     def _error(
         self,
@@ -478,18 +502,20 @@ class Roster:
         leaderless_us: int = 0,
     ) -> NoAnswer:
         names = {s.address: why for s in asked if (why := self.resolution_problem(s.address))}
-        members = len(self.members)
+        send_errors = {s.address: why for s in asked if (why := self.send_error(s.address))}
+        replicas = _one_per_replica(asked, answered)
         failed = FailedRequest(
-            asked,
-            answered,
-            members,
-            self.cluster,
-            names,
-            self.has_key,
-            self._places,
-            is_directed,
-            leaderless_us,
-            self.is_in_pod,
+            asked=replicas,
+            answered=[server for server in replicas if server in answered],
+            members=[member.name for member in self._member_list],
+            cluster=self.cluster,
+            unresolved=names,
+            send_errors=send_errors,
+            has_key=self.has_key,
+            places=self._places,
+            is_directed=is_directed,
+            leaderless_us=leaderless_us,
+            is_in_pod=self.is_in_pod,
         )
         error = failed.error(judge(failed))
         # A cluster that is not open may be the successor of a lost one, which the session will

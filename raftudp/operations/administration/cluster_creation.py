@@ -275,8 +275,8 @@ class _Creation(AdministrativeCommand):
             if not self._pause():
                 if lost is not None and answers:
                     self._check(self._evidence(answers, lost), InitAfterLoss(self._site))
-                unresolved = f" (can't resolve {self._unresolved})" if self._unresolved else ""
-                raise self._refusal(advice.INIT_SILENT, names=silent, unresolved=unresolved)
+                unsent = f" ({self._unsent})" if self._unsent else ""
+                raise self._refusal(advice.INIT_SILENT, names=silent, unsent=unsent)
 
     # -- after a total loss -----------------------------------------------------------------------
 

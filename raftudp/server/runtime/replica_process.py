@@ -532,15 +532,17 @@ def _log_started(
     """Log the version and the settings of the replica, as the first line of its process."""
     storage = MemoryStorage if configuration.data_directory is None else DiskStorage
     place = _absolute(configuration.data_directory) or "memory"
+    address = str(HostPort(*udp_socket.local_address[:2]))
     telemetry.log_event(
         logging.INFO,
         "started",
         message=f"{telemetry.subject} has started: version {__version__},"
-        f" with its data in {place}.",
+        f" with its data in {place}. It listens at {address}.",
         version=__version__,
         native_module=native.describe(),
         python=platform.python_version(),
         listen=str(configuration.listen),
+        listen_address=address,
         http=str(configuration.http) if configuration.http else None,
         servers=dict(configuration.servers),
         encrypted=keys.ring is not None,

@@ -117,6 +117,10 @@ ADDRESS_GONE_ERRORS: Final = frozenset(
     {errno.EINVAL, errno.EADDRNOTAVAIL, errno.ENETUNREACH, errno.EHOSTUNREACH}
 )
 """Errors that mean that this machine can't send from an address any more."""
+ONE_DATAGRAM_ERRORS: Final = frozenset({errno.EAGAIN, errno.ENOBUFS, errno.EMSGSIZE})
+"""Errors that concern one datagram, and don't show that its address is unreachable."""
+SEND_ERRORS_MAXIMUM: Final = 1_024
+"""The largest number of addresses for which the latest error is remembered."""
 
 _LINK_LOCAL: Final = bytes.fromhex("fe80")
 _SEGMENT_SIZE = struct.Struct("=H")
@@ -199,6 +203,10 @@ class UdpSocket:
         self._kernel_drops = 0
         self.errors: Counter[str] = Counter()
         """The number of failed sends and receives, by a name such as `send ENETUNREACH`."""
+        self.send_errors: dict[SocketAddress, str] = {}
+        """The kernel's error for each address whose latest datagram could not leave this machine.
+        Only the socket of a client records these errors.
+        """
 
     def _configure(self) -> None:
         """Set the socket options. Options that the kernel does not know are skipped."""
@@ -397,6 +405,9 @@ class UdpSocket:
         """Send all datagrams in order. Consecutive datagrams of one size to one peer are sent in
         one call (GSO).
         """
+        if self.send_errors:
+            for _, address in batch:
+                self.send_errors.pop(address, None)
         if self._native is None:
             self._send_rest(batch, self.has_gso)
         elif self._gso_refused:
@@ -491,6 +502,14 @@ class UdpSocket:
             self._socket.sendto(data, address)
         except OSError as error:
             self._count("send", error)
+            self._note_send_error(address, error)
+
+    def _note_send_error(self, address: SocketAddress, error: OSError) -> None:
+        if self._is_server or error.errno in ONE_DATAGRAM_ERRORS:
+            return
+        if len(self.send_errors) >= SEND_ERRORS_MAXIMUM:
+            self.send_errors.clear()
+        self.send_errors[address] = error.strerror or str(error)
 
     def _send_from(self, data: bytes, address: AddressPair) -> None:
         """Send one datagram from the address to which the peer sent. If this machine no longer has
@@ -520,6 +539,7 @@ class UdpSocket:
         except OSError as error:
             self._count("send", error)
             if error.errno not in GSO_REFUSED_ERRORS:
+                self._note_send_error(address, error)
                 return
             self._note_refusal(address, len(segments[0][0]), error)
             for data, _ in segments:

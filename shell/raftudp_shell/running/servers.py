@@ -10,8 +10,8 @@ from raftudp.client.calls import STATUS_TIMEOUT_S
 from raftudp.client.inspection.directory import numbers_in_order
 from raftudp.client.results import ServerReport
 from raftudp.common.user_text import unusual_characters
-from raftudp.diagnosis.failed_request import NO_KEY
-from raftudp.diagnosis.reports import failure_report
+from raftudp.diagnosis.failed_request import NO_KEY, with_errors
+from raftudp.diagnosis.reports import failure_report, send_errors_of
 from raftudp.errors import ClientError, NotDone, RaftudpError
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp_shell.parsing.arguments import LEADER, candidates
@@ -36,8 +36,10 @@ request shows no effect yet, or only some of many changes were made.
 def require_answers(reports: tuple[ServerReport, ...]) -> tuple[ServerReport, ...]:
     """Return the reports. Raises NotDone if no server answered."""
     if all(report.answer is None for report in reports):
-        from raftudp.diagnosis.advice import ERROR_NO_STATUS
+        from raftudp.diagnosis.advice import ERROR_CANT_SEND, ERROR_NO_STATUS
 
+        if (send_errors := send_errors_of(reports)) and len(send_errors) == len(reports):
+            raise NotDone(str(ERROR_CANT_SEND.found(unsent=with_errors(send_errors))))
         has_no_key = any(report.cause == "wrong-key" for report in reports)
         raise NotDone(str(ERROR_NO_STATUS.found(no_key=NO_KEY if has_no_key else "")))
     return reports
@@ -141,6 +143,12 @@ class Servers:
             self._told(report, report.name or names.get(report.server, report.server), members)
             for report in reports
         ]
+        # A name from `--servers` can show that a silent address belongs to a listed replica.
+        answered = [report for report in named if report.answer is not None]
+        silent = {report.name: report for report in named if report.answer is None}
+        for report in answered:
+            silent.pop(report.name, None)
+        named = [report for report in named if report.answer or report in silent.values()]
         self._unnamed = {report.server for report in named if report.name == report.server}
         for report in named:
             if report.name is not None and report.name != report.server:
@@ -157,7 +165,8 @@ class Servers:
             from raftudp.diagnosis.advice import HINT_NO_MEMBER
 
             return failure_report(report.server, name, f"{name} {HINT_NO_MEMBER}", _OUTSIDE)
-        if report.cause == "no-answer" and self._processes is None and is_kubernetes(report.server):
+        is_unexplained = report.cause == "no-answer" and not send_errors_of([report])
+        if is_unexplained and self._processes is None and is_kubernetes(report.server):
             from raftudp.diagnosis.advice import HINT_SILENT_POD
 
             text = f"{report.server} {HINT_SILENT_POD}"

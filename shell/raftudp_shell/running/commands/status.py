@@ -18,7 +18,7 @@ from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.judgement import judge, side_notes
 from raftudp.diagnosis.path_figures import datagram_bytes, follower_losses
-from raftudp.diagnosis.reports import failure_report
+from raftudp.diagnosis.reports import failure_report, send_errors_of
 from raftudp.diagnosis.server_lines import hint_of
 from raftudp.errors import NotDone
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer
@@ -109,7 +109,7 @@ def _with_known_state(report: ServerReport, evidence: Evidence, found: Finding) 
         if evidence.answers or report.name in evidence.pods:  # then the addresses are right
             text = advice.HINT_UNRESOLVED_POD
             return failure_report(report.server, report.name, text, report.cause)
-    if hearing := evidence.unreached.get(report.name or ""):
+    if (hearing := evidence.unreached.get(report.name or "")) and not send_errors_of([report]):
         text = advice.HINT_UNREACHED.format(address=report.server, others=Names(hearing))
         return failure_report(report.server, report.name, text, report.cause)
     return report
