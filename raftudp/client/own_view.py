@@ -11,7 +11,7 @@ from typing import Final
 
 from raftudp.client.calls import STATUS_TIMEOUT_S
 from raftudp.client.client_base import ClientBase
-from raftudp.client.connection.listening import listening
+from raftudp.client.connection.listening import listening_at
 from raftudp.client.connection.server_addresses import ServerAddresses, is_in_pod
 from raftudp.client.inspection.directory import Directory
 from raftudp.client.requests import Get
@@ -48,7 +48,7 @@ async def view_of(client: ClientBase) -> ClientView:
 
 def _located(reports: Sequence[ServerReport]) -> list[SeenServer]:
     """Return each server's report with its IP addresses, or with the reason why its name can't be
-    resolved. For a server that did not answer, also test whether its port is closed at all of them.
+    resolved. For a server that did not answer, also test whether its port is closed.
     """
     news, deadline_s = Event(), monotonic_s() + DNS_TIMEOUT_S
     addresses = ServerAddresses(look_up_for(socket.AF_INET6), news.set)
@@ -63,9 +63,7 @@ def _located(reports: Sequence[ServerReport]) -> list[SeenServer]:
     for report in reports:
         if found := addresses.all_addresses_of(report.server):
             ips = [address[0].removeprefix("::ffff:") for address in found]
-            ports = [f"{ip}:{found[0][1]}" for ip in ips]
-            listens = {} if report.answer else listening(ports)
-            is_closed = all(listens.get(port) is False for port in ports)
+            is_closed = not report.answer and False in listening_at({report.server: ips}).values()
             seen.append(SeenServer(report, ", ".join(ips), is_closed=is_closed))
         else:
             seen.append(SeenServer(report, unresolved=addresses.resolution_problem(report.server)))

@@ -725,9 +725,14 @@ INIT_NO_LOSS = Case(
 )
 INIT_SILENT = Case(
     "",
-    "No cluster was created: no answer from {names} within {timeout_s:g} s{unsent}.",
+    "No cluster was created: no answer from {names} within {timeout_s:g} s{unresolved}.",
     "Start all servers. If they run, read their logs, and check their addresses, the key, and that"
     " firewalls admit UDP. " + RUN_AGAIN,
+)
+INIT_CANT_SEND = Case(
+    "",
+    "No cluster was created: this machine can't send to {unsent}.",
+    f"{CANT_SEND.step} {RUN_AGAIN}",
 )
 INIT_STOPPED = Case(
     "",

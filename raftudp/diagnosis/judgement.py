@@ -949,7 +949,9 @@ def _start_by_hand(evidence: Evidence, silent: Sequence[str], stopped: list[str]
     if any(answer.durability == "disk" for answer in evidence.answers.values()):
         case = advice.START_WITH_DISK
     elif is_replaceable and len(site.servers) == len(evidence.addresses):
-        return check.then(advice.START_EMPTY.found(site, names))
+        # The replica must listen where the members expect it. This client may use another name.
+        servers = [(name, evidence.members.get(name, at)) for name, at in site.servers]
+        return check.then(advice.START_EMPTY.found(site._replace(servers=servers), names))
     else:
         case = advice.START_IN_MEMORY if evidence.newest else advice.START_AS_BEFORE
     return case.found(site, names).then(check)

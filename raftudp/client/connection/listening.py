@@ -2,50 +2,62 @@
 
 from __future__ import annotations
 
+import errno
 import select
 import socket
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import ExitStack, suppress
-from ipaddress import ip_address
 from typing import Final
 
 from raftudp.common.clock import monotonic_s
+from raftudp.system.network.addresses import is_loopback, is_numeric
 
 WAIT_S: Final = 0.1
 
 
 def listening(servers: Iterable[str]) -> dict[str, bool]:
     """Return whether a process listens on each `HOST:PORT`, omitting those for which this is
-    unknown.
+    unknown. Host names other than `localhost` are omitted, because resolving them may take long.
+    """
+    ips: dict[str, list[str]] = {}
+    for server in servers:
+        host = server.rpartition(":")[0].strip("[]")
+        if is_numeric(server) or is_loopback(host):
+            with suppress(OSError):
+                found = socket.getaddrinfo(host, None, 0, socket.SOCK_DGRAM)
+                ips[server] = [str(address[0]) for *_, address in found]
+    return listening_at(ips)
+
+
+def listening_at(ips: Mapping[str, Iterable[str]]) -> dict[str, bool]:
+    """Like `listening`, given the IP addresses of each `HOST:PORT`.
 
     The test sends an empty datagram, which the target's kernel refuses at once if the port is
-    closed. An address with a host name is omitted, because resolving it may take long.
+    closed. A port counts as closed if each address to which this machine can send refuses.
     """
     found: dict[str, bool] = {}
     with ExitStack() as stack:
         poll = select.poll()  # `select.select` fails in a process with over 1,024 open files
-        asked: dict[int, tuple[str, socket.socket]] = {}
-        for server in servers:
-            host, _, port = server.rpartition(":")
-            with suppress(ValueError, OSError):
-                address = ip_address(host.strip("[]"))
-                family = socket.AF_INET if address.version == 4 else socket.AF_INET6
-                probe = stack.enter_context(socket.socket(family, socket.SOCK_DGRAM))
-                probe.connect((str(address), int(port)))
-                probe.send(b"")
-                asked[probe.fileno()] = server, probe
-                poll.register(probe, select.POLLIN)
-                if address.is_loopback:
-                    found[server] = True  # unless it is refused, which this machine does at once
+        asked: dict[int, tuple[str, str, socket.socket]] = {}
+        for server, addresses in ips.items():
+            for ip in addresses:
+                with suppress(ValueError, OSError):
+                    family = socket.AF_INET6 if ":" in ip else socket.AF_INET
+                    probe = stack.enter_context(socket.socket(family, socket.SOCK_DGRAM))
+                    probe.connect((ip, int(server.rpartition(":")[2])))
+                    probe.send(b"")
+                    asked[probe.fileno()] = server, ip, probe
+                    poll.register(probe, select.POLLIN)
         deadline = monotonic_s() + WAIT_S
         while asked and (remaining_s := deadline - monotonic_s()) > 0:
             for descriptor, _ in poll.poll(remaining_s * 1_000):
                 poll.unregister(descriptor)
-                server, probe = asked.pop(descriptor)
-                try:
-                    probe.recv(1)
-                except ConnectionRefusedError:
+                server, _, probe = asked.pop(descriptor)
+                if probe.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) == errno.ECONNREFUSED:
                     found[server] = False
-                except OSError:
-                    found.pop(server, None)
+    for server, ip, _ in asked.values():
+        if is_loopback(ip):
+            found[server] = True  # this machine would have refused the datagram at once
+        else:
+            found.pop(server, None)  # a firewall may have dropped it
     return found

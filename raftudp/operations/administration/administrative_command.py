@@ -16,7 +16,6 @@ from raftudp.diagnosis import advice
 from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.environment import places_of, programs_directory
 from raftudp.diagnosis.evidence import Evidence
-from raftudp.diagnosis.failed_request import with_errors
 from raftudp.diagnosis.finding import Case
 from raftudp.diagnosis.judgement import judge
 from raftudp.diagnosis.places import Prompt
@@ -148,10 +147,12 @@ class AdministrativeCommand:
         self._deadline_s = settings.clock() + settings.timeout_s
         self._gone = frozenset(gone)
         self._last_line = ""
-        self._unsent = ""
-        """Why requests of the latest round of status requests could not be sent: host names that
-        can't be resolved, and errors of the kernel. Empty if all were sent.
+        self._unresolved = ""
+        """The host names that could not be resolved in the latest round of status requests, each
+        with the reason, separated by commas. Empty if all were resolved.
         """
+        self._send_errors: dict[str, str] = {}
+        """The kernel's error for each address to which that round could not be sent."""
 
     def _refusal(self, case: Case, **facts: Any) -> ClientError:
         """Build the command's error from the advice text of `case`, filled in with `facts`.
@@ -183,7 +184,12 @@ class AdministrativeCommand:
         server has another name than expected.
         """
         outcomes = self._replicas.ask_status([a for _, a in servers], timeout=timeout_s)
-        self._note_unsent(outcomes)
+        self._note_unresolved(outcomes.values())
+        self._send_errors = {
+            address: outcome._send_error
+            for address, outcome in outcomes.items()
+            if isinstance(outcome, NoAnswer) and outcome._send_error
+        }
         answers: dict[str, StatusAnswer] = {}
         for name, address in servers:
             outcome = outcomes[address]
@@ -222,18 +228,14 @@ class AdministrativeCommand:
         if (objection := judge(evidence, plan)) is not None:
             raise self._error(str(objection))
 
-    def _note_unsent(self, outcomes: Mapping[str, Reported | ClientError]) -> None:
-        """Record why requests could not be sent, and report the reasons if they have changed."""
-        errors = {at: error for at, error in outcomes.items() if isinstance(error, NoAnswer)}
-        reasons = []
-        if names := [error.name for error in errors.values() if isinstance(error, NameNotResolved)]:
-            reasons.append(f"can't resolve {', '.join(names)}")
-        if refused := {at: error._send_error for at, error in errors.items() if error._send_error}:
-            reasons.append(advice.HINT_CANT_SEND.format(unsent=with_errors(refused)))
-        unsent = "; ".join(reasons)
-        if unsent and unsent != self._unsent:
-            self._settings.progress(unsent)
-        self._unsent = unsent
+    def _note_unresolved(self, outcomes: Iterable[Reported | ClientError]) -> None:
+        """Record the host names that could not be resolved, and report them if the list has
+        changed.
+        """
+        names = ", ".join(each.name for each in outcomes if isinstance(each, NameNotResolved))
+        if names and names != self._unresolved:
+            self._settings.progress(f"can't resolve {names}")
+        self._unresolved = names
 
     def _write_state(self, content: MarkerContent, state: MarkerState) -> bool:
         """Change the state in the marker file. False if another command changed the file."""

@@ -20,6 +20,7 @@ from raftudp.core.consensus.vocabulary import FIRST_EPOCH, Cluster, Member, Memb
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.evidence import Evidence
+from raftudp.diagnosis.failed_request import with_errors
 from raftudp.diagnosis.finding import for_prompt
 from raftudp.diagnosis.judgement import SAFE_MEMBERS, judge
 from raftudp.diagnosis.places import Prompt
@@ -275,8 +276,10 @@ class _Creation(AdministrativeCommand):
             if not self._pause():
                 if lost is not None and answers:
                     self._check(self._evidence(answers, lost), InitAfterLoss(self._site))
-                unsent = f" ({self._unsent})" if self._unsent else ""
-                raise self._refusal(advice.INIT_SILENT, names=silent, unsent=unsent)
+                if unsent := with_errors(self._send_errors):
+                    raise self._refusal(advice.INIT_CANT_SEND, unsent=unsent)
+                unresolved = f" (can't resolve {self._unresolved})" if self._unresolved else ""
+                raise self._refusal(advice.INIT_SILENT, names=silent, unresolved=unresolved)
 
     # -- after a total loss -----------------------------------------------------------------------
 

@@ -124,6 +124,7 @@ class Servers:
         self._controls = controls
         self._client = client
         self._processes = processes
+        self._given_names = {address: name for name, address in named.items()}
         self._addresses = dict(named)
         self._unnamed: set[str] = set()
         """The addresses of the servers that did not answer and whose names are not known. `status`
@@ -137,17 +138,15 @@ class Servers:
         reports = tuple(self._client.status())
         for report in reports:
             self._learn(report)
-        names = {address: name for name, address in self._addresses.items()}
+        names = self._given_names | {address: name for name, address in self._addresses.items()}
         members = _members(reports)
         named = [
             self._told(report, report.name or names.get(report.server, report.server), members)
             for report in reports
         ]
         # A name from `--servers` can show that a silent address belongs to a listed replica.
-        answered = [report for report in named if report.answer is not None]
-        silent = {report.name: report for report in named if report.answer is None}
-        for report in answered:
-            silent.pop(report.name, None)
+        answering = {report.name for report in named if report.answer is not None}
+        silent = {report.name: report for report in named if report.name not in answering}
         named = [report for report in named if report.answer or report in silent.values()]
         self._unnamed = {report.server for report in named if report.name == report.server}
         for report in named:

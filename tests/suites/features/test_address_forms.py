@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import io
 import os
+import re
 import resource
 import socket
 from collections.abc import Iterator
@@ -17,7 +18,8 @@ import pytest
 
 from raftudp import Client, ClientError, NoAnswer, native
 from raftudp.client.connection import server_addresses
-from raftudp.client.connection.listening import listening
+from raftudp.client.connection.listening import listening, listening_at
+from raftudp_shell.running.servers import Servers
 from raftudp_shell.shell import Shell
 from tests.suites.integration.replicas import (
     LONG_S,
@@ -63,6 +65,7 @@ def check_status(client: Client, running: list[str]) -> None:
     assert [server.name for server in why.servers] == NAMES
     if running != NAMES:
         assert why.cause == ("member-down" if len(running) == 2 else "members-down"), why
+        assert not re.search(r"--listen \S+\.test", why.command or "")
 
 
 def check_service(client: Client) -> None:
@@ -126,6 +129,25 @@ def test_each_form_of_an_address_works_while_replicas_fail(
 def test_a_replica_that_is_listed_under_two_names_appears_once(cluster: RealCluster) -> None:
     with client_at(cluster, *DNS) as client:
         assert [report.name for report in client.status(timeout=TIMEOUT_S)] == ["ss-0"]
+
+
+def test_the_shell_lists_a_silent_replica_once_at_its_given_address(tmp_path: Path) -> None:
+    """Only the name in `--servers` shows whose address that is, as behind NAT."""
+    with RealCluster(tmp_path, 2) as cluster:
+        named = cluster.addresses | {"ss-1": f"127.0.0.1:{free_ports(1)[0]}"}
+        with Client(named, key_file=cluster.key_file) as client:
+            assert [one.name for one in Servers(client, named).ask()] == [*named]
+            cluster.kill("ss-1")
+            assert [(one.name, one.server) for one in Servers(client, named).ask()] == [
+                *named.items()
+            ]
+
+
+def test_a_port_is_closed_only_if_no_address_of_its_name_is_open(cluster: RealCluster) -> None:
+    running, stopped = cluster.addresses["ss-0"], f"localhost:{free_ports(1)[0]}"
+    ips = DNS["dead-first.test"]
+    assert listening_at({running: ips, stopped: ips}) == {running: True, stopped: False}
+    assert listening([stopped]) == {stopped: False}
 
 
 def test_a_total_loss_is_reported_behind_a_dead_address(tmp_path: Path) -> None:
