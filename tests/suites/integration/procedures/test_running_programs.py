@@ -105,6 +105,7 @@ def raise_the_level(site: Site, _: Programs) -> Iterator[Step]:
 
 def change_the_key(site: Site, programs: Programs) -> Iterator[Step]:
     programs.grow_old()  # the upgrade has restarted the replicas' counters
+    old_key = site.token("key")
     for number, step in enumerate(blocks(KEY, section="On plain hosts"), 1):
         if "--application" in step.text:
             site.operate(f"{step.text}mv new-application.key application.key")
@@ -117,6 +118,7 @@ def change_the_key(site: Site, programs: Programs) -> Iterator[Step]:
                 for name in site.hosts:
                     shutil.copy(site.files / "key", site.directory / name / "etc/raftudp")
         yield Step(f"step {number}")
+    assert old_key not in (site.files / "key").read_text()
 
 
 def replace_the_tokens(site: Site, programs: Programs) -> Iterator[Step]:
@@ -128,13 +130,16 @@ def replace_the_tokens(site: Site, programs: Programs) -> Iterator[Step]:
     site.operate(remove.text)
     yield Step("its old one is removed")
 
-    with site.logging("token_file_changed", *GATEWAYS):
-        site.operate(block(TOKENS, ">> token").text)
-    programs.tokens["administrator"] = site.token("token")
-    yield Step("the administrator uses a second token")
-    with site.logging("token_file_changed", *GATEWAYS):
-        site.operate("tail -n +2 token > edited; mv edited token")
-    yield Step("the first one is deleted")
+    add, keep_new = blocks(TOKENS, section="The administrator's token")
+    for _ in range(2):  # the second change begins with the file that the first one has left
+        with site.logging("token_file_changed", *GATEWAYS):
+            site.operate(add.text)
+        programs.tokens["administrator"] = site.token("token")
+        yield Step("the administrator uses a second token")
+        with site.logging("token_file_changed", *GATEWAYS):
+            site.operate(keep_new.text)
+        yield Step("the first one is deleted")
+        assert (site.files / "token").read_text().split() == [programs.tokens["administrator"]]
 
     with site.logging("users_file_changed", "etcd"):
         site.operate("""printf '[users.other]\nread = ["other/"]\n' >> users.toml""")
@@ -231,7 +236,8 @@ def replace_the_leader(site: Site, _: Programs) -> Iterator[Step]:
 
 PROCEDURES = (
     *(upgrade, go_back, upgrade, raise_the_level),
-    *(change_the_key, replace_the_tokens, renew_the_certificates, replace_the_authority),
+    *(change_the_key, change_the_key, replace_the_tokens),
+    *(renew_the_certificates, replace_the_authority),
     *(back_up, write_a_lost_marker_file, add_and_remove_a_replica),
     *(replace_a_machine, replace_a_machine, replace_a_machine, replace_the_leader),
 )
