@@ -21,6 +21,10 @@ DISK_LAG_US_MAXIMUM: Final = 10_000_000
 """How long a leader's disk may lack a committed entry before the leader tries to hand over, and
 the shortest time between two attempts.
 """
+LONG_DISK_LAG_US: Final = 30_000_000
+"""The lag of a leader's disk from which a slow election is better than a growing use of memory."""
+SLOW_SAVING_US: Final = 10_000_000
+"""How long the followers may take to save the NOOP once the lag exceeds `LONG_DISK_LAG_US`."""
 
 
 def begin(state: State, target: str | None, now_us: int, detail: str = "") -> Refusal | None:
@@ -49,7 +53,7 @@ def begin(state: State, target: str | None, now_us: int, detail: str = "") -> Re
 
 def watch_own_disk(state: State, now_us: int) -> Entry | None:
     """Hand over if the followers have long been committing without the leader's disk, and have just
-    shown that they can save quickly. Returns a NOOP to append if they have yet to show that.
+    shown that they can save in time. Returns a NOOP to append if they have yet to show that.
 
     Such a leader keeps ever more unwritten entries in memory. As a follower, it gets entries only
     as fast as it acknowledges them. But it serves reads, which would end if no successor could be
@@ -57,9 +61,9 @@ def watch_own_disk(state: State, now_us: int) -> Entry | None:
     """
     leadership = state.as_leader
     leadership.disk_lag.update(leadership.persisted_index, state.commit_index, now_us)
-    is_behind = now_us - leadership.disk_lag.since_us >= DISK_LAG_US_MAXIMUM
+    lag_us = now_us - leadership.disk_lag.since_us
     probe = leadership.disk_probe
-    if not is_behind or leadership.transfer is not None:
+    if lag_us < DISK_LAG_US_MAXIMUM or leadership.transfer is not None:
         return None
     # This server can't save a vote in time, so the others must be a quorum by themselves.
     saved = _healthy_followers_with(state, probe.noop_index, now_us)
@@ -67,7 +71,11 @@ def watch_own_disk(state: State, now_us: int) -> Entry | None:
         return None
     round_trip_us = max(progress.network_rtt_us for progress in saved)
     saving_us = now_us - probe.appended_us - round_trip_us
-    if saving_us <= state.configuration.election_timeout_us_maximum:
+    allowed_us = state.configuration.election_timeout_us_maximum
+    if lag_us >= LONG_DISK_LAG_US:
+        allowed_us = max(allowed_us, SLOW_SAVING_US)
+    leadership.disk_probe = probe._replace(is_evaluated=True)
+    if saving_us <= allowed_us and not probe.is_evaluated:
         begin(state, None, now_us, DISK_BEHIND)
     # A transfer holds up writes, so one that has failed is not repeated at once.
     elif now_us - probe.appended_us >= DISK_LAG_US_MAXIMUM:

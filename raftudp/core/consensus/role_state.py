@@ -59,6 +59,10 @@ class DiskProbe(NamedTuple):
 
     noop_index: Index = 0
     appended_us: int = -NEVER
+    is_evaluated: bool = False
+    """Whether the leader has already seen the NOOP saved. The result counts only at that moment,
+    because another disk may hang afterwards.
+    """
 
 
 @dataclass(slots=True, kw_only=True)

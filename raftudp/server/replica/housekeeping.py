@@ -68,6 +68,10 @@ class Housekeeping:
         if store.needs_clean_up or self._state_machine.dropped.parts:
             self._clean_up.set()
 
+    def schedule_clean_up(self) -> None:
+        """Schedule the freeing of memory, if a lower limit has left something to free."""
+        self._clean_up.reset()
+
     def _note_switch(self) -> None:
         """Drop unfinished reads and reload all times to live, after a restore has replaced the
         store. Nothing may read the old store while it is freed.

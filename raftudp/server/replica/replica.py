@@ -39,7 +39,7 @@ from raftudp.server.replica.self_report import Identity, SelfReport
 from raftudp.server.replica.service import ClientService
 from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.server.replica.snapshots.snapshot_saving import SnapshotFiles
-from raftudp.server.replica.snapshots.snapshot_work import SnapshotWork
+from raftudp.server.replica.snapshots.snapshot_work import SnapshotWork, without_pieces
 from raftudp.server.replica.storage import Storage
 from raftudp.server.replica.write_barrier import WriteBarrier
 
@@ -249,6 +249,16 @@ class Replica:
         """
         self._facts.note_too_old(names)
 
+    def limit_data(self, bytes_maximum: int) -> None:
+        """Change the data limit, also for later instances."""
+        self._settings = self._settings._replace(data_bytes_maximum=bytes_maximum)
+        self.service.writes.data_limit.bytes_maximum = bytes_maximum
+
+    def limit_history(self, bytes_maximum: int) -> None:
+        """Change the memory limit for the present store's history of changes."""
+        self._state_machine.store.history.resize(bytes_maximum)
+        self._housekeeping.schedule_clean_up()
+
     def transfer_leadership(self, now_us: int) -> None:
         """Ask the core to hand leadership to the server with the most data, if there is a suitable
         server.
@@ -271,6 +281,7 @@ class Replica:
         it and might let a second replica stop.
         """
         self._is_ending = True
+        self._snapshots.drop_incoming()  # the leader would get an answer when it is loaded
         self.handle((), (), now_us)
 
     def next_deadline(self) -> int:
@@ -289,6 +300,10 @@ class Replica:
 
     def _receive_from_servers(self, addressed_messages: Sequence[AddressedMessage]) -> None:
         """Queue messages for the core, and continue to load a leader's snapshot."""
+        if self._barrier.unfinished_writes and self._barrier.is_disk_broken(self._now_us):
+            # The leader no longer keeps its log for this replica, and sends one snapshot after the
+            # other. Each would stay in memory until the disk returns.
+            addressed_messages = without_pieces(addressed_messages)
         if self._snapshots.is_transferring:
             addressed_messages = self._snapshots.without_excess_pieces(addressed_messages)
             self._load_snapshot()

@@ -117,11 +117,17 @@ class WriteBarrier:
         if has_to_write:
             self.unfinished_writes += 1
             self._awaiting_sync.append(_AwaitingSync(messages, persisted, has_term_or_vote, now_us))
-        else:
+        elif messages and not self.is_disk_broken(now_us):
             # This step wrote nothing, but its messages may promise what an earlier step is still
-            # writing. An example is the answer to a repeated AppendEntries.
+            # writing. An example is the answer to a repeated AppendEntries. With a broken disk such
+            # answers would pile up without end, so they are dropped, as a network may drop them.
             self._awaiting_sync[-1].addressed_messages.extend(messages)
         return None
+
+    def is_disk_broken(self, now_us: int) -> bool:
+        """Whether the oldest unfinished write has waited beyond `SIGNS_OF_LIFE_US`."""
+        waiting = self._awaiting_sync
+        return bool(waiting) and now_us - waiting[0].began_us >= SIGNS_OF_LIFE_US.stop
 
     def _give_sign_of_life(self, waiting: Sequence[AddressedMessage], now_us: int) -> None:
         """If answers to the leader wait for a slow disk, tell the leader that this follower is

@@ -141,8 +141,8 @@ class Configuration:
     If this is longer than the grace period of the system (Kubernetes: 30 s), the replica is killed.
     """
     last_copy_timeout_s: float
-    """How long a shutdown is delayed while this replica's memory may have the only copy of the
-    data, in seconds. With 0, only `stop_timeout_s` applies.
+    """How long a shutdown is delayed while the quorum needs the data in this replica's
+    memory, in seconds. With 0, only `stop_timeout_s` applies.
 
     During the delay, an administrator must start other replicas. The timeout must be shorter than
     the grace period after which the system kills the process.
@@ -185,6 +185,10 @@ class Configuration:
 
     With less, watches can resume and reads can go back only a shorter time.
     """
+    is_data_limit_given: bool
+    """Whether the user has set `data_bytes_maximum`. Otherwise it follows the memory limit."""
+    is_history_limit_given: bool
+    """Whether the user has set `history_bytes_maximum`. Otherwise it follows the data limit."""
     datagram_bytes: int | None
     """An upper limit for the UDP payload, in bytes; by default `DATAGRAM_BYTES_LOOPBACK`.
 
@@ -298,6 +302,8 @@ class _Checker:
             machine=self._parsed("machine", _usable_machine),
             data_bytes_maximum=data_bytes,
             history_bytes_maximum=self._history_bytes(data_bytes),
+            is_data_limit_given=self._text("data_bytes_maximum") is not None,
+            is_history_limit_given=self._text("history_bytes_maximum") is not None,
             datagram_bytes=self._datagram_bytes(),
             log_format=self._choice("log_format", LOG_FORMATS),
             log_level=self._choice("log_level", LOG_LEVELS),

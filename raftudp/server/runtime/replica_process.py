@@ -56,6 +56,7 @@ from raftudp.server.runtime.loop import Loop, StopSettings
 from raftudp.server.runtime.marker_file.marker_updater import MarkerUpdater
 from raftudp.server.runtime.marker_file.marker_watch import MarkerWatch
 from raftudp.server.runtime.marker_file.superseded import is_superseded
+from raftudp.server.runtime.memory_limits import follow_memory_limit
 from raftudp.server.runtime.status.health import HealthState
 from raftudp.server.runtime.status.pod_events import pod_events
 from raftudp.server.runtime.status.status_publisher import StatusPublisher
@@ -173,8 +174,8 @@ def _periodic_tasks(
     telemetry: Telemetry,
     keys: ReplicaKeys,
 ) -> tuple[MarkerWatch, Callable[[], None]]:
-    """Returns the watch of the marker file, and the periodic function that checks the key file and
-    the marker file.
+    """Returns the watch of the marker file, and the periodic function that checks the key file,
+    the marker file and the memory limit.
     """
     files = FileWorker("files", jobs_maximum=2)
     marker = MarkerWatch(configuration.marker, monotonic_us, read_file=files.run)
@@ -190,6 +191,7 @@ def _periodic_tasks(
             "marker_file": bool(marker.problem or updater.problem),
         }
         replica.expects_cluster = marker.tells_of_cluster
+        follow_memory_limit(configuration, replica, telemetry)
 
     return marker, run
 

@@ -140,17 +140,40 @@ def test_a_leader_hands_over_once_a_quorum_of_others_has_saved_quickly(
 
 
 @pytest.mark.parametrize(("names", "slow"), [("abc", "c"), ("abcde", "de")])
-@pytest.mark.parametrize(("sync_ms", "no_ops"), [(HUNG_MS, 1), (2_000, 3), (700, 3)])
+@pytest.mark.parametrize(("sync_ms", "no_ops"), [(HUNG_MS, 1), (2_000, 2), (700, 2)])
 def test_a_leader_stays_while_an_election_would_wait_for_another_disk(
     names: str, slow: str, sync_ms: int, no_ops: int
 ) -> None:
     one = HungLeader(names)
     one.sync_ms = dict.fromkeys(slow, sync_ms)
-    one.beats(35_000)
+    one.beats(35_000 if sync_ms == HUNG_MS else 29_000)
     assert not one.actions and one.no_ops() == no_ops
     one.sync_ms.clear()
     one.until(Action.TRANSFER, 10_000)
     assert one.no_ops() == no_ops + 1, "a late answer shows nothing"
+
+
+@pytest.mark.parametrize("sync_ms", [700, 9_000])
+def test_after_thirty_seconds_a_leader_accepts_a_slow_election(sync_ms: int) -> None:
+    """Its memory would grow without end. A failed handover is still not repeated at once."""
+    one = HungLeader()
+    one.sync_ms = dict.fromkeys("bc", sync_ms)
+    one.beats(29_900)
+    assert not one.actions
+    one.until(Action.TRANSFER, sync_ms + 1_000)
+    one.beats(8_000)
+    assert one.actions.count(Action.TRANSFER) == 1
+
+
+@pytest.mark.parametrize("later_sync_ms", [11_000, HUNG_MS])
+def test_a_leader_stays_if_a_slow_disk_of_another_gets_worse(later_sync_ms: int) -> None:
+    """What that disk has saved earlier shows nothing. The leader can still serve reads."""
+    one = HungLeader()
+    one.sync_ms = {"c": 700}
+    one.beats(29_000)
+    one.sync_ms = {"c": later_sync_ms}
+    one.beats(30_000)
+    assert not one.actions
 
 
 def test_a_leader_stays_if_its_disk_returns_during_the_probe() -> None:

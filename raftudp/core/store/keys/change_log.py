@@ -130,7 +130,7 @@ class ChangeLog:
     def __init__(
         self, bytes_maximum: int, block_changes: int, block_bytes: int, begins_after: int
     ) -> None:
-        self._bytes_maximum = bytes_maximum
+        self.bytes_maximum = bytes_maximum
         self.block_changes, self.block_bytes = block_changes, block_bytes
         """The number of changes and the size in bytes, either of which completes a block."""
         self.begins_after = begins_after
@@ -195,7 +195,7 @@ class ChangeLog:
         self._begin_block(self.end)
         for _ in range(DROPPED_BLOCKS_MAXIMUM):
             is_latest = blocks[0].last_revision == block.last_revision
-            if is_latest or self.size_bytes <= self._bytes_maximum:
+            if is_latest or self.size_bytes <= self.bytes_maximum:
                 break
             self._drop_oldest()
 

@@ -108,6 +108,15 @@ class ChangeHistory:
         replica may free the changes below it.
         """
 
+    def resize(self, size_bytes: int) -> None:
+        """Change the memory limit. Old values above it are dropped by the store's clean-up, and old
+        changes as new ones are recorded.
+        """
+        self._limits = self._limits._replace(size_bytes=size_bytes)
+        fifth = size_bytes // 5
+        self.changes.bytes_maximum = self._old_values_bytes_maximum = 2 * fifth
+        self.deletions.bytes_maximum = fifth
+
     def started_after(self, revision: int) -> ChangeHistory:
         """An empty history with the same limits, for a store that was loaded at `revision`."""
         return ChangeHistory(self._limits, revision)

@@ -40,6 +40,15 @@ RETRY_US: Final = 60_000_000
 """How long no snapshot is saved or sent after one could not be encoded."""
 
 
+def without_pieces(addressed_messages: Sequence[AddressedMessage]) -> list[AddressedMessage]:
+    """Return the messages that are not pieces of a snapshot."""
+    return [
+        addressed
+        for addressed in addressed_messages
+        if not isinstance(message_of(addressed.message), InstallSnapshot)
+    ]
+
+
 class SnapshotWork:
     """Coordinates a replica's snapshots, backups, digests and log compaction."""
 
@@ -120,11 +129,12 @@ class SnapshotWork:
         """
         if not self._incoming.is_congested:
             return addressed_messages
-        return [
-            addressed
-            for addressed in addressed_messages
-            if not isinstance(message_of(addressed.message), InstallSnapshot)
-        ]
+        return without_pieces(addressed_messages)
+
+    def drop_incoming(self) -> None:
+        """Drop the snapshot that is being received, if there is one."""
+        self._incoming.abandon()
+        self._announce()
 
     def step(self, now_us: int) -> int:
         """Do the next step of a snapshot, backup or digest, or free a part of an unused store.
@@ -229,8 +239,7 @@ class SnapshotWork:
         applied, has_backup = self._state_machine.last_applied, self.backups.token is not None
         if self.is_transferring and self._incoming.is_overtaken(applied):
             # Another leader has sent the entries. The core never installs this snapshot now.
-            self._incoming.abandon()
-            self._announce()
+            self.drop_incoming()
         restore = self._state_machine.restore
         if restore is not None and restore.new_store is not None:
             restore = None  # its switch has begun

@@ -29,7 +29,7 @@ class DataWarnings:
 
     def __init__(self) -> None:
         self.fullness = Fullness.NORMAL
-        self._refused = 0
+        self._refused = self._bytes_maximum = 0
         self._full_at_bytes = 0
         """The estimated memory of the data at the latest update that found the limit reached or a
         write refused.
@@ -40,12 +40,15 @@ class DataWarnings:
         writes since the start.
         """
         before, has_refused = self.fullness, refused > self._refused
-        self._refused = refused
+        # Writes that were refused under a lower limit say nothing about the new one.
+        is_raised = 0 < self._bytes_maximum < bytes_maximum
+        self._refused, self._bytes_maximum = refused, bytes_maximum
         least = NEARLY_FULL_PERCENT if before is Fullness.NORMAL else NO_LONGER_PERCENT
-        if has_refused or memory_bytes >= bytes_maximum:
+        if (has_refused and not is_raised) or memory_bytes >= bytes_maximum:
             self.fullness, self._full_at_bytes = Fullness.FULL, memory_bytes
         elif (
             before is Fullness.FULL
+            and not is_raised
             and memory_bytes * 100 > self._full_at_bytes * ROOM_AGAIN_PERCENT
         ):
             return False
