@@ -564,7 +564,7 @@ spec:
       serviceAccountName: raftudp-replica
       automountServiceAccountToken: true
       # A week, and longer than RAFTUDP_LAST_COPY_TIMEOUT. A replica usually ends within seconds. It
-      # takes longer only while it may hold the only copy of the data, so that a rollout does not
+      # takes longer only while the quorum needs the data in its memory, so that a rollout does not
       # delete that. `kubectl describe pod` says so.
       terminationGracePeriodSeconds: 604800
       # So a replica is not process 1: for that, the kernel ignores SIGTERM until there is a handler.

@@ -85,7 +85,7 @@ def _option(name: str, metavar: str, text: str) -> Callable[[FC], FC]:
 @_option(
     "--last-copy-timeout",
     "SECONDS",
-    "Longest wait before a stop while this replica may have the last copy of the data.",
+    "Longest wait before a stop while the quorum needs the data in this replica's memory.",
 )
 @_option(
     "--on-stop",

@@ -229,6 +229,17 @@ JOIN_BLOCKED = Case(
     "{servers} can't join while a member is down.",
     "If {member} is gone for good, remove it with `raftudp member remove {member}`.",
 )
+BRING_BACK = (
+    "Start {awaited:that member|those members}, or repair {awaited:its|their} machine or network."
+    " If a pod is Pending after a drain, uncordon its node or add another"
+)
+"""How to end the wait of a replica that was told to stop."""
+STOP_WAITS = Case(
+    "",
+    "{servers} {servers:was|were} told to stop, and {servers:waits|wait} for {awaited}, at most"
+    " {left}.",
+    BRING_BACK + ". Don't kill {servers}: the majority needs {servers:it|them}.",
+)
 ROLLOUT_STOPPED = Case(
     "peers-too-old",
     "The upgrade has stopped: {servers} can't join, because other members run a version before"

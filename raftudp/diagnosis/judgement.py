@@ -8,6 +8,7 @@ from itertools import groupby
 from typing import Final, assert_never, overload
 
 from raftudp.common.compat.releases import is_later
+from raftudp.common.durations import duration_text
 from raftudp.common.sentences import Names
 from raftudp.common.sizes import size_text
 from raftudp.core.consensus.vocabulary import FIRST_EPOCH, Cluster, ServerId
@@ -51,6 +52,7 @@ from raftudp.diagnosis.wait_figures import (
     DISK_WAIT,
     FOLLOWERS_BEHIND,
     FOLLOWERS_LOSSY,
+    STOP_LEFT,
 )
 from raftudp.formats.wire import recent_figures, replica_states
 from raftudp.formats.wire.client_messages import StatusAnswer
@@ -271,6 +273,7 @@ def _cluster(evidence: Evidence) -> Finding:
             # What a server has seen comes before the general advice.
             found = found._replace(step="").then(reason._replace(step=reason.step or found.step))
     found = _with_pods(_with_restart(found, evidence), evidence).then(_blocked_join(evidence))
+    found = found.then(_waiting_stop(evidence))
     if here is None:
         return found
     if names := here.misconfigured:
@@ -597,6 +600,21 @@ def _blocked_join(evidence: Evidence) -> Finding | None:
     running = {*evidence.answers, *evidence.heard_within(UNHEARD_US)}
     new = sorted(running - {*members, *leader.membership.dismissed})
     return advice.JOIN_BLOCKED.found(servers=new, member=down[0]) if new else None
+
+
+def _waiting_stop(evidence: Evidence) -> Finding | None:
+    """Return a finding if replicas that were told to stop wait for members that the leader does not
+    hear. If those members have no pods, that finding has the advice.
+    """
+    left_s, leader = evidence.figure(STOP_LEFT), evidence.leader
+    if not left_s or leader is None or evidence.without_pod:
+        return None
+    followers = [name for name in evidence.members if name != leader.name and name not in left_s]
+    awaited = Names(name for name in followers if not _is_heard(evidence, name))
+    if not awaited:
+        return None
+    left = duration_text(min(left_s.values()))
+    return advice.STOP_WAITS.found(servers=sorted(left_s), awaited=awaited, left=left)
 
 
 def _has_just_started(evidence: Evidence, name: str) -> bool:

@@ -39,6 +39,16 @@ def shutdown(
     )
 
 
+def with_two_members(following: ServerStatus) -> ServerStatus:
+    names = following.identity.name, following.leader.name
+    return following._replace(membership=Membership(tuple(map(following.membership.member, names))))
+
+
+def end_us_of(stop: GracefulShutdown, status: ServerStatus) -> int:
+    """When the replica ends if its status never changes."""
+    return next(us for us in range(0, 10**9, 1_000_000) if stop.may_end(status, us))
+
+
 def ends_before_its_timeout(cluster: InMemoryCluster, name: str) -> bool:
     """Ask again and again, as the loop of a replica that leaves does."""
     for _ in range(50):
@@ -115,6 +125,7 @@ def test_the_only_server_ends_at_once(leading: ServerStatus) -> None:
 
 def test_the_last_copy_waits_longer_for_a_recovery(following: ServerStatus) -> None:
     """After the recovery, it waits until the others have the data, as long as any other replica."""
+    following = with_two_members(following)
     lost = following._replace(leader=None)
     leaving = shutdown()
     assert not leaving.may_end(lost, TIMEOUT_US - 1)
@@ -131,9 +142,32 @@ def test_the_last_copy_waits_longer_for_a_recovery(following: ServerStatus) -> N
 
 
 def test_the_stop_timeout(following: ServerStatus) -> None:
-    """After it, the replica ends in any case."""
-    assert not shutdown().may_end(following, TIMEOUT_US - 1)
-    assert shutdown().may_end(following, TIMEOUT_US)
+    """It ends a replica with a disk, one that leaves, and the follower in a cluster of two."""
+    for stop, status in (
+        (GracefulShutdown(0, TIMEOUT_US, leaves=False, peers=["ss-1", "ss-2"]), following),
+        (shutdown(leaves=True), following),
+        (shutdown(), with_two_members(following)),
+    ):
+        assert not stop.may_end(status, TIMEOUT_US - 1)
+        assert stop.may_end(status, TIMEOUT_US)
+
+
+def test_a_member_without_a_disk_waits_while_its_end_would_lose_the_quorum() -> None:
+    """Another member was drained, and has no new pod yet."""
+    cluster = InMemoryCluster(3).create_cluster()
+    drained, stopping = (node for node in cluster.nodes.values() if node is not cluster.leader())
+    cluster.cut_off.add(drained.name)
+    stopping.replica.ask_to_stop(cluster.now_us, leaves=False)
+    cluster.run(2 * ELECTION_US)
+    for node in (stopping, cluster.leader()):
+        status = node.replica.status(cluster.now_us)
+        assert shutdown().longest_wait_us(status, 0) == LAST_COPY_TIMEOUT_US
+        assert end_us_of(shutdown(), status) == LAST_COPY_TIMEOUT_US
+        assert f"It waits for {drained.name}. Start" in shutdown().what_it_waits_for(status)
+    cluster.cut_off.clear()
+    cluster.restart(drained.name)
+    cluster.run(2 * ELECTION_US)
+    assert end_us_of(shutdown(), stopping.replica.status(cluster.now_us)) == 0
 
 
 def test_the_reason_for_waiting(following: ServerStatus, leading: ServerStatus) -> None:
@@ -219,7 +253,7 @@ def test_a_pod_waits_long_if_the_cluster_needs_it_because_members_have_no_pods(
         stop = GracefulShutdown(
             0, TIMEOUT_US, leaves=False, peers=peers, missing_pods_timeout_us=LAST_COPY_TIMEOUT_US
         )
-        return next(us for us in range(0, 10**9, 1_000_000) if stop.may_end(status, us))
+        return end_us_of(stop, status)
 
     assert end_us(five, pods) == LAST_COPY_TIMEOUT_US
     stop = GracefulShutdown(0, TIMEOUT_US, leaves=False, peers=pods, missing_pods_timeout_us=1)

@@ -422,7 +422,7 @@ def test_two_servers_have_a_budget_and_prefer_different_nodes(version: str) -> N
 def test_the_anti_affinity_of_the_manual_selects_the_replicas(tmp_path: Path) -> None:
     """Kubernetes accepts a rule that selects no pod."""
     values = tmp_path / "values.yaml"
-    values.write_text(block("guides/kubernetes/scale.md", "podAntiAffinity").text.split("EOF")[1])
+    values.write_text(block("guides/kubernetes/scale.md", "podAntiAffinity:").text.split("EOF")[1])
     done = run("helm", "template", "raftudp", str(CHART), f"--values={values}")
     assert done.returncode == 0, done.stderr
     replicas = find(objects(done.stdout), "StatefulSet", "raftudp")["spec"]

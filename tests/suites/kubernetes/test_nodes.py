@@ -127,7 +127,7 @@ def drain_and_spread(release: Release, worker: str) -> None:
 
 
 def drain_with_required_anti_affinity(release: Release, worker: str) -> None:
-    release.follow(block("guides/kubernetes/scale.md", "podAntiAffinity"))
+    release.follow(block("guides/kubernetes/scale.md", "podAntiAffinity:"))
     release.wait_for_rollout()
     with drained_as_in_the_manual(release, worker):
         if len(ready_nodes(release)) < len(THREE):
@@ -209,3 +209,24 @@ def test_two_nodes_are_drained_at_once(cluster: Cluster, tmp_path: Path, tell: T
         cluster.wait_for_voters(*THREE)
         assert not set(nodes) & set(nodes_of(cluster, *THREE).values())
     tell(load.check())
+
+
+def test_a_rollout_during_a_drain_waits_for_the_drained_replica(cluster: Cluster) -> None:
+    """The second replica serves beyond its stop timeout, which is short here."""
+    if len(ready_nodes(cluster)) > len(THREE):
+        pytest.skip("the drained replica would start on a spare node")
+    cluster.follow(block("guides/kubernetes/scale.md", "kubectl patch statefulset"))
+    cluster.kubectl("set", "env", "statefulset/ss", "RAFTUDP_STOP_TIMEOUT=10")
+    cluster.kubectl("rollout", "status", "statefulset/ss", f"--timeout={TIMEOUT_S:.0f}s")
+    cluster.wait_for_voters(*THREE)
+    with drained(cluster, nodes_of(cluster, "ss-0")["ss-0"]):
+        cluster.kubectl("rollout", "restart", "statefulset/ss")
+        log = cluster.wait_for_output('"stop_delayed", "level": "warning"', "logs", "ss-2")
+        assert "It waits for ss-0." in log
+        assert "It waits for ss-0." in cluster.kubectl("describe", "pod", "ss-2")
+        why = " ".join(cluster.in_client("raftudp", "why").split())
+        assert "ss-2 was told to stop, and waits for ss-0" in why and "uncordon" in why
+        cluster.shell("put drained yes")
+    cluster.kubectl("rollout", "status", "statefulset/ss", f"--timeout={TIMEOUT_S:.0f}s")
+    cluster.wait_for_voters(*THREE)
+    assert cluster.shell("get drained")[0]["value"] == "yes"

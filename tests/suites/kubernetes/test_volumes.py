@@ -156,6 +156,14 @@ def test_a_rolling_update_keeps_identities(durable: Cluster, tmp_path: Path, tel
     tell(load.check())
 
 
+def test_a_replica_gets_its_data_back_on_a_new_volume(durable: Cluster) -> None:
+    """That is how the manual moves a replica whose volume belongs to a node."""
+    before, instances = durable.ready_pods(), durable.instance_ids()
+    durable.follow(block("guides/kubernetes/scale.md", "kubectl delete pvc"))
+    durable.wait_until_replaced(before, "ss-1")
+    assert {name for name, _ in durable.instance_ids().items() - instances.items()} == {"ss-1"}
+
+
 def test_a_cluster_can_be_scaled_to_zero_and_back(durable: Cluster) -> None:
     """A deployment in the meantime does not start it."""
     before = durable.instance_ids()

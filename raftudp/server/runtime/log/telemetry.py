@@ -47,7 +47,7 @@ clients or other servers can cause. The event's next line says how many were lef
 LOG_LINES_WAITING_MAXIMUM: Final = 4_096
 """The most lines that a replica keeps while its log is blocked. Further ones are lost."""
 LAST_COPY_INTERVAL_US: Final = 60_000_000
-"""The time between two warnings that a replica with the only copy of the data is going to stop."""
+"""The time between two lines that say why a replica that was told to stop still runs."""
 SLOW_DISK_INTERVAL_US: Final = 60_000_000
 """The shortest time between two warnings about a slow disk."""
 LEVELS: Final[Mapping[Action, int]] = {
@@ -294,6 +294,7 @@ class Telemetry:
         """
         self._limit = RateLimit()
         self._last_copy_logged_us = -LAST_COPY_INTERVAL_US
+        self._waiting_stop_logged_us: int | None = None
         self._slow_disk_logged_us = -SLOW_DISK_INTERVAL_US
         self._stood_still_us = -RECENT_WRITE_US
         self.is_leaving = False
@@ -572,6 +573,16 @@ class Telemetry:
             what_to_do="two replicas use copies of one data directory: stop one of them now and"
             " delete its copy; until then, acknowledged writes can be lost",
         )
+
+    def handle_waiting_stop(self, message: str, now_us: int) -> None:
+        """Log why this replica delays its stop, once per `LAST_COPY_INTERVAL_US`. Only the
+        repetitions are warnings, because a short wait is normal in a rollout.
+        """
+        logged_us = self._waiting_stop_logged_us
+        if logged_us is None or now_us - logged_us >= LAST_COPY_INTERVAL_US:
+            self._waiting_stop_logged_us = now_us
+            level = logging.INFO if logged_us is None else logging.WARNING
+            self.log_event(level, "stop_delayed", message=message)
 
     def handle_last_copy(self, what_to_do: str, now_us: int) -> None:
         """Log an error because this replica was told to stop, and may have the only copy of the

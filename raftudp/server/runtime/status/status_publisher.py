@@ -19,6 +19,7 @@ from raftudp.diagnosis.stopped_machine import StoppedMachine
 from raftudp.diagnosis.wait_figures import (
     DISK_WAIT,
     FOLLOWERS_LOSSY,
+    STOP_LEFT,
     WAIT_US_MINIMUM,
     followers_figure,
 )
@@ -346,21 +347,23 @@ class StatusPublisher:
         """
         if shutdown is None or now_us - shutdown.began_us < QUIET_WAIT_US:
             return None
-        if self._replica.durability != "memory" or not shutdown.holds_last_copy(status):
-            left_s = shutdown.longest_wait_us(status, now_us) // 1_000_000
-            why = shutdown.what_it_waits_for(status)
-            if why is not None:
-                message = (
-                    f"This replica is stopping and waits for the others, at most {left_s} s: {why}."
-                )
-                self._report_event(WAITS_FOR_OTHERS, message, now_us)
+        if (why := shutdown.what_it_waits_for(status)) is None:
             return None
-        left_s = (shutdown.latest_end_us - now_us) // 1_000_000
+        left_s = shutdown.longest_wait_us(status, now_us) // 1_000_000
+        if not shutdown.leaves:
+            self._transport.figures[STOP_LEFT] = left_s
+        if self._replica.durability != "memory" or not shutdown.holds_last_copy(status):
+            message = (
+                f"This replica is stopping and waits for the others, at most {left_s} s: {why}."
+            )
+            self._telemetry.handle_waiting_stop(message, now_us)
+            self._report_event(WAITS_FOR_OTHERS, message, now_us)
+            return None
         warning = (
             f"This server was told to stop. It ends in {left_s} s at the latest, and data that only"
             " it has is lost then"
         )
-        what_to_do = ". ".join(filter(None, (warning, what_to_do)))
+        what_to_do = f"{warning}. {what_to_do or f'Reason: {why}'}"
         self._telemetry.handle_last_copy(what_to_do, now_us)
         self._report_event(MAY_HOLD_ONLY_COPY, f"{what_to_do}.", now_us)
         return what_to_do

@@ -3,8 +3,8 @@
 A leader hands over leadership first. A follower asks the leader for permission, and the leader
 permits one stop after the other (`core.consensus.stop_permission`). A replica that does not come
 back asks the leader to remove it from the membership instead. After a timeout the replica ends
-without permission. The timeout is longer while the replica may have the only copy of the data, in
-memory. See raftudp/docs/reference/replicas.md#stopping-a-replica.
+without permission. A member without a disk waits longer, for as long as its end would lose the
+quorum. See raftudp/docs/reference/replicas.md#stopping-a-replica.
 """
 
 from __future__ import annotations
@@ -12,9 +12,12 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
+from raftudp.common.sentences import Names
 from raftudp.core.consensus.outputs import ServerStatus
 from raftudp.core.consensus.quorum import quorum_size
 from raftudp.core.consensus.vocabulary import Role
+from raftudp.diagnosis.advice import BRING_BACK
+from raftudp.diagnosis.evidence import UNHEARD_US
 
 TRANSFER_INTERVAL_US: Final = 100_000
 ANNOUNCEMENT_US: Final = 100_000
@@ -45,8 +48,8 @@ class GracefulShutdown:
         end at once only if all of them were removed from the cluster, because after a recovery they
         may just not have rejoined yet.
 
-        `last_copy_timeout_us`: how long the stop timeout is suspended while the replica may have
-        the only copy of the data; for a replica without a disk.
+        `last_copy_timeout_us`: how long the stop timeout is suspended while the replica's end would
+        lose the quorum; for a replica without a disk.
 
         `missing_pods_timeout_us`: how long the stop timeout is suspended while the cluster needs
         this replica because other members have no pods. Set it only if `peers` are the other pods
@@ -63,13 +66,20 @@ class GracefulShutdown:
 
     def may_end(self, status: ServerStatus, now_us: int) -> bool:
         """Whether the process may end now. `status` is the server's current status."""
-        if self.holds_last_copy(status):
-            later_us = min(now_us + self.timeout_us, self._last_copy_until_us)
-            self._deadline_us = max(self._deadline_us, later_us)
-        if self.members_without_pods(status):
-            later_us = min(now_us + self.timeout_us, self.began_us + self._missing_pods_timeout_us)
-            self._deadline_us = max(self._deadline_us, later_us)
+        later_us = min(now_us + self.timeout_us, self._needed_until_us(status))
+        self._deadline_us = max(self._deadline_us, later_us)
         return self._may_end_now(status) or now_us >= self._deadline_us
+
+    def _needed_until_us(self, status: ServerStatus) -> int:
+        """The time until which the stop timeout is suspended, if nothing changes."""
+        if self.members_without_pods(status):  # this applies also to a replica with a disk
+            return self.began_us + self._missing_pods_timeout_us
+        # One or two members have no quorum without this one, however long it waits. A replica that
+        # leaves must not hold up a scale-down. Both wait only to save the last copy of the data.
+        members = len(status.membership.members)
+        can_wait_help = members > quorum_size(status.membership) and not self.leaves
+        waits = self._is_needed(status) if can_wait_help else self.holds_last_copy(status)
+        return self._last_copy_until_us if waits else self.began_us
 
     def should_announce_end(self, status: ServerStatus) -> bool:
         """Whether the replica may end, and other replicas go on serving its clients. It then runs
@@ -94,9 +104,12 @@ class GracefulShutdown:
         """Whether this replica may have the only copy of its data: there is no leader, or this
         replica leads and no other member can take over.
         """
+        return (status.leader is None or status.role is Role.LEADER) and self._is_needed(status)
+
+    def _is_needed(self, status: ServerStatus) -> bool:
+        """Whether this replica is a member with data, and the others can't continue without it."""
         holds_data = status.commit_index > 0 and status.membership.is_filled_by(status.identity)
-        is_last = status.leader is None or status.role is Role.LEADER
-        return holds_data and is_last and not self._may_end_now(status)
+        return holds_data and not self._may_end_now(status)
 
     def _may_end_now(self, status: ServerStatus) -> bool:
         """Whether the process may end now: the other replicas can continue without this one."""
@@ -122,7 +135,8 @@ class GracefulShutdown:
                 f" {', '.join(missing)}. Scale the StatefulSet up until it has them"
             )
         if status.role is Role.LEADER:
-            return "no other member could take over leadership: none is running and has all data"
+            reason = "no other member could take over leadership: none is running and has all data"
+            return reason + _way_out(status)
         if self.leaves:
             return (
                 "this replica was not removed from the cluster, because another member is down: run"
@@ -130,7 +144,7 @@ class GracefulShutdown:
             )
         if status.leader is None:
             return "there is no leader, and only a leader can permit the stop"
-        return "without this replica, no majority of the members has all data"
+        return "without this replica, no majority of the members has all data" + _way_out(status)
 
     def _may_be_listed(self, status: ServerStatus) -> bool:
         """Whether a replica that is leaving, and is not a voting member, may still be listed in the
@@ -164,18 +178,31 @@ class GracefulShutdown:
     @property
     def deadline_us(self) -> int:
         """The time at which the replica ends even without permission. `may_end` postpones it while
-        the replica may have the only copy of the data, or is needed because other members have no
-        pods.
+        the cluster needs the replica.
         """
         return self._deadline_us
 
     def longest_wait_us(self, status: ServerStatus, now_us: int) -> int:
         """How long the replica still waits for the others if nothing changes."""
-        until_us = self.began_us + self._missing_pods_timeout_us
-        is_needed = self.members_without_pods(status)
-        return max(self._deadline_us, until_us if is_needed else 0, now_us) - now_us
+        return max(self._deadline_us, self._needed_until_us(status), now_us) - now_us
 
-    @property
-    def latest_end_us(self) -> int:
-        """The latest time at which the process ends, if no other replica gets the data."""
-        return max(self._deadline_us, self._last_copy_until_us)
+
+def _way_out(status: ServerStatus) -> str:
+    """Name the members whose return would let this replica end, as a further sentence. Empty if
+    there are none.
+    """
+    # A follower hears only its leader, so it can't tell which of several other followers is down.
+    present = {status.identity.name, *([status.leader.name] if status.leader else [])}
+    present |= {
+        one.name
+        for one in status.followers
+        if one.last_heard_us is not None and one.last_heard_us <= UNHEARD_US
+    }
+    names = Names(one.name for one in status.membership.members if one.name not in present)
+    if not names:
+        return ""
+    if len(names) > 1 and status.role is not Role.LEADER:
+        awaited = f"those of {names} that are down or behind, which `raftudp why` names"
+    else:
+        awaited = f"{names}"
+    return f". It waits for {awaited}. {BRING_BACK.format(awaited=names)}"
