@@ -240,6 +240,11 @@ STOP_WAITS = Case(
     " {left}.",
     BRING_BACK + ". Don't kill {servers}: the majority needs {servers:it|them}.",
 )
+STOP_DELAYED = Case(
+    "",
+    "{servers} {servers:was|were} told to stop, and {servers:waits|wait} until the others can"
+    " continue without {servers:it|them}, at most {left}.",
+)
 ROLLOUT_STOPPED = Case(
     "peers-too-old",
     "The upgrade has stopped: {servers} can't join, because other members run a version before"

@@ -603,18 +603,17 @@ def _blocked_join(evidence: Evidence) -> Finding | None:
 
 
 def _waiting_stop(evidence: Evidence) -> Finding | None:
-    """Return a finding if replicas that were told to stop wait for members that the leader does not
-    hear. If those members have no pods, that finding has the advice.
+    """Return a finding if replicas that were told to stop still wait. It names the members that the
+    leader does not hear, unless they have no pods: that finding has other advice.
     """
     left_s, leader = evidence.figure(STOP_LEFT), evidence.leader
-    if not left_s or leader is None or evidence.without_pod:
+    if not left_s:
         return None
-    followers = [name for name in evidence.members if name != leader.name and name not in left_s]
+    followers = [name for name in evidence.members if leader and name != leader.name]
     awaited = Names(name for name in followers if not _is_heard(evidence, name))
-    if not awaited:
-        return None
+    case = advice.STOP_WAITS if awaited and not evidence.without_pod else advice.STOP_DELAYED
     left = duration_text(min(left_s.values()))
-    return advice.STOP_WAITS.found(servers=sorted(left_s), awaited=awaited, left=left)
+    return case.found(servers=sorted(left_s), awaited=awaited, left=left)
 
 
 def _has_just_started(evidence: Evidence, name: str) -> bool:

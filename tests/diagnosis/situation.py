@@ -36,7 +36,7 @@ FIGURES |= {"round_trip_us", "election_timeout_us", "lasting_loss_percent"}
 FIGURES |= {"machine_stopped_at", "class:Pad", "refused:key_file"}
 FIGURES |= {"elections", "election_ago_us", "stood_still_us", "time_of_day_us"}
 FIGURES |= {"disk_wait_us", "commit_wait_us", "followers_behind", "followers_lossy"}
-FIGURES |= {"level", "level_supported"}
+FIGURES |= {"level", "level_supported", "stop_left_s"}
 FIGURES |= {"restore", "restore:monday"}
 FIGURES |= {"data_memory_bytes", "data_bytes_maximum", "data_full"}
 

@@ -6,7 +6,9 @@ Kubernetes, Docker and systemd can all change that limit while the process runs.
 from __future__ import annotations
 
 import logging
+from pathlib import Path
 
+from raftudp.common.control_groups import control_groups
 from raftudp.common.machine_memory import default_data_bytes_maximum, memory_maximum
 from raftudp.common.sizes import size_text
 from raftudp.core.store.keys.history import default_history_bytes
@@ -21,6 +23,8 @@ def follow_memory_limit(
     """Read the memory limit, and derive from it the limits that the user has not set."""
     if configuration.is_data_limit_given:
         return
+    if not any(control_groups("memory", Path("/"))):
+        return  # a process that can't open files now would get the memory of the whole machine
     memory_bytes = memory_maximum()
     data_bytes = default_data_bytes_maximum(memory_bytes)
     if data_bytes != replica.service.writes.data_limit.bytes_maximum:

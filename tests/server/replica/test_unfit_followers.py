@@ -49,6 +49,16 @@ def test_nothing_piles_up_behind_a_broken_disk(monkeypatch: pytest.MonkeyPatch) 
     assert node.replica.state(cluster.now_us) == "ready"
 
 
+def test_a_merely_slow_disk_gets_its_snapshot(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = InMemoryCluster(3, SHORT_LOG).create_cluster()
+    node = cluster.follower()
+    monkeypatch.setattr(node.replica._barrier._storage, "write", lambda _: False)
+    cluster.write(Put(b"a", b"1"))
+    for _ in range(5):
+        write_many(cluster)
+    assert installed(node)
+
+
 def test_an_ending_learner_acknowledges_no_snapshot(monkeypatch: pytest.MonkeyPatch) -> None:
     """All pieces have arrived, but are not loaded. The leader would count on the ending process."""
     cluster = InMemoryCluster(3, SHORT_LOG).create_cluster()

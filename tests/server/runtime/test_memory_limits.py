@@ -27,6 +27,7 @@ def resizer(
     returns whether the replica then reports a full store.
     """
     replica, telemetry = cluster.leader().replica, Telemetry("ss-0")
+    monkeypatch.setattr(memory_limits, "control_groups", lambda *_: ["a group"])
     configuration = configuration_from(SETTINGS | settings)
     _, run = replica_process._periodic_tasks(
         configuration, replica, Mock(), telemetry, ReplicaKeys(None)
@@ -57,6 +58,17 @@ def test_a_store_is_full_above_a_lowered_limit_until_that_is_raised(
     assert cluster.value(b"b") == VALUE
 
 
+def test_the_limit_stays_while_control_groups_cannot_be_read(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    cluster = one_replica()
+    resize = resizer(cluster, monkeypatch)
+    cluster.write(Put(b"a", VALUE))
+    assert resize(256 * KIB)
+    monkeypatch.setattr(memory_limits, "control_groups", lambda *_: [])
+    assert resize(256 * MIB)
+
+
 def test_a_limit_that_the_user_has_set_stays(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = one_replica()
     cluster.write(Put(b"a", VALUE))
@@ -75,3 +87,4 @@ def test_the_history_shrinks_too_unless_the_user_has_set_its_limit(
         for _ in range(200):
             cluster.write(Put(b"a", VALUE))
     assert (cluster.leader().replica.history_reach.size_bytes > 4 * MIB) == bool(settings)
+    assert (cluster.leader().state.store.history.deletions.bytes_maximum > MIB) == bool(settings)

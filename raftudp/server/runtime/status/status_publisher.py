@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from raftudp.common.clock import time_of_day_us
+from raftudp.common.durations import duration_text
 from raftudp.common.recent_maximum import RecentMaximum
 from raftudp.core.consensus.outputs import ServerStatus
 from raftudp.diagnosis.backup_reports import last_backup_s, report_key
@@ -354,7 +355,8 @@ class StatusPublisher:
             self._transport.figures[STOP_LEFT] = left_s
         if self._replica.durability != "memory" or not shutdown.holds_last_copy(status):
             message = (
-                f"This replica is stopping and waits for the others, at most {left_s} s: {why}."
+                f"{self._telemetry.subject} is stopping and waits for the others, at most"
+                f" {duration_text(left_s)}: {why}."
             )
             self._telemetry.handle_waiting_stop(message, now_us)
             self._report_event(WAITS_FOR_OTHERS, message, now_us)

@@ -135,7 +135,7 @@ class GracefulShutdown:
                 f" {', '.join(missing)}. Scale the StatefulSet up until it has them"
             )
         if status.role is Role.LEADER:
-            reason = "no other member could take over leadership: none is running and has all data"
+            reason = "no other member could take over leadership: each is down, behind or stopping"
             return reason + _way_out(status)
         if self.leaves:
             return (
