@@ -29,6 +29,7 @@ from raftudp.formats.wire.recent_figures import TIME_OF_DAY
 from raftudp.server.replica.replica import Replica
 from raftudp.server.replica.self_report import ROLE_NAMES
 from raftudp.server.runtime.disk_storage import DiskStorage
+from raftudp.server.runtime.log.outage_log import OutageLog
 from raftudp.server.runtime.log.restore_log import RestoreLog, report_of
 from raftudp.server.runtime.log.telemetry import NO_QUORUM, Telemetry
 from raftudp.server.runtime.status.cpu_throttling import CpuThrottling
@@ -95,6 +96,7 @@ class StatusPublisher:
         self._advise = advise
         self._site = site
         self._restore_log = RestoreLog(telemetry, site)
+        self._outage_log = OutageLog(telemetry)
         self._disk = disk
         self._unrecorded_backup_s: int | None = None
         self._history_age = HistoryAge()
@@ -129,6 +131,7 @@ class StatusPublisher:
         restarted = self._transport.duplicate_processes.take_restarted()
         self._telemetry.handle_followers(status, now_us, restarted)
         found = self._report_state(state, status, now_us)
+        self._outage_log.update(state, status, found.log_line, now_us)
         self._transport.figures = (
             self._figures(status, now_us) | level_figure(status.level) | path_figures(status)
         )
