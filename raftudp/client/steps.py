@@ -6,7 +6,7 @@ safe order.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 
 from raftudp.client import calls, methods
@@ -20,6 +20,7 @@ from raftudp.core.consensus.vocabulary import Cluster, Membership
 from raftudp.errors import ClientError
 from raftudp.formats.wire.admin_messages import (
     CreateCluster,
+    DiagnosisAnswer,
     ForceSkip,
     OpenCluster,
     RecoverEpoch,
@@ -53,6 +54,12 @@ class AdminSteps:
     ) -> Mapping[str, Reported | ClientError]:
         """The status of these servers, or an error for each."""
         return self._client.ask_status(servers, timeout=timeout)
+
+    def ask_diagnosis(
+        self, servers: Iterable[str], *, timeout: float
+    ) -> Mapping[str, DiagnosisAnswer]:
+        """What these servers know about their machines and connections, as far as they answer."""
+        return run_blocking(partial(methods.ask_diagnosis, timeout=timeout), self._client, servers)
 
     def wait_for_answer(self, server: str | None = None, *, timeout: float) -> list[ServerReport]:
         """Return the status of all servers once `server` has answered (any server if it is None),

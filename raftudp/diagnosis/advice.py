@@ -210,7 +210,13 @@ LOSSY_FOLLOWERS = Case(
 REMOVED = Case(
     "removed",
     "{servers} was removed from the cluster, and can't join until you allow it.",
-    purpose="To allow it",
+    "To finish the removal, stop its process, or remove its service or pod. `member add {servers}`"
+    " would undo the removal.",
+)
+UNDO_REMOVAL = Case(
+    "",
+    "",
+    purpose="Only if you want it back",
     command=lambda it: commands.in_shell(*it.site, f"member add {it.servers[0]}"),
 )
 CATCHING_UP = Case(
@@ -711,6 +717,10 @@ MAY_HAVE_DATA = Case(
     "{servers} {servers:does|do} not answer, and may still have data. Start {servers:it|them} in"
     " the same way as before.",
 )
+STILL_HEARD = MAY_HAVE_DATA._replace(
+    step="{servers} {servers:does|do} not answer this command, but still {servers:runs|run}:"
+    " another server hears {servers:it|them}. Check that firewalls admit UDP to {addresses}."
+)
 INIT_SECOND = Case(
     "not-created",
     "No cluster was created: {servers} {servers:knows|know} that a cluster exists already, and"
@@ -1030,8 +1040,8 @@ OWN_APPLYING = Case("catching-up", "applying the log that it has; it is ready af
 OWN_REMOVAL = Case(
     "removed",
     "an administrator removed this server from the cluster; stop it, or let it join again.",
-    purpose=REMOVED.purpose,
-    command=REMOVED.command,
+    purpose="To allow it",
+    command=UNDO_REMOVAL.command,
 )
 OWN_ELECTION = Case("election", "there is no leader yet; an election takes about a second")
 OWN_NEW_POD = Case(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -29,6 +29,10 @@ JUST_HEARD_US: Final = 300_000
 
 The value equals the shortest default wait for a status answer. So the server was running while the
 client waited for it.
+"""
+STILL_HEARD_US: Final = 1_000_000
+"""How long after a server's latest message to a peer no advice offers to give that server up. A
+server without a leader sends four messages in that time.
 """
 RECENT_REFUSAL_US: Final = 30_000_000
 THROTTLED_PERCENT: Final = "cpu_throttled_percent"
@@ -282,6 +286,11 @@ class Evidence:
         """Return the names of the servers that any other server has heard in the last `time_us`."""
         heard = (each for told in self.diagnoses.values() for each in told.heard)
         return {name for name, ago_us in heard if ago_us <= time_us}
+
+    def still_heard(self, silent: Iterable[str]) -> list[str]:
+        """Return the `silent` servers that another server hears, and that therefore run."""
+        heard = self.heard_within(STILL_HEARD_US) if self.processes is None else ()
+        return [name for name in silent if name in heard]
 
     def runs(self, name: str) -> bool | None:
         """Whether a silent server has a process. None if that is not known."""

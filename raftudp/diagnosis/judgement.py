@@ -391,6 +391,8 @@ def _blocking_recovery(evidence: Evidence) -> list[str]:
 
 def _or_recover(found: Finding, evidence: Evidence) -> Finding:
     silent = _blocking_recovery(evidence)
+    if evidence.still_heard(silent):
+        return found
     last = advice.RECOVER_WITHOUT.found(evidence.site, silent, survivor=evidence.newest[0].name)
     return found._replace(footnote=str(last), advises_recovery=True)
 
@@ -475,7 +477,8 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
     yield from _running_twice(evidence, leader)
     for name, answer in answers.items():
         if answer.is_dismissed:
-            yield advice.REMOVED.found(evidence.site, [name])
+            undo = advice.UNDO_REMOVAL.found(evidence.site, [name])
+            yield advice.REMOVED.found(servers=[name])._replace(footnote=str(undo))
         if answer.state == replica_states.CATCHING_UP or answer.cluster is None:
             is_new = evidence.is_on_kubernetes and answer.uptime_s < JUST_STARTED_S
             yield (advice.STARTED_CATCHING_UP if is_new else advice.CATCHING_UP).found(
@@ -812,7 +815,7 @@ def _without_data(evidence: Evidence) -> Finding:
     if _is_new(evidence):
         return _missing(advice.NOT_ALL_STARTED, evidence, silent)
     found = _missing(advice.DATA_SILENT, evidence, silent)
-    if evidence.states != {"total-loss"} or evidence.processes:
+    if evidence.states != {"total-loss"} or evidence.processes or evidence.still_heard(silent):
         return found
     last = _replace_without(site, silent, evidence.earlier_cluster)
     return found._replace(footnote=str(last))
@@ -1142,6 +1145,8 @@ def _init_after_loss(evidence: Evidence, site: Site) -> Finding | None:
         silent = silent or evidence.may_have_data
     if not silent:
         return None
+    if heard := evidence.still_heard(silent):
+        return _at_addresses(advice.STILL_HEARD, evidence, heard)
     gone = sorted({*evidence.gone, *silent})
     last = _replace_without(site, gone, marker.cluster.cluster_id)
     return advice.MAY_HAVE_DATA.found(servers=silent)._replace(footnote=str(last))
@@ -1178,10 +1183,9 @@ def _recover(evidence: Evidence, survivor: str) -> Finding | None:
         return case.found(site, gone, survivor=earlier)
     newest = [answer.name for answer in evidence.newest]
     if silent := _blocking_recovery(evidence):
-        case = advice.EARLIER_EPOCH if voters.is_quorum_lost() else advice.MAY_HAVE_QUORUM
-        survivor = survivor if survivor in newest else best.name
-        last = advice.RECOVER_WITHOUT.found(site, sorted({*gone, *silent}), survivor=survivor)
-        return case.found(servers=silent)._replace(footnote=str(last))
+        return _silent_may_have_data(
+            evidence, silent, survivor if survivor in newest else best.name
+        )
     assert voters.is_quorum_lost(), "otherwise a majority answers, or silent members prevent it"
     if survivor in newest:
         return None
@@ -1196,6 +1200,16 @@ def _recover(evidence: Evidence, survivor: str) -> Finding | None:
         newest=" or ".join(newest),
         end=log_end(best),
     )
+
+
+def _silent_may_have_data(evidence: Evidence, silent: Sequence[str], survivor: str) -> Finding:
+    """Return the objection to a recovery that the `silent` servers prevent."""
+    if heard := evidence.still_heard(silent):
+        return _at_addresses(advice.STILL_HEARD, evidence, heard)
+    case = advice.EARLIER_EPOCH if Voters(evidence).is_quorum_lost() else advice.MAY_HAVE_QUORUM
+    gone = sorted({*evidence.gone, *silent})
+    last = advice.RECOVER_WITHOUT.found(evidence.site, gone, survivor=survivor)
+    return case.found(servers=silent)._replace(footnote=str(last))
 
 
 def _finish_recovery(evidence: Evidence, survivor: str) -> Finding | None:

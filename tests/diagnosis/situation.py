@@ -159,7 +159,9 @@ class Situation(FakeCluster):
         names = {} if "unnamed" in self.options else {a: n for n, a in ADDRESSES.items()}
         return sorted(one._replace(name=names.get(one.server, one.name)) for one in reports)
 
-    def ask_diagnosis(self, servers: Iterable[str]) -> dict[str, admin_wire.DiagnosisAnswer]:
+    def ask_diagnosis(
+        self, servers: Iterable[str], **_: object
+    ) -> dict[str, admin_wire.DiagnosisAnswer]:
         heard = tuple(
             admin_wire.Heard(name, int(us)) for name, us in self.having("heard_us").items()
         )

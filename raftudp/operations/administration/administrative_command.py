@@ -22,6 +22,7 @@ from raftudp.diagnosis.places import Prompt
 from raftudp.diagnosis.plans import RepairPlan
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.errors import ClientError, NameNotResolved, NoAnswer, OutcomeUnknown
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.system.marker.content import Marker, MarkerContent, MarkerState
 
@@ -58,6 +59,11 @@ class Replicas(Opener, Protocol):
         self, servers: Sequence[str], *, timeout: float
     ) -> Mapping[str, Reported | ClientError]:
         """Ask these servers for their status; no answer is older than the call."""
+
+    def ask_diagnosis(
+        self, servers: Iterable[str], *, timeout: float
+    ) -> Mapping[str, DiagnosisAnswer]:
+        """Ask these servers whom they hear, and return the answers that arrive."""
 
     def create_cluster(
         self, server: str, cluster: Cluster, membership: Membership, *, timeout: float
@@ -215,11 +221,15 @@ class AdministrativeCommand:
         others: Iterable[tuple[str, str]] = (),
     ) -> Evidence:
         """Build the evidence for a diagnosis from the answers of the expected servers and
-        `others`.
+        `others`. If some are silent, the rest are asked whether they hear those.
         """
         servers = (*self._expected, *others)
         reports = [ServerReport(at, name, answers.get(name), None) for name, at in servers]
-        return Evidence(reports, self._places, marker=marker, declared_gone=self._gone)
+        answering = [report.server for report in reports if report.answer is not None]
+        diagnoses: Mapping[str, DiagnosisAnswer] = {}
+        if 0 < len(answering) < len(reports):
+            diagnoses = self._replicas.ask_diagnosis(answering, timeout=ASK_TIMEOUT_S)
+        return Evidence(reports, self._places, diagnoses, marker=marker, declared_gone=self._gone)
 
     def _check(self, evidence: Evidence, plan: RepairPlan) -> None:
         """Raise `_error` if `judge` finds a reason in `evidence` not to carry out the planned

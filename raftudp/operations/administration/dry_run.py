@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, NoReturn, TypeAlias
 
 from raftudp.client.results import Reported
 from raftudp.diagnosis.commands import NamedAddresses
 from raftudp.errors import BackupError, ClientError
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 from raftudp.operations.administration.administrative_command import CommandSettings, Replicas
 from raftudp.operations.administration.cluster_creation import CreatedCluster
 from raftudp.operations.administration.replacement import PresentData
@@ -88,6 +89,11 @@ class _ReadOnlyReplicas:
         self, servers: Sequence[str], *, timeout: float
     ) -> Mapping[str, Reported | ClientError]:
         return self._replicas.ask_status(servers, timeout=timeout)
+
+    def ask_diagnosis(
+        self, servers: Iterable[str], *, timeout: float
+    ) -> Mapping[str, DiagnosisAnswer]:
+        return self._replicas.ask_diagnosis(servers, timeout=timeout)
 
     def _stop(self, *_: Any, **__: Any) -> NoReturn:
         raise _WouldChange

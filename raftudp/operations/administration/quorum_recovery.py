@@ -242,10 +242,15 @@ class _Recovery(AdministrativeCommand):
         note = advice.other_directory_note(self._places).strip()
         if note and is_empty and mine.durability == "disk":
             lines.append(note)
-        lines += [
-            f"- {name} does not answer. When it reaches {mine.name}, it gives up its old data."
-            for name in evidence.silent
-        ]
+        heard = evidence.still_heard(evidence.silent)
+        for name in evidence.silent:
+            runs = ", but still runs: another server hears it" if name in heard else ""
+            lines.append(
+                f"- {name} does not answer{runs}. When it reaches {mine.name}, it gives up its old"
+                " data."
+            )
+        if heard:
+            lines.append("Check the firewalls first. The recovery may not be necessary.")
         lines.append(
             f"Writes that {mine.name} does not have are lost, acknowledged writes too. The outcome"
             " of writes that are still waiting for an answer is unknown."

@@ -90,6 +90,9 @@ class FakeServers:
         for name in names:
             self[name].lose_memory()
 
+    def ask_diagnosis(self, servers: Sequence[str], **_: float) -> dict[str, object]:
+        return {}
+
     def ask_status(self, servers: Sequence[str], **_: float) -> dict[str, Reported | NoAnswer]:
         asked = [self.by_address[address] for address in servers]
         return {one.address: Reported(one.status()) if one.is_up else self.silence for one in asked}
