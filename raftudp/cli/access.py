@@ -40,6 +40,7 @@ from raftudp.gateways.shared.access.tokens import TokenHash, TokenRecord
 from raftudp.gateways.shared.access.users_file import read_users_file
 from raftudp.limits import PASSWORD_BYTES_MAXIMUM
 from raftudp_shell.parsing.texts import visible
+from raftudp_shell.printing.output import Output
 from raftudp_shell.program.options import client_addresses
 
 _YEARS_MAXIMUM: Final = 100
@@ -166,12 +167,17 @@ def rotate(
     with _connected(servers, key_file, ("name", "token"), as_json) as client:
         _print_token(name, management.rotate_token(client, name, expires), as_json)
     advice = f"When all programs use the new token:\nraftudp access remove {name} --old"
-    click.echo(for_same_cluster(advice), err=True)
+    _remind(for_same_cluster(advice), as_json)
 
 
 def _print_token(name: str, token: str, as_json: bool) -> None:
     click.echo(json.dumps({"name": name, "token": token}) if as_json else token)
-    click.echo("Save this token now. It can't be shown again.", err=True)
+    _remind("Save this token now. It can't be shown again.", as_json)
+
+
+def _remind(text: str, as_json: bool) -> None:
+    if Output(as_json=as_json).shows_routine:
+        click.echo(text, err=True)
 
 
 @access.command(epilog=examples("raftudp access remove reports"))

@@ -43,7 +43,6 @@ _FIELDS: Final = (
 
 @click.command(
     "backup",
-    short_help="Save the data of a cluster to a file.",
     epilog=examples(
         "raftudp backup --servers 10.0.0.1:6000,10.0.0.2:6000 --key-file key monday",
         "raftudp backup --servers 10.0.0.1:6000 --key-file key --from ss-0 rescued",

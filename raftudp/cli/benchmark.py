@@ -65,7 +65,6 @@ def parse_outstanding(text: str) -> tuple[int, ...]:
 
 
 @click.command(
-    short_help="Measure how fast a running cluster is.",
     epilog=examples(
         "raftudp benchmark --servers 127.0.0.1:6000,127.0.0.1:6001 --key-file key"
         " --outstanding 64 --clients 64"

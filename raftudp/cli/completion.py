@@ -61,7 +61,6 @@ _CURSOR: Final = "\0"
 
 @click.command(
     "completion",
-    short_help="Print a script that completes commands and keys.",
     epilog=f"""{examples("raftudp completion bash")}
 
 \b

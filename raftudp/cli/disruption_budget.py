@@ -13,7 +13,6 @@ from raftudp.system.kubernetes.disruption_budget import create_disruption_budget
 
 @click.command(
     "disruption-budget",
-    short_help="Create the disruption budget of a cluster on Kubernetes.",
     epilog=examples("raftudp disruption-budget default/ss"),
 )
 @click.argument("stateful_set", metavar="NAMESPACE/STATEFULSET")

@@ -23,7 +23,6 @@ from raftudp_shell.program.options import WrongSettings
 
 
 @click.command(
-    short_help="Serve etcd's v3 API, for programs that were written for etcd.",
     epilog=examples("raftudp etcd --servers 10.0.0.1:6000 --key-file key --token-file token"),
 )
 @gateway_options(PORT)

@@ -16,7 +16,6 @@ from raftudp_shell.program.options import WrongSettings, client_addresses
 
 @click.command(
     "expect-backups",
-    short_help="Record that a regular backup job is set up.",
     epilog=examples("raftudp expect-backups --overdue-after 26h --offsite"),
 )
 @click.option("--offsite", is_flag=True, help="The job runs `offsite-backup`.")

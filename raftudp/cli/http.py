@@ -18,7 +18,6 @@ from raftudp_shell.program.options import WrongSettings
 
 
 @click.command(
-    short_help="Run an HTTP gateway, for browsers and other languages.",
     epilog=examples("raftudp http --servers 10.0.0.1:6000 --key-file key --token-file token"),
 )
 @gateway_options(PORT)

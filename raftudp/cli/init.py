@@ -31,7 +31,6 @@ from raftudp_shell.program.options import WrongSettings
 
 
 @click.command(
-    short_help="Create a cluster.",
     epilog=examples(
         "raftudp init --servers ss-0=10.0.0.1:6000,ss-1=10.0.0.2:6000,ss-2=10.0.0.3:6000"
         " --key-file key --marker marker"

@@ -13,7 +13,6 @@ from raftudp.operations.administration.backup_places import STANDARD_STREAM
 
 @click.command(
     "inspect",
-    short_help="Show and check a data directory or a backup.",
     epilog=examples("raftudp inspect /var/lib/raftudp", "raftudp inspect monday --keys"),
 )
 @click.argument("directory", metavar="DIR", type=click.Path(path_type=Path))

@@ -17,7 +17,6 @@ from raftudp.system.network.addresses import parse_named_servers
 
 
 @click.command(
-    short_help="Create the key of a cluster.",
     epilog=examples("raftudp keygen key", "raftudp keygen --application --key-file key app.key"),
 )
 @click.argument("file", required=False, callback=possible_path)

@@ -29,7 +29,6 @@ _LEASE_S_MAXIMUM: Final = TTL_MS_MAXIMUM / 1_000
 
 @click.command(
     "lock",
-    short_help="Run a command while holding a lock.",
     epilog=examples(
         "raftudp lock --servers 10.0.0.1:6000 --key-file key nightly -- ./report.sh",
         "raftudp lock --servers 10.0.0.1:6000 --key-file key --hold 10m --quiet nightly"

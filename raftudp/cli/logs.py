@@ -61,7 +61,6 @@ def _time_meant(text: str, now: datetime) -> datetime | None:
 
 
 @click.command(
-    short_help="Print the logs of servers as one text, in order of time.",
     epilog=examples(
         "raftudp logs --kubernetes --follow",
         "raftudp logs --since 10m --level warning data/ss-*.log",

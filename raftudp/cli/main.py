@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from difflib import get_close_matches
 from importlib import import_module
-from typing import Final, NoReturn
+from typing import Final, NamedTuple, NoReturn
 
 import click
 
@@ -16,31 +16,79 @@ from raftudp.version import VERSION_MESSAGE, __version__
 from raftudp_shell.parsing.command_table import command_tree
 from raftudp_shell.parsing.other_tools import about_other_tool
 
+
+class Subcommand(NamedTuple):
+    """What `raftudp` knows about a subcommand without importing it."""
+
+    place: str
+    """The click command, as `MODULE:NAME`."""
+    summary: str
+    """The subcommand's line in `raftudp --help`, which would be slow if it imported them all."""
+
+
 COMMANDS: Final = {
-    "access": "raftudp.cli.access:access",
-    "backup": "raftudp.cli.backup:backup_command",
-    "benchmark": "raftudp.cli.benchmark:benchmark",
-    "completion": "raftudp.cli.completion:completion",
-    "disruption-budget": "raftudp.cli.disruption_budget:disruption_budget",
-    "etcd": "raftudp.cli.etcd:etcd",
-    "http": "raftudp.cli.http:http",
-    "init": "raftudp.cli.init:init",
-    "inspect": "raftudp.cli.inspect:inspect_command",
-    "keygen": "raftudp.cli.keygen:keygen",
-    "lock": "raftudp.cli.lock:lock_command",
-    "logs": "raftudp.cli.logs:logs",
-    "offsite-backup": "raftudp.cli.offsite_backup:offsite_backup",
-    "expect-backups": "raftudp.cli.expect_backups:expect_backups",
-    "recover": "raftudp.cli.recover:recover",
-    "restore": "raftudp.cli.restore:restore_command",
-    "serve": "raftudp.cli.serve:serve",
-    "setup": "raftudp.cli.setup:setup",
-    "shell": "raftudp_shell.program.shell_program:main",
-    "simulate": "raftudp.cli.simulate:simulate",
-    "skip": "raftudp.cli.skip:skip",
-    "sync-secrets": "raftudp.cli.sync_secrets:sync_secrets",
-    "timeline": "raftudp.cli.timeline:timeline",
-    "up": "raftudp.cli.up:up",
+    "access": Subcommand(
+        "raftudp.cli.access:access", "Manage tokens and users, for HTTP and for etcd's API."
+    ),
+    "backup": Subcommand(
+        "raftudp.cli.backup:backup_command", "Save the data of a cluster to a file."
+    ),
+    "benchmark": Subcommand(
+        "raftudp.cli.benchmark:benchmark", "Measure how fast a running cluster is."
+    ),
+    "completion": Subcommand(
+        "raftudp.cli.completion:completion", "Print a script that completes commands and keys."
+    ),
+    "disruption-budget": Subcommand(
+        "raftudp.cli.disruption_budget:disruption_budget",
+        "Create the disruption budget of a cluster on Kubernetes.",
+    ),
+    "etcd": Subcommand(
+        "raftudp.cli.etcd:etcd", "Serve etcd's v3 API, for programs that were written for etcd."
+    ),
+    "http": Subcommand(
+        "raftudp.cli.http:http", "Run an HTTP gateway, for browsers and other languages."
+    ),
+    "init": Subcommand("raftudp.cli.init:init", "Create a cluster."),
+    "inspect": Subcommand(
+        "raftudp.cli.inspect:inspect_command", "Show and check a data directory or a backup."
+    ),
+    "keygen": Subcommand("raftudp.cli.keygen:keygen", "Create the key of a cluster."),
+    "lock": Subcommand("raftudp.cli.lock:lock_command", "Run a command while holding a lock."),
+    "logs": Subcommand(
+        "raftudp.cli.logs:logs", "Print the logs of servers as one text, in order of time."
+    ),
+    "offsite-backup": Subcommand(
+        "raftudp.cli.offsite_backup:offsite_backup", "Make a backup, and upload it with restic."
+    ),
+    "expect-backups": Subcommand(
+        "raftudp.cli.expect_backups:expect_backups", "Record that a regular backup job is set up."
+    ),
+    "recover": Subcommand(
+        "raftudp.cli.recover:recover", "Continue with one replica's data after a lost quorum."
+    ),
+    "restore": Subcommand("raftudp.cli.restore:restore_command", "Load a backup into a cluster."),
+    "serve": Subcommand(
+        "raftudp.cli.serve:serve", "Run one replica, until SIGTERM or Ctrl-C stops it."
+    ),
+    "setup": Subcommand("raftudp.cli.setup:setup", "Set up a replica as a service of systemd."),
+    "shell": Subcommand(
+        "raftudp_shell.program.shell_program:main", "Open the shell on a running cluster."
+    ),
+    "simulate": Subcommand(
+        "raftudp.cli.simulate:simulate", "Test simulated clusters under faults."
+    ),
+    "skip": Subcommand(
+        "raftudp.cli.skip:skip", "Skip a command that your state machine has no memory for."
+    ),
+    "sync-secrets": Subcommand(
+        "raftudp.cli.sync_secrets:sync_secrets",
+        "Keep the Secrets for clients on Kubernetes up to date.",
+    ),
+    "timeline": Subcommand(
+        "raftudp.cli.timeline:timeline", "Show elections and failures as a web page, from the logs."
+    ),
+    "up": Subcommand("raftudp.cli.up:up", "Start a cluster on this machine and open the shell."),
 }
 
 TASKS: Final = {
@@ -66,16 +114,15 @@ class Commands(click.Group):
         """The names of the subcommands."""
         return sorted(COMMANDS)
 
-    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002  # likewise
         """List the subcommands and the most used commands of the shell, by task."""
         for task, names in TASKS.items():
-            width = formatter.width - max(map(len, names)) - 4  # the indent and the gap
             with formatter.section(task):
-                formatter.write_dl([(name, self._summary(ctx, name, width)) for name in names])
+                formatter.write_dl([(name, self._summary(name)) for name in names])
 
-    def _summary(self, ctx: click.Context, name: str, width: int) -> str:
-        if command := self.get_command(ctx, name):
-            return command.get_short_help_str(width)
+    def _summary(self, name: str) -> str:
+        if name in COMMANDS:
+            return COMMANDS[name].summary
         if name == "help":
             return "List all commands of the shell."
         text = command_tree(with_start=False).children[name].commands()[0].help
@@ -100,10 +147,11 @@ class Commands(click.Group):
         """The subcommand of that name; None if there is none."""
         if cmd_name not in COMMANDS:
             return None
-        module, _, attribute = COMMANDS[cmd_name].partition(":")
+        module, _, attribute = COMMANDS[cmd_name].place.partition(":")
         with loading():
             command = getattr(import_module(module), attribute)
         assert isinstance(command, click.Command)
+        command.short_help = COMMANDS[cmd_name].summary
         return command
 
 

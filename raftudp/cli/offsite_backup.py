@@ -32,7 +32,6 @@ from raftudp_shell.program.options import client_addresses
 
 @click.command(
     "offsite-backup",
-    short_help="Make a backup, and upload it with restic.",
     epilog=examples("raftudp offsite-backup --keep 14 backups"),
 )
 @click.argument("directory", type=click.Path(path_type=Path), callback=possible_path)

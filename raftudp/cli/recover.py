@@ -25,7 +25,6 @@ from raftudp_shell.program.options import WrongSettings
 
 
 @click.command(
-    short_help="Continue with one replica's data after a lost quorum.",
     epilog=examples(
         "raftudp recover --servers ss-0=10.0.0.1:6000,ss-1=10.0.0.2:6000,ss-2=10.0.0.3:6000"
         " --key-file key --marker marker --from ss-0 --accept-data-loss",

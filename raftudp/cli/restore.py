@@ -74,7 +74,6 @@ _FIELDS: Final = (
 
 @click.command(
     "restore",
-    short_help="Load a backup into a cluster.",
     epilog=examples(
         "raftudp restore --servers ss-0=10.0.0.1:6000,ss-1=10.0.0.2:6000,ss-2=10.0.0.3:6000"
         " --key-file key --marker marker monday"

@@ -53,7 +53,6 @@ _SERVERS: Final = "ss-0=10.0.0.1:6000,ss-1=10.0.0.2:6000,ss-2=10.0.0.3:6000"
 
 
 @click.command(
-    short_help="Set up a replica as a service of systemd.",
     epilog=examples(f"raftudp setup --name ss-0 --servers {_SERVERS} --new-key"),
 )
 @click.option("--name", required=True, metavar="NAME", help="The replica of this machine.")

@@ -90,7 +90,6 @@ class _ServersOption(Option):
 
 
 @click.command(
-    short_help="Test simulated clusters under faults.",
     epilog=examples(
         "raftudp simulate --seeds 500",
         "raftudp simulate --plant all",

@@ -24,7 +24,6 @@ from raftudp_shell.program.options import client_addresses
 
 
 @click.command(
-    short_help="Skip a command that your state machine has no memory for.",
     epilog=examples("raftudp skip --servers 10.0.0.1:6000 --key-file key 4711"),
 )
 @click.argument("index", type=click.IntRange(1, INTEGER_MAXIMUM))

@@ -27,7 +27,6 @@ def _secret(text: str) -> SecretName:
 
 @click.command(
     "sync-secrets",
-    short_help="Keep the Secrets for clients on Kubernetes up to date.",
     epilog=examples("raftudp sync-secrets --cluster-key raft/key --application-key my-app/key"),
 )
 @click.option(

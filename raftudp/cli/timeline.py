@@ -24,7 +24,6 @@ NOTHING_FOUND = (
 
 
 @click.command(
-    short_help="Show elections and failures as a web page, from the logs.",
     epilog=examples(
         "raftudp timeline data/ss-*.log",
         "kubectl logs -l app=rep --prefix --tail=-1 | raftudp timeline -",

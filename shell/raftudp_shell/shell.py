@@ -602,7 +602,7 @@ class Shell(cmd.Cmd):
         super().__init__(completekey or "", stdin, stdout)
         self.client = client
         if runner is None:
-            output = Output()
+            output = Output(has_given_commands=False)
             runner = Runner(context_of(client, output).with_client(client), output)
         self._runner = runner
         runner.wanted_client = lambda: self.client

@@ -123,3 +123,9 @@ def test_no_backup_is_written_to_a_terminal(monkeypatch: pytest.MonkeyPatch) -> 
     monkeypatch.setattr("sys.stdout.isatty", lambda: True)
     with pytest.raises(WrongSettings, match="not done: standard output is a terminal"):
         destination(Path("-"), "not done")
+
+
+def test_the_help_imports_no_subcommand(monkeypatch: pytest.MonkeyPatch) -> None:
+    """That would take three times as long as a `get`."""
+    monkeypatch.setattr("raftudp.cli.main.import_module", pytest.fail)
+    assert "Create the key of a cluster." in CommandRunner().invoke(main, ["--help"]).output

@@ -32,6 +32,7 @@ PIPE_WIDTH = 80
 """The width to which tables are aligned if there is no terminal. Longer cells overflow."""
 PROGRESS_DELAY_S = 1.0
 REASON_DELAY_S = 0.2
+TRACEBACK_VARIABLE = "RAFTUDP_TRACEBACK"
 
 
 def is_terminal(file: IO[str]) -> bool:
@@ -83,8 +84,14 @@ class _Stream:
 class Output:
     """Prints results on standard output, as text or JSON, and messages on standard error."""
 
-    def __init__(self, *, as_json: bool = False) -> None:
+    def __init__(self, *, as_json: bool = False, has_given_commands: bool = True) -> None:
+        """`has_given_commands` is False if commands come from a prompt or from a pipe, and not from
+        the program's arguments.
+        """
         self._as_json = as_json
+        self._has_given_commands = has_given_commands
+        self._is_data = False
+        """Whether the running command prints data for programs even without `--json`."""
         self._release_terminal: Callable[[], AbstractContextManager[None]] | None = None
         """A function that returns a context manager, which restores the terminal's normal settings
         while the pager runs. None while paging is off.
@@ -142,6 +149,23 @@ class Output:
             yield
         finally:
             self._as_json = before
+
+    @contextmanager
+    def as_data(self, wanted: bool) -> Iterator[None]:
+        """Treat the results of this block as data for programs if `wanted` is true."""
+        before, self._is_data = self._is_data, wanted
+        try:
+            yield
+        finally:
+            self._is_data = before
+
+    @property
+    def shows_routine(self) -> bool:
+        """Whether routine notes and progress are shown. A single command omits them if it prints
+        data for programs at a terminal, because `kubectl exec -t` and `ssh -t` join both streams.
+        """
+        is_for_program = self._has_given_commands and (self._as_json or self._is_data)
+        return not (is_for_program and self.is_terminal and self._errors.is_terminal)
 
     def width(self) -> int:
         """The number of columns for tables."""
@@ -238,6 +262,13 @@ class Output:
         """Print a note on standard error."""
         self._say(message, "")
 
+    def show_traceback(self) -> None:
+        """Print the traceback of the exception that is being handled, if the user asks for that."""
+        if os.environ.get(TRACEBACK_VARIABLE, "").strip() not in ("", "0"):
+            import traceback
+
+            self._errors.write(visible_lines(traceback.format_exc()))
+
     def _say(self, message: str, head: str) -> None:
         text = visible_lines(message.removesuffix("\n"))
         if self._errors.is_terminal:
@@ -251,12 +282,24 @@ class Output:
         """Print `question`, and read a line from `answers` without the line editor. Returns an
         empty string after Ctrl-C or Ctrl-D.
         """
+        from raftudp_shell.parsing.answers import is_answer
+        from raftudp_shell.printing.terminal_settings import discard_input, has_waiting_input
+
         self.end_progress()
         stream = self._out if self.is_terminal else self._errors
         answer = ""
         with suppress(KeyboardInterrupt):
+            is_pasted = has_waiting_input(answers)
             stream.write(question)
             answer = answers.readline()
+            if is_pasted and answer and not is_answer(answer):
+                # The lines may be for the user's own shell, and can't be put back for it.
+                answer = ""
+                discard_input(answers)
+                stream.write(
+                    f"\nThe lines that you pasted after this command were not run.\n{question}"
+                )
+                answer = answers.readline()
         if not answer:
             stream.write("\n")
         return answer.removesuffix("\n")
@@ -274,7 +317,7 @@ class Output:
         `explain` returns the reason for the wait, which is added to the message. It runs in a
         thread and may be slow, so it is started before the message appears.
         """
-        if self._errors.is_terminal:
+        if self._errors.is_terminal and self.shows_routine:
             self._waiting = _Spinner(self._errors, message, explain)
         try:
             yield

@@ -14,6 +14,7 @@ from raftudp_shell.parsing.arguments import CommandCall, WrongUsage
 from raftudp_shell.printing.command_results import CommandResult, ExitStatus, FailedCommand
 from raftudp_shell.printing.output import Output
 from raftudp_shell.running.commands import export
+from raftudp_shell.running.line_runner import prints_data
 from raftudp_shell.running.signals import ending_by_signals
 from raftudp_shell.running.value_files import input_once
 
@@ -29,9 +30,15 @@ def run_export(call: CommandCall, *, as_json: bool) -> ExitStatus:
     output = Output(as_json=as_json)
     can_ask = sys.stdin.isatty() and sys.stdout.isatty() and not as_json
     ask = partial(output.ask, sys.stdin) if can_ask else None
-    streams = export.Streams(output.note, ask, input_once(), output.show)
     try:
-        with ending_by_signals(), output.progress("reading the backup (Ctrl-C interrupts it)"):
+        with (
+            ending_by_signals(),
+            output.as_data(prints_data(call)),
+            output.progress("reading the backup (Ctrl-C interrupts it)"),
+        ):
+            streams = export.Streams(
+                output.note, ask, input_once(), output.show, output.shows_routine
+            )
             result = export.Export(streams, *call.values, **call.options).from_backup()
     except (RaftudpError, WrongUsage) as error:
         status = ExitStatus.WRONG_USAGE if isinstance(error, WrongUsage) else ExitStatus.FAILED

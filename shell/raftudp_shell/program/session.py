@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import io
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, cast
@@ -14,7 +14,7 @@ from raftudp.client.blocking_client import Client
 from raftudp.client.calls import TIMEOUT_S
 from raftudp.common.connection import ConnectionSettings, is_found_up
 from raftudp.common.start import start_collecting
-from raftudp.common.user_text import Chunks, read_lines
+from raftudp.common.user_text import Chunks, Undecodable, read_lines
 from raftudp.diagnosis.environment import places_of, programs_directory
 from raftudp.diagnosis.places import NOWHERE, Places, Prompt
 from raftudp.errors import TextError
@@ -98,7 +98,8 @@ def run_shell(
     has_screen = can_ask and sys.stdout.isatty()
     if commands:
         can_ask = has_screen and all(isinstance(command, Words) for command in commands)  # no -c
-    output, servers = Output(as_json=as_json), Servers(client, named, processes, controls)
+    output = Output(as_json=as_json, has_given_commands=bool(commands))
+    servers = Servers(client, named, processes, controls)
     context = context_of(client, output, servers, with_start=processes is not None)._replace(
         processes=processes,
         controls=controls,
@@ -123,6 +124,8 @@ def run_shell(
         return shell.exit_status
     try:
         lines = read_lines(cast("Chunks", sys.stdin.buffer), encoding)
+        if processes is None and not sys.stdin.isatty():  # `raftudp up` has a note of its own
+            lines = _with_note_if_empty(lines, output)
         shell.run_all(joined_lines(lines), "line", is_typed=sys.stdin.isatty())
     except TextError as error:
         output.error(f"standard input can't be read ({error}); {ENCODING_ADVICE}")
@@ -132,3 +135,17 @@ def run_shell(
         output.error(f"standard input can't be read ({why})")
         return max(shell.exit_status, ExitStatus.FAILED)
     return shell.exit_status
+
+
+def _with_note_if_empty(
+    lines: Iterator[str | Undecodable], output: Output
+) -> Iterator[str | Undecodable]:
+    """Yield the lines of standard input, and tell the user if there is none."""
+    if (first := next(lines, None)) is None:
+        output.note(
+            "No command was run, because standard input is empty. With `kubectl exec` or"
+            " `docker exec`, add -i."
+        )
+        return
+    yield first
+    yield from lines

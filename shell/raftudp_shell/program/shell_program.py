@@ -39,7 +39,6 @@ _EXAMPLES = examples(
 
 @click.command(
     name="shell",
-    short_help="Open the shell on a running cluster.",
     epilog=f"{_EXAMPLES}\n\n{EXIT_STATUS_HELP}",
     context_settings={**SETTINGS, "allow_interspersed_args": False},
 )

@@ -76,6 +76,8 @@ class CommandContext(NamedTuple):
     """The object that kills, pauses and cuts off servers under `raftudp up`; None elsewhere. The
     live web page of `raftudp up` uses the same object.
     """
+    shows_routine: bool = True
+    """Whether the command may print notes that are not warnings: see `Output.shows_routine`."""
 
     def with_client(self, client: Client) -> CommandContext:
         """Return a copy of this context that uses `client`, with that client's settings and without

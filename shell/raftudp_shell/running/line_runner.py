@@ -27,11 +27,11 @@ from raftudp_shell.parsing.command_lines import InputLine
 from raftudp_shell.parsing.quoting import advice_for_spaces, check_quotes
 from raftudp_shell.parsing.words import Words
 from raftudp_shell.printing.command_results import CommandResult, ExitStatus, FailedCommand
-from raftudp_shell.printing.output import Output
+from raftudp_shell.printing.output import TRACEBACK_VARIABLE, Output
 from raftudp_shell.running.context import CommandContext
 from raftudp_shell.running.replaced_cluster import places_after_restart, replacement
 from raftudp_shell.running.signals import Ended
-from raftudp_shell.running.value_files import ENCODING_ADVICE
+from raftudp_shell.running.value_files import ENCODING_ADVICE, STANDARD_INPUT
 
 CommandFunction: TypeAlias = Callable[..., CommandResult]
 """The function that runs a command. It gets the `CommandContext`, the arguments, and the given
@@ -104,6 +104,8 @@ class Runner:
         try:
             yield
         except RaftudpError as error:
+            if is_users:
+                self.output.show_traceback()
             self.follow_client()
             status = ExitStatus.UNKNOWN if isinstance(error, OutcomeUnknown) else ExitStatus.FAILED
             self._finish(FailedCommand(self._text_of(error), status), {})
@@ -156,7 +158,8 @@ class Runner:
                     self.status = max(self.status, ended.status)
                     self.output.show(self._error(ended, code), place=place)
                     return False
-                outcome = self._called(parsed, code)
+                with self.output.as_data(prints_data(parsed)):
+                    outcome = self._called(parsed, code)
             else:
                 outcome = self._helped(parsed) if isinstance(parsed, HelpWanted) else parsed
             result = self._error(outcome, code) if isinstance(outcome, FailedCommand) else outcome
@@ -270,7 +273,9 @@ class Runner:
         words = " ".join(call.command.words)
         function = _function_of(call.command, code)
         context = self.context._replace(
-            words=call.command.words, is_terminal=self.output.is_terminal
+            words=call.command.words,
+            is_terminal=self.output.is_terminal,
+            shows_routine=self.output.shows_routine,
         )
         if call.as_json:  # for a program, which answers no question
             context = context._replace(ask=None, take_screen=None)
@@ -293,7 +298,11 @@ class Runner:
         except WrongUsage as error:
             return self._failed(call, str(error), ExitStatus.WRONG_USAGE)
         except Exception as error:  # one line for the user, and the shell continues
-            text = f"'{words}' failed because of a bug in raftudp ({type(error).__name__}: {error})"
+            self.output.show_traceback()
+            text = (
+                f"'{words}' failed because of a bug in raftudp ({type(error).__name__}: {error})."
+                f" The environment variable {TRACEBACK_VARIABLE}=1 shows the traceback for a report"
+            )
             if isinstance(error, MemoryError):
                 text = f"'{words}' failed: this process has too little memory. Check `ulimit -v`"
             status = ExitStatus.UNKNOWN if call.command.changes_state else ExitStatus.FAILED
@@ -337,6 +346,15 @@ class Runner:
             for value, kind in zip(call.values, kinds, strict=False)
         )
         return FailedCommand(message, status, call.command.full_words, values, request_id)
+
+
+def prints_data(call: CommandCall) -> bool:
+    """Whether a command prints data for programs even without `--json`."""
+    if call.command.full_words == ("export",):
+        return call.options.get("file", STANDARD_INPUT) == STANDARD_INPUT
+    if call.command.full_words == ("submit", "list"):
+        return not call.options.keys().isdisjoint({"keys", "values", "count"})
+    return "raw" in call.options
 
 
 def _command_to_check(call: CommandCall, function: CommandFunction) -> str | None:

@@ -48,7 +48,7 @@ def make_changes(context: CommandContext, changes: Iterable[ConditionalChange], 
         ):
             if instead is not None:
                 kept.append(change.key)
-            elif (made := made + 1) % TELL_CHANGES == 0:
+            elif (made := made + 1) % TELL_CHANGES == 0 and context.shows_routine:
                 context.say(f"{made:,} of {count:,} changes")
     except ClientError as error:
         raise incomplete(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from subprocess import PIPE, Popen
+from subprocess import PIPE, Popen, run
 
 import pexpect
 import pytest
@@ -80,3 +80,71 @@ def test_json_asks_nothing_at_a_terminal(other: Client, settings: dict[str, str]
         terminal.sendline("del --prefix app/\nexit")
         terminal.expect(pexpect.EOF)
         assert terminal.wait() == 0 and other.get("app/a") is None
+
+
+def terminal_with(settings: dict[str, str], *arguments: str) -> TerminalProcess:
+    """Run `raftudp` with one terminal for all streams, as `kubectl exec -ti` does."""
+    environment = settings | {"TERM": "xterm", "RAFTUDP_HISTORY_FILE": ""}
+    return TerminalProcess(
+        sys.executable, ["-m", "raftudp", *arguments], env=environment, timeout=4 * TIMEOUT_S
+    )
+
+
+def test_an_export_through_a_terminal_can_be_imported(
+    other: Client, settings: dict[str, str]
+) -> None:
+    other.put("app/a", "1")
+    with terminal_with(settings, "export") as terminal:
+        saved = terminal.read()
+    other.delete("app/a")
+    command = [sys.executable, "-m", "raftudp", "import", "-", "--yes"]
+    run(command, input=saved, env=settings, check=True)
+    assert other.get("app/a").value == b"1"
+
+
+DELETE, PUTS = "del --prefix app/\r", "put app/a 1\r\rput app/b 2\rput app/c 3\r"
+BRACKETED = "\x1b[200~{}\x1b[201~"
+
+
+@pytest.mark.parametrize("paste", ["{}", BRACKETED], ids=["plain", "bracketed"])
+def test_pasted_commands_wait_for_the_answer(
+    other: Client, settings: dict[str, str], paste: str
+) -> None:
+    def keys() -> list[bytes]:
+        return [item.key.removeprefix(b"app/") for item in other.list("app/")]
+
+    with terminal_with(settings, "shell") as terminal:
+        terminal.expect_exact("raftudp>")
+        other.put("app/old", "0")
+        terminal.send(paste.format(DELETE + PUTS))
+        terminal.expect_exact("type yes")
+        terminal.send(paste.format("put app/d 4\r"))  # a late part of the paste
+        terminal.expect(r"put app/d 4.*\n.*type yes")
+        assert keys() == [b"old"]
+        terminal.send("yes\r")
+        terminal.expect_exact("done: app/d")
+        assert keys() == [b"a", b"b", b"c", b"d"]
+
+        terminal.send(paste.format(f"{DELETE}y\ryes\rput app/e 5\r"))
+        terminal.expect_exact("done: app/e")
+        assert keys() == [b"e"]
+
+        terminal.send(paste.format(DELETE + PUTS))
+        terminal.expect_exact("type yes")
+        terminal.sendintr()
+        terminal.expect_exact("nothing was changed")
+        terminal.send("exit\r")
+        terminal.expect(pexpect.EOF)
+        assert keys() == [b"e"]
+
+
+def test_a_single_command_takes_no_pasted_line_for_its_answer(
+    other: Client, settings: dict[str, str]
+) -> None:
+    other.put("app/old", "0")
+    with terminal_with(settings, "del", "--prefix", "app/") as terminal:
+        terminal.delaybeforesend = None
+        terminal.send(PUTS)
+        terminal.expect_exact("were not run")
+        terminal.sendline("yes")
+        terminal.expect_exact("1 key deleted")

@@ -103,6 +103,24 @@ class Keyboard:
         if pasted:
             self._keys.appendleft(KeyPress(Keys.BracketedPaste, pasted))
 
+    def waiting_line(self) -> str:
+        """The first line of the waiting input, typed or pasted. It stays in the queue."""
+        while "\n" not in (text := self.rest_of_line()) and self.is_readable(0):
+            pass
+        return text.partition("\n")[0]
+
+    def take_waiting(self) -> list[KeyPress]:
+        """Remove all waiting input, and return it for `restore`."""
+        while self.is_readable(_PASTE_PAUSE_S if self._keys else 0):
+            self._parse(self._read())
+        taken = [*self._keys]
+        self._keys.clear()
+        return taken
+
+    def restore(self, keys: list[KeyPress]) -> None:
+        """Put input back in front of the queue."""
+        self._keys.extendleft(reversed(keys))
+
     def discard(self) -> None:
         """Discard the queued input, as the kernel discards its input buffer at Ctrl-C."""
         self._keys.clear()

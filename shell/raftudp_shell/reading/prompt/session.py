@@ -10,6 +10,8 @@ import click
 
 from raftudp.diagnosis.environment import programs_directory
 from raftudp.diagnosis.places import Prompt
+from raftudp_shell.parsing.answers import is_answer
+from raftudp_shell.parsing.arguments import first_word
 from raftudp_shell.parsing.command_lines import END_OF_INPUT, InputLine
 from raftudp_shell.reading.prompt.editor import LineCancelled, LineEditor
 from raftudp_shell.reading.prompt.history import SharedHistory
@@ -117,10 +119,29 @@ class TerminalSession:
             click.clear()
 
     def _ask(self, question: str) -> str:
-        """Read the answer to a question. Empty after Ctrl-C or Ctrl-D."""
+        """Read the answer to a question. Empty after Ctrl-C or Ctrl-D.
+
+        Pasted commands wait until the question is answered. Ctrl-C and Ctrl-D discard them.
+        """
         self._output.end_progress()
-        with closing(LineEditor(self._terminal, self._keyboard)) as editor:
+        keyboard = self._keyboard
+        commands = [] if is_answer(keyboard.waiting_line()) else keyboard.take_waiting()
+        with closing(LineEditor(self._terminal, keyboard)) as editor:
             try:
-                return editor.read(question)
+                while self._is_command(line := editor.read(question)):
+                    keyboard.put_back(f"{line}\n")  # the paste arrived after the question
+                    commands += keyboard.take_waiting()
             except (EOFError, LineCancelled):
                 return ""
+        keyboard.restore(commands)
+        return line
+
+    def _is_command(self, line: str) -> bool:
+        """Whether a line that was read at a question is a command, or the start of a paste."""
+        if is_answer(line):
+            return False
+        tree = self._runner.context.command_tree
+        name, arguments = first_word(tree, line)
+        # A single typed word, such as `exit` or `stop`, declines like any other wrong answer.
+        has_more_lines = bool(self._keyboard.waiting_line()) or not self._keyboard.is_idle
+        return has_more_lines or (name in tree.children and bool(arguments))

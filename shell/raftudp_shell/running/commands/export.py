@@ -39,13 +39,16 @@ class Streams(NamedTuple):
     ask: Callable[[str], str] | None
     read_input: ReadInput | None
     show: Callable[[LongResult], None]
+    shows_routine: bool
 
 
 def run(context: CommandContext, prefix: str = "", **options: str) -> CommandResult:
     """Run `export [PREFIX] [--from FILE] [--format FORMAT] [--file FILE] [--revision N] ...`, which
     writes the keys of the cluster or of a backup to a file or to standard output.
     """
-    streams = Streams(context.say, context.ask, context.read_input, context.show)
+    streams = Streams(
+        context.say, context.ask, context.read_input, context.show, context.shows_routine
+    )
     export = Export(streams, prefix, **options)
     return export.from_backup() if "from" in options else export.from_cluster(context)
 
@@ -165,8 +168,10 @@ class Export:
 
     def _with_notes(self, result: CommandResult, revision: int, hint: str | None) -> CommandResult:
         say, warnings = self._streams.say, self._warnings.lines()
-        for line in (*warnings, revision_note(revision)):
+        for line in warnings:
             say(line)
+        if self._streams.shows_routine:
+            say(revision_note(revision))
         if self._prefix and not (hint or self._count or self._path or warnings):
             say(f"No key begins with '{text_of(self._prefix)}'. To name a file, use --file.")
         return result._replace(hint=hint)

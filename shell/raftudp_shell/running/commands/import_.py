@@ -124,7 +124,8 @@ def _import(
     if dry_run:
         return CommandResult(preview, objects)
     if yes:
-        context.say(preview)
+        if context.shows_routine or plan.locks.count:  # the preview warns about locks
+            context.say(preview)
     context.confirm(preview, None, is_given=yes)
     for is_growing in steps:
         count = staged.count(is_growing=is_growing)

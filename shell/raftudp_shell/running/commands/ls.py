@@ -63,7 +63,8 @@ def run(
         )
         context.show(LongResult(texts, with_items(fields, map(full_fields, items), outcome)))
     is_named = context.is_terminal and not (keys or values or count)
-    return result._replace(hint=star or (None if is_named else revision_note(items.revision)))
+    note = revision_note(items.revision) if context.shows_routine and not is_named else None
+    return result._replace(hint=star or note)
 
 
 def failed_fields(failed: FailedCommand) -> JsonObject:

@@ -212,7 +212,8 @@ def _retry(
     try:
         for key, is_retried in _retries(queue, folder, keys):
             if is_retried and (retried := retried + 1) % TELL_RETRIES == 0:
-                context.say(f"{retried:,} of {_jobs(len(keys))}")
+                if context.shows_routine:
+                    context.say(f"{retried:,} of {_jobs(len(keys))}")
             elif not is_retried and context.client.get(key) is not None:
                 kept.append(key.removeprefix(folder))
     except ClientError as error:

@@ -41,9 +41,9 @@ def run(
         contents, revision = watched.take_all(), watched.revision
         assert revision is not None, "the contents were taken"
         context.show(CommandResult())  # the wait for an answer is over
-        context.say(
-            f"waiting for changes after revision {revision}" if changes else revision_note(revision)
-        )
+        if context.shows_routine:
+            waiting = f"waiting for changes after revision {revision}"
+            context.say(waiting if changes else revision_note(revision))
         if hint:
             context.say(hint)
         # Printing each of many changes alone would be slower than writing them.
