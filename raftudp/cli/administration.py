@@ -84,7 +84,9 @@ def destination(file: Path, refusal: str) -> Path | StandardOutput:
     if str(file) != STANDARD_STREAM:
         return file
     if sys.stdout.isatty():
-        raise WrongSettings(f"{refusal}: standard output is a terminal. Add > FILE")
+        raise WrongSettings(
+            f"{refusal}: standard output is a terminal. Add > FILE, and use no -t with kubectl exec"
+        )
     return StandardOutput(sys.stdout.buffer)
 
 

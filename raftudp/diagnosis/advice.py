@@ -995,7 +995,7 @@ HINT_APPLYING = "is a member, and applies what was committed while it was away"
 """The text in `status` for a member that is applying its log, because it restarted with its disk or
 has just received the data that it lacked.
 """
-HINT_REMOVED = "was removed, and can't join again before 'member add {name}'"
+HINT_REMOVED = "was removed: stop its process. It can't join again before 'member add {name}'"
 HINT_TWICE = "runs twice, at {member} and at {other}: stop one of them"
 HINT_STOPPED = "{how}; 'start {name}' starts it again"
 HINT_PAUSED = "is paused; 'resume {name}' lets it continue"

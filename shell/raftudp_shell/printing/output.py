@@ -282,24 +282,16 @@ class Output:
         """Print `question`, and read a line from `answers` without the line editor. Returns an
         empty string after Ctrl-C or Ctrl-D.
         """
-        from raftudp_shell.parsing.answers import is_answer
-        from raftudp_shell.printing.terminal_settings import discard_input, has_waiting_input
+        from raftudp_shell.printing.answers import read_answer
 
         self.end_progress()
         stream = self._out if self.is_terminal else self._errors
         answer = ""
         with suppress(KeyboardInterrupt):
-            is_pasted = has_waiting_input(answers)
             stream.write(question)
-            answer = answers.readline()
-            if is_pasted and answer and not is_answer(answer):
-                # The lines may be for the user's own shell, and can't be put back for it.
-                answer = ""
-                discard_input(answers)
-                stream.write(
-                    f"\nThe lines that you pasted after this command were not run.\n{question}"
-                )
-                answer = answers.readline()
+            while (line := read_answer(answers)) is None:
+                stream.write(f"\nThe pasted lines were not run.\n{question}")
+            answer = line
         if not answer:
             stream.write("\n")
         return answer.removesuffix("\n")

@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import os
+import select
 import sys
+import termios
+import tty
 from subprocess import PIPE, Popen, run
 
 import pexpect
 import pytest
 
 from raftudp import Client
+from raftudp_shell.printing.answers import read_answer
+from raftudp_shell.running.commands.export import CHECKED_KEYS_MAXIMUM
 from tests.marks import thorough
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment
 from tests.suites.terminal_process import TerminalProcess
@@ -93,7 +99,8 @@ def terminal_with(settings: dict[str, str], *arguments: str) -> TerminalProcess:
 def test_an_export_through_a_terminal_can_be_imported(
     other: Client, settings: dict[str, str]
 ) -> None:
-    other.put("app/a", "1")
+    for key in ("a", *range(CHECKED_KEYS_MAXIMUM)):
+        other.put(f"app/{key}", "1")
     with terminal_with(settings, "export") as terminal:
         saved = terminal.read()
     other.delete("app/a")
@@ -143,8 +150,20 @@ def test_a_single_command_takes_no_pasted_line_for_its_answer(
 ) -> None:
     other.put("app/old", "0")
     with terminal_with(settings, "del", "--prefix", "app/") as terminal:
-        terminal.delaybeforesend = None
-        terminal.send(PUTS)
-        terminal.expect_exact("were not run")
+        for _ in range(2):  # before the question, and after it
+            terminal.send(PUTS)
+            terminal.expect_exact("were not run")
         terminal.sendline("yes")
         terminal.expect_exact("1 key deleted")
+
+
+@pytest.mark.parametrize(("line", "is_taken"), [("y", True), ("0a" * 16, True), ("ls", False)])
+def test_lines_that_were_pasted_into_bash_end_with_a_return(line: str, is_taken: bool) -> None:
+    keyboard, terminal = os.openpty()
+    with os.fdopen(keyboard, "wb", 0) as keys, os.fdopen(terminal) as answers:
+        usual = termios.tcgetattr(terminal)
+        tty.setraw(terminal)
+        keys.write(f"{line}\recho next\r".encode())
+        assert select.select([terminal], [], [], TIMEOUT_S)[0]
+        termios.tcsetattr(terminal, termios.TCSANOW, usual)
+        assert read_answer(answers) == (f"{line}\r" if is_taken else None)

@@ -19,14 +19,13 @@ from prompt_toolkit.input.vt100_parser import Vt100Parser
 from prompt_toolkit.key_binding import KeyPress
 from prompt_toolkit.keys import Keys
 
+from raftudp_shell.printing.answers import PASTE_PAUSE_S
 from raftudp_shell.running.signals import Ended
 
 _PASTE_LENGTH: Final = 1_000
 """The minimum number of characters that count as a paste if they arrive together, even without the
 terminal's bracketed-paste sequences.
 """
-_PASTE_PAUSE_S: Final = 0.05
-"""How long to wait for the next part of a paste."""
 _ESCAPE_PAUSE_S: Final = 0.3
 """Time without further input after which an escape character counts as the Escape key."""
 _BLOCK_BYTES: Final = 65_536
@@ -111,7 +110,7 @@ class Keyboard:
 
     def take_waiting(self) -> list[KeyPress]:
         """Remove all waiting input, and return it for `restore`."""
-        while self.is_readable(_PASTE_PAUSE_S if self._keys else 0):
+        while self.is_readable(PASTE_PAUSE_S if self._keys else 0):
             self._parse(self._read())
         taken = [*self._keys]
         self._keys.clear()
@@ -136,7 +135,7 @@ class Keyboard:
         `exit`.
         """
         data = bytearray()
-        while self.is_readable(_PASTE_PAUSE_S if len(data) >= _PASTE_LENGTH else 0):
+        while self.is_readable(PASTE_PAUSE_S if len(data) >= _PASTE_LENGTH else 0):
             is_short = self._command_bytes < _PASTE_LENGTH
             try:
                 part = os.read(self._descriptor, 1 if is_short else _BLOCK_BYTES)

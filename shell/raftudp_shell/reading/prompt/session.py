@@ -10,9 +10,9 @@ import click
 
 from raftudp.diagnosis.environment import programs_directory
 from raftudp.diagnosis.places import Prompt
-from raftudp_shell.parsing.answers import is_answer
 from raftudp_shell.parsing.arguments import first_word
 from raftudp_shell.parsing.command_lines import END_OF_INPUT, InputLine
+from raftudp_shell.printing.answers import is_answer
 from raftudp_shell.reading.prompt.editor import LineCancelled, LineEditor
 from raftudp_shell.reading.prompt.history import SharedHistory
 from raftudp_shell.reading.prompt.keyboard import Keyboard

@@ -186,7 +186,8 @@ def _warn_of_times_to_live(
                 warnings.add(f"the key has a time to live. {_KEYS_STAY}", text_of(key))
         if len(keys) <= CHECKED_KEYS_MAXIMUM:
             return
-    context.say(f"Not all keys were checked for a time to live. {_KEYS_STAY}")
+    if context.shows_routine:  # each large export gets here, whatever its keys are
+        context.say(f"Not all keys were checked for a time to live. {_KEYS_STAY}")
 
 
 @contextmanager

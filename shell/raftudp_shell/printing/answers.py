@@ -1,0 +1,51 @@
+"""Tells the answer to a question from a pasted command that happens to follow the question."""
+
+from __future__ import annotations
+
+import os
+import re
+import select
+import termios
+from contextlib import suppress
+from typing import IO, Final
+
+PASTE_PAUSE_S: Final = 0.05
+"""How long to wait for the next part of a paste."""
+
+
+def is_answer(line: str) -> bool:
+    """Whether a line can answer one of the shell's questions: with yes, no, or a cluster ID."""
+    return re.fullmatch(r"y|ye|yes|n|no|[0-9a-f]{32}", line.strip().lower()) is not None
+
+
+def read_answer(terminal: IO[str]) -> str | None:
+    """Read a line without the line editor. Returns None after discarding a paste that is no answer.
+
+    The pasted lines may be meant for the user's own shell, and can't be kept for it.
+    """
+    was_waiting = _has_input(terminal, 0)
+    line = _waiting_line(terminal) if was_waiting else terminal.readline()
+    if not line or is_answer(line) or not (was_waiting or _has_input(terminal, PASTE_PAUSE_S)):
+        return line
+    with suppress(termios.error):  # the terminal is closed
+        termios.tcflush(terminal, termios.TCIFLUSH)
+        while _has_input(terminal, PASTE_PAUSE_S):
+            termios.tcflush(terminal, termios.TCIFLUSH)
+    return None
+
+
+def _waiting_line(terminal: IO[str]) -> str:
+    # A line that was pasted at the prompt of bash ends with CR, and `readline` would wait for LF.
+    line = bytearray()
+    while not line.endswith((b"\r", b"\n")) and _has_input(terminal, 0):
+        if not (byte := os.read(terminal.fileno(), 1)):
+            break
+        line += byte
+    return line.decode(errors="replace")
+
+
+def _has_input(terminal: IO[str], timeout_s: float) -> bool:
+    """Whether input arrives within `timeout_s`. False if the file is no real terminal."""
+    with suppress(AttributeError, OSError, ValueError):
+        return terminal.isatty() and bool(select.select([terminal.fileno()], [], [], timeout_s)[0])
+    return False
