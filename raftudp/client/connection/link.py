@@ -341,7 +341,11 @@ class Link:
             # Behind NAT, a private address can lead to another cluster.
             if cluster is None or session.cluster_id in (None, cluster.cluster_id):
                 servers = session.roster.servers.values()
-                others = {one.address for one in servers if one.name not in (None, sender.name)}
+                others = {
+                    one.address
+                    for one in servers
+                    if (one.member_name or one.name) not in (None, sender.name)
+                }
                 self._addresses.use_spare([address], others)
             return False
         server = self._addresses.server_of(address)

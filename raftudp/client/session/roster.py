@@ -63,6 +63,10 @@ class KnownServer:
         later, for example from leader hints or the member list.
         """
         self.name: str | None = None
+        self.member_name: str | None = None
+        """The member to which `address` should lead, as far as is known. While DNS is outdated,
+        another replica can answer there, and `name` is then that replica's.
+        """
         self.process: bytes | None = None
         self.is_open = False
         self.condition = Condition.SILENT
@@ -321,6 +325,7 @@ class Roster:
         """
         known = self.servers.get(hint.address)
         if known is not None:
+            known.member_name = hint.name
             return known
         for server in self.servers.values():
             is_there = not server.unanswered_count and server.condition is not Condition.EMPTY
@@ -342,7 +347,7 @@ class Roster:
                     server.member_address = member.address
                     return server
         server = self.server_at(member.address)
-        server.name = server.name or member.name
+        server.name, server.member_name = server.name or member.name, member.name
         return server
 
     def _reaches(self, server: KnownServer, member: Member | LeaderHint) -> bool:
@@ -381,7 +386,7 @@ class Roster:
             for member in membership.members:
                 if self.is_address_of(server.address, member):
                     server.member_address = member.address
-                    server.name = server.name or member.name
+                    server.name, server.member_name = server.name or member.name, member.name
 
     def server_at(self, address: str) -> KnownServer:
         """Return the server at an address. It is added if it is unknown."""

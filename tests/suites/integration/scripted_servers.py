@@ -67,9 +67,9 @@ class ScriptedServers:
                 selector.register(socket, selectors.EVENT_READ, name)
             while not self._is_ending:
                 for key, _ in selector.select(0.02):
-                    self._serve_one(key.data)
+                    self.serve_one(key.data)
 
-    def _serve_one(self, name: str) -> None:
+    def serve_one(self, name: str) -> None:
         replica, socket = self.replicas[name], self.sockets[name]
         for datagram, address in socket.receive_batch(DATAGRAMS_PER_WAKEUP):
             try:
