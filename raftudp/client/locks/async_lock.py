@@ -13,6 +13,7 @@ from weakref import ref
 
 from raftudp.client.locks.held_lock import AsyncHeld, LockJob, LockObject, LockUser
 from raftudp.client.locks.keeper_job import GIVEN_UP_S, JobSteps, Pause
+from raftudp.client.locks.release_guard import current_caller
 from raftudp.client.locks.task_keeper import TaskKeeper
 
 FunctionT = TypeVar("FunctionT", bound=Callable[..., Coroutine[Any, Any, Any]])
@@ -100,9 +101,10 @@ class AsyncLock(LockObject[TaskKeeper, AsyncHeld]):
     ) -> Coroutine[Any, Any, bool]:
         """Get the lock without an `async with` block. See `Lock.acquire`."""
         # An `async def` would not know its caller if `wait_for` or `gather` ran it in another task.
-        call, previous = self._note_acquire()
-        enter = partial(self._enter, self._caller())
-        started = self._acquire(call, previous, enter, blocking, timeout)
+        call, previous = self._guard.note_acquire()
+        enter = partial(self._enter, current_caller())
+        attempt = partial(self._try, call, enter, blocking, timeout)
+        started = self._guard.run_acquire(call, previous, attempt)
         call.has_ended = partial(_has_ended, ref(started))
         return started
 
@@ -113,7 +115,7 @@ class AsyncLock(LockObject[TaskKeeper, AsyncHeld]):
         As for `asyncio.Lock`, the call need not be awaited. Awaiting it also waits for the release
         to finish.
         """
-        if not self._may_release():
+        if not self._guard.may_release():
             return _Optional(partial(asyncio.sleep, 0))
         try:
             asyncio.get_running_loop()

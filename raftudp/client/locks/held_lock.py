@@ -5,18 +5,12 @@ either client. See also `async_lock`.
 from __future__ import annotations
 
 import inspect
-import sys
 import threading
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
-from contextvars import ContextVar
 from datetime import timedelta
 from functools import partial
-from itertools import count
 from math import inf
-from types import FrameType
 from typing import TYPE_CHECKING, Final, Generic, TypeAlias, TypeVar
-from weakref import ref
 
 from raftudp.client.calls import lock_timeout
 from raftudp.client.coroutines import run_blocking
@@ -31,6 +25,12 @@ from raftudp.client.locks.keeper_job import (
 from raftudp.client.locks.lock_attempt import CLOCK_TOLERANCE_S, LockAttempt, LockWanted
 from raftudp.client.locks.lock_progress import LockProgress
 from raftudp.client.locks.new_lock import new_lock
+from raftudp.client.locks.release_guard import (
+    AcquireCall,
+    NothingToRelease,
+    ReleaseGuard,
+    current_caller,
+)
 from raftudp.client.locks.thread_keeper import LostEvent, ThreadKeeper
 from raftudp.client.not_copied import NotCopied
 from raftudp.common.clock import boot_us
@@ -48,11 +48,6 @@ IN_USE: Final = (
     " the same time"
 )
 NOT_ENTERED: Final = "this thread or task did not enter this lock, and no other one holds it"
-NOT_ACQUIRED: Final = (
-    "nothing was released, because the caller's own `acquire` has failed. Call `release`"
-    " only after `acquire` has returned True. For a task, run both with `asyncio.to_thread`. For a"
-    " second attempt in another thread, get a new object from `client.lock`"
-)
 FORKED_HOLDER: Final = (
     "the lock {!r} belongs to the parent process. A forked process can't see whether it is still"
     " held"
@@ -61,30 +56,12 @@ STILL_INSIDE: Final = (
     "not done: another `with` block of this lock object has lost the lock, and has not ended. End"
     " a block when `held.lost` is set"
 )
-_FAILED_LOCK: Final = "_raftudp_failed_lock"
-"""The name of the attribute that marks an exception as raised by `acquire`. Its value maps the `id`
-of the lock object to the `AcquireCall.order` of the failed call.
-"""
 HeldT = TypeVar("HeldT", "Held", "AsyncHeld")
 KeeperT = TypeVar("KeeperT", bound=Keeper)
 LockUser: TypeAlias = tuple[int, object]
 """Identifies a user of a lock object, as a pair: the `fork_count` of the process, and either the
 thread or task of a `with` block or a call of `acquire`.
 """
-_OWN_CALLS: Final[ContextVar[tuple[AcquireCall, ...]]] = ContextVar("acquire", default=())
-"""The records of the current context's latest `acquire` call on each lock object. Records of
-successful calls may be dropped.
-
-This is a context variable and not a thread-local, because a pool's thread serves many callers.
-"""
-_ORDER: Final = count()
-_POOL: Final = "concurrent.futures.thread"
-
-
-class NothingToRelease(ClientError, RuntimeError):
-    """The caller has no lock to release. `threading.Lock` and `asyncio.Lock` raise RuntimeError in
-    this case.
-    """
 
 
 class NotHeld(ClientError, AttributeError):
@@ -306,40 +283,6 @@ class LockJob(KeeperJob, Generic[KeeperT, HeldT]):
             self._progress.released((yield AskCluster(request, self.end_s, is_cancellable=False)))
 
 
-class AcquireCall:
-    """The record of one call of `acquire`. It keeps a caller whose `acquire` has failed from
-    releasing another caller's lock.
-    """
-
-    def __init__(self, lock: object, holder: KeeperJob | None) -> None:
-        self.lock = ref(lock)
-        self.lacks_lock = True
-        """Whether the caller lacks the lock. False once the caller has the lock, by this call or a
-        later one.
-        """
-        self.pool_job = _pool_job()
-        self.is_poll = False
-        """Whether this `acquire` has returned True or False instead of raising an error. In a
-        thread pool, an `acquire` that has returned False prevents a `release` only within the same
-        pool job. The flag is reset when a `release` by the same caller is refused.
-        """
-        self.holder = ref(holder) if holder else None
-        """A weak reference to the `LockJob` that held this lock object when this `acquire` ended,
-        or None. While the call still runs, it refers to the holder at the start of the call.
-        """
-        self.has_ended: Callable[[], bool] = lambda: True
-        self.order = next(_ORDER)
-        """A number that orders the calls of `acquire` in time. It is assigned when the call begins,
-        and again if the call raises an error.
-        """
-
-    def lost_to(self, job: KeeperJob | None) -> bool:
-        return job is not None and self.holder is not None and self.holder() is job
-
-    def was_in_another_job(self) -> bool:
-        return self.pool_job not in (None, _pool_job())
-
-
 class LockObject(NotCopied, Generic[KeeperT, HeldT]):
     """The base of `Lock` and `AsyncLock`. It tracks the `with` blocks that use one lock object;
     each thread or task can have one.
@@ -373,6 +316,12 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         released it, by the `fork_count` of its process. A forked child thus does not take its
         parent's entry for its own.
         """
+        # The guard must not refer to this object, because a cycle would keep the client alive.
+        jobs, inside = self._jobs, self._inside
+        self._guard = ReleaseGuard(
+            running_job=lambda: jobs.get(inside.get(fork_count())),
+            user=lambda: inside.get(fork_count()),
+        )
 
     @property
     def is_client_closed(self) -> bool:
@@ -390,9 +339,8 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
     @property
     def held(self) -> HeldT:
         """The held lock, as a `with` block gets it. Raises ClientError before `acquire`."""
-        job, call = self._running_job, self._failed_call()
-        is_of_another = call is not None and call.lost_to(job) and not self._is_holder()
-        if job is None or job.held is None or is_of_another:
+        job = self._running_job
+        if job is None or job.held is None or self._guard.has_lost_to(job):
             raise NotHeld("this lock object is not held: call `acquire` first")
         return job.held
 
@@ -403,13 +351,6 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
     def _user(self) -> LockUser:
         return fork_count(), self._current()
 
-    def _caller(self) -> object:
-        """The running task, or else the thread. The tasks of one thread can share a `Lock` too."""
-        if "asyncio" in sys.modules:
-            with suppress(RuntimeError, AttributeError):  # no loop; another thread still imports it
-                return sys.modules["asyncio"].current_task() or threading.current_thread()
-        return threading.current_thread()
-
     def _new_job(self, kind: type[HeldT], timeout: float | None = None) -> LockJob[KeeperT, HeldT]:
         """Create the keeper's job for one block. `timeout` overrides the lock's own timeout."""
         keeper = self._keeper()
@@ -419,60 +360,10 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
             wanted = wanted._replace(timeout_s=timeout_s, waits=waits)
         return LockJob(keeper, wanted, kind)
 
-    def _note_acquire(self) -> tuple[AcquireCall, AcquireCall | None]:
-        """Record a call of `acquire` before it begins, because it can fail at any step. Returns the
-        new record, and the record of the caller's previous call if that call failed (otherwise
-        None).
-        """
-        call, previous = AcquireCall(self, self._running_job), self._failed_call()
-        kept: list[AcquireCall] = [
-            one for one in _OWN_CALLS.get() if one.lacks_lock and one.lock() not in (self, None)
-        ]
-        _OWN_CALLS.set((call, *kept))
-        return call, previous
-
-    def _own_call(self) -> AcquireCall | None:
-        for call in _OWN_CALLS.get():
-            if call.lock() is self:
-                return call
-        return None
-
-    def _failed_call(self) -> AcquireCall | None:
-        """The caller's latest `acquire`, if it has raised an error or returned False."""
-        call = self._own_call()
-        return call if call and call.lacks_lock and call.has_ended() else None
-
-    def _is_holder(self) -> bool:
-        return (job := self._running_job) is not None and job.caller is self._caller()
-
-    async def _acquire(
-        self,
-        call: AcquireCall,
-        previous: AcquireCall | None,
-        enter: Callable[[LockUser, float | None], Awaitable[object]],
-        blocking: bool,
-        timeout: float | None,
-    ) -> bool:
-        try:
-            is_taken = await self._try(partial(enter, (fork_count(), call)), blocking, timeout)
-        except BaseException as error:
-            call.order = next(_ORDER)
-            # The error may be raised again in another thread or task, which then calls `release`.
-            vars(error)[_FAILED_LOCK] = {id(self): call.order}
-            raise
-        finally:
-            call.holder = ref(job) if (job := self._running_job) else None
-        call.is_poll = True
-        # `threading.Condition` tries the lock that it holds.
-        call.lacks_lock = not (is_taken or self._is_holder())
-        if is_taken and previous:
-            # After `asyncio.to_thread`, the caller's context still has the previous call.
-            previous.lacks_lock = False
-        return is_taken
-
     async def _try(
         self,
-        enter: Callable[[float | None], Awaitable[object]],
+        call: AcquireCall,
+        enter: Callable[[LockUser, float | None], Awaitable[object]],
         blocking: bool,
         timeout: float | None,
     ) -> bool:
@@ -484,50 +375,12 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         if timeout == 0 and self.locked():
             return False
         try:
-            await enter(timeout)
+            await enter((fork_count(), call), timeout)
         except LockHeld:
             if may_fail:
                 return False
             raise
         return True
-
-    def _may_release(self, *, is_whole_job: bool = False) -> bool:
-        """Whether the caller may release the lock. Returns False or raises an error if this call of
-        `release` belongs to an `acquire` that has failed.
-
-        `is_whole_job` is true if a thread pool calls `release` directly, as after
-        `pool.submit(lock.release)`.
-        """
-        call, error = self._failed_call(), sys.exception()
-        if call and call.is_poll and call.was_in_another_job():
-            call = None  # a False counts only within the pool's job that got it
-        if (
-            call
-            and (is_whole_job or call.was_in_another_job())
-            and not call.lost_to(self._running_job)
-        ):
-            call = None  # it was an earlier job of this thread, and the holder has changed since
-        if self._is_holder():
-            if call is None or not self._is_from_acquire(error):
-                return True
-            call.lacks_lock = False  # its next call belongs to the `acquire` that has succeeded
-        if call and error is None:
-            call.is_poll = False
-            raise NothingToRelease(NOT_ACQUIRED)
-        # A new error would hide the one that is being handled.
-        return not (call or self._is_from_acquire(error))
-
-    def _is_from_acquire(self, error: BaseException | None) -> bool:
-        """Whether this error, or its cause, comes from the caller's failed `acquire`. The cause
-        counts because `asyncio.wait_for` raises TimeoutError from the cancellation.
-        """
-        own, (_, holder) = self._own_call(), self._inside.get(fork_count(), (0, None))
-        for one in (error, error.__cause__) if error else ():
-            if (order := getattr(one, _FAILED_LOCK, {}).get(id(self))) is not None:
-                # After an error in a pool thread, the caller may have tried again there.
-                may_be_retry = isinstance(holder, AcquireCall) and holder.order > order
-                return not may_be_retry or (own is not None and own.order == order)
-        return False
 
     def _add(self, who: LockUser, job: LockJob[KeeperT, HeldT]) -> None:
         """Register `job` as the attempt of `who` to take the lock. Raises ClientError if `who`
@@ -544,8 +397,7 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         """
         if self._inside.setdefault(fork_count(), who) != who:
             raise LockHeld(STILL_INSIDE)
-        if call := self._failed_call():  # a `with` block ends an earlier failure too
-            call.lacks_lock = False
+        self._guard.note_entered()
         assert job.held is not None, "the job has begun"
         return job.held
 
@@ -580,30 +432,6 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
             job.held.check_time()
 
 
-def _is_called_by_pool(frame: FrameType | None) -> bool:
-    caller = frame.f_back if frame else None
-    return caller is not None and caller.f_globals.get("__name__") == _POOL
-
-
-def _pool_job() -> object | None:
-    """Identifies the job of a `ThreadPoolExecutor` in which the caller runs, if any. All jobs of a
-    thread share one context, although they have different callers.
-    """
-    frame = inspect.currentframe()
-    # Sentry, a decorator or a lambda puts further frames between the pool and the lock.
-    while frame is not None and frame.f_globals.get("__name__") != _POOL:
-        frame = frame.f_back
-    if frame is None:
-        return None
-    variables = frame.f_locals
-    if sys.version_info < (3, 13):  # a copy, which would keep a job with an error in a cycle
-        variables.pop("self", None)
-    # The frame gets a mark, as debuggers do it (PEP 667). The frame itself would keep the job's
-    # client alive, and its `id` is used again.
-    mark: object = variables.setdefault("raftudp_job", object())
-    return mark
-
-
 class Lock(LockObject[ThreadKeeper, Held]):
     """Holds a lock during a `with` block. `Client.lock` returns it.
 
@@ -621,8 +449,9 @@ class Lock(LockObject[ThreadKeeper, Held]):
         waits without a limit. Without arguments, it waits for the lock's timeout as `with` does,
         and then raises `LockHeld`. If no server answers in time, it raises `NotDone`.
         """
-        call, previous = self._note_acquire()
-        return run_blocking(self._acquire, call, previous, self._enter, blocking, timeout)
+        call, previous = self._guard.note_acquire()
+        attempt = partial(self._try, call, self._enter, blocking, timeout)
+        return run_blocking(self._guard.run_acquire, call, previous, attempt)
 
     def release(self) -> None:
         """Release the lock after `acquire`. Raises `LockLost` if it was lost before.
@@ -630,7 +459,7 @@ class Lock(LockObject[ThreadKeeper, Held]):
         Any thread may release it, except a caller whose own `acquire` has failed, by an error or
         with False.
         """
-        if self._may_release(is_whole_job=_is_called_by_pool(inspect.currentframe())):
+        if self._guard.may_release(inspect.currentframe()):
             self.__exit__(None, None)
 
     async def _enter(self, who: LockUser, timeout: float | None) -> Held:
@@ -641,7 +470,7 @@ class Lock(LockObject[ThreadKeeper, Held]):
 
     def _enter_blocking(self, who: LockUser, timeout: float | None) -> Held:
         job = self._new_job(Held, timeout)
-        job.caller = self._caller()
+        job.caller = current_caller()
         try:
             self._add(who, job)
             job.keeper.enter(job)
