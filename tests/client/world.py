@@ -126,7 +126,16 @@ def range_page(
 ) -> RangePage:
     """An answer with keys that have the revision 1, and empty values."""
     page = Page(len(keys) + more, keys, ((1).to_bytes(8),) * len(keys))
-    return RangePage(number, Failure.NONE, 9, 9, start, page, False, is_last)
+    return RangePage(
+        request=number,
+        failure=Failure.NONE,
+        revision=9,
+        current=9,
+        start=start,
+        page=page,
+        has_indexes=False,
+        is_last=is_last,
+    )
 
 
 def for_kind(kind: type | tuple[type, ...], script: Script) -> Script:
@@ -324,7 +333,16 @@ class Replica:
             case Hello(number):
                 protocol = PROTOCOLS.get(self.version, PROTOCOL)
                 level = self.state.level if protocol >= 3 else 0
-                return [HelloAnswer(number, self.process, self.hint, self.is_open, protocol, level)]
+                return [
+                    HelloAnswer(
+                        request=number,
+                        process=self.process,
+                        leader=self.hint,
+                        is_open=self.is_open,
+                        protocol=protocol,
+                        level=level,
+                    )
+                ]
             case Write():
                 return [self._write(request)]
             case _ if isinstance(request, Read | RangePages) and not (request.stale or self.leads):
@@ -379,9 +397,17 @@ class Replica:
             case DiagnosisRequest(number):
                 return DiagnosisAnswer(number, (), "", ())
             case HistoryRequest(number, index):
-                return HistoryAnswer(number, index, index, (), ())
+                return HistoryAnswer(
+                    request=number, commit_index=index, first_index=index, entries=(), events=()
+                )
             case DigestRequest(number, index):
-                return DigestAnswer(number, index, True, bytes(32), 0)
+                return DigestAnswer(
+                    request=number,
+                    applied_index=index,
+                    is_expected=True,
+                    digest=bytes(32),
+                    keys_count=0,
+                )
             case AddressRequest(number, server):
                 return AddressAnswer(number, self.state.ip_addresses.get(server, ""))
             case ChallengeRequest(number):
@@ -422,10 +448,26 @@ class Replica:
 
     def status(self, number: int) -> StatusAnswer:
         return StatusAnswer(
-            number, self.name, self.identity.instance_id, "follower", "ready", "memory", 1,
-            self.hint, self.applied, self.applied, self.applied, 1, self.cluster, 1,
-            self.version, self.membership, False, True, (),
-        )  # fmt: skip
+            request=number,
+            name=self.name,
+            instance_id=self.identity.instance_id,
+            role="follower",
+            state="ready",
+            durability="memory",
+            term=1,
+            leader=self.hint,
+            commit_index=self.applied,
+            last_applied=self.applied,
+            last_log_index=self.applied,
+            last_log_term=1,
+            cluster=self.cluster,
+            uptime_s=1,
+            version=self.version,
+            membership=self.membership,
+            is_dismissed=False,
+            is_open=True,
+            followers=(),
+        )
 
 
 class SessionWorld:

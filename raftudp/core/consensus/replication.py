@@ -64,7 +64,13 @@ def append_from_leader(state: State, message: AppendEntries) -> AppendEntriesRes
         hint = log.greatest_index_not_above(previous, message.previous_log_term)
         hint_term = log.term_at(hint) if log.holds(hint) else 0
         level = state.configuration.level
-        return rejection(state.current_term, message.round, previous, (hint, hint_term), level)
+        return rejection(
+            state.current_term,
+            round_=message.round,
+            rejected_index=previous,
+            hint=(hint, hint_term),
+            level=level,
+        )
     entries = message.entries
     last = previous + len(entries)
     # Entries that the log has are kept: a late message must not cut off what a later one brought.
@@ -157,12 +163,20 @@ def reject(state: State, message: AppendEntries | EntryPiece) -> AppendEntriesRe
     lead the current term. It then numbers its rounds from the start, and would mistake the
     rejection for an answer to a new round.
     """
-    return rejection(state.current_term, 0, message.previous_log_index, (0, 0), 0)
+    return rejection(
+        state.current_term,
+        round_=0,
+        rejected_index=message.previous_log_index,
+        hint=(0, 0),
+        level=0,
+    )
 
 
 def reject_snapshot(state: State, message: InstallSnapshot) -> AppendEntriesResponse:
     """The response to a piece of a snapshot from an old term. Like `reject`, it names no round."""
-    return rejection(state.current_term, 0, message.index, (0, 0), 0)
+    return rejection(
+        state.current_term, round_=0, rejected_index=message.index, hint=(0, 0), level=0
+    )
 
 
 def _truncate_after(state: State, index: Index) -> None:

@@ -74,7 +74,9 @@ def sign_of_life(answer: AppendEntriesResponse) -> AppendEntriesResponse:
     confirms only the term and the round: it is a rejection of index 0, which says nothing about the
     log.
     """
-    return rejection(answer.term, answer.round, 0, (0, 0), answer.level)
+    return rejection(
+        answer.term, round_=answer.round, rejected_index=0, hint=(0, 0), level=answer.level
+    )
 
 
 class EntryPiece(NamedTuple):

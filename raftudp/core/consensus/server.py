@@ -256,18 +256,20 @@ class Server:
         last_index = state.log.last_index
         followers = tuple(
             FollowerStatus(
-                identity.name,
-                progress.match_index,
-                last_index - progress.estimated_last_index,
-                progress.rtt_us and max(progress.rtt_us, progress.delay_us),
-                None if progress.last_heard_us is None else now_us - progress.last_heard_us,
-                progress.path.rtt_us,
-                progress.path.loss,
-                replication.lag_bytes(state, progress),
-                state.is_left_behind(identity),
-                state.wants_to_stop(identity),
-                progress.path.arrived_count,
-                progress.path.lost_count,
+                name=identity.name,
+                match_index=progress.match_index,
+                lag_entries=last_index - progress.estimated_last_index,
+                rtt_us=progress.rtt_us and max(progress.rtt_us, progress.delay_us),
+                last_heard_us=None
+                if progress.last_heard_us is None
+                else now_us - progress.last_heard_us,
+                smoothed_rtt_us=progress.path.rtt_us,
+                loss=progress.path.loss,
+                lag_bytes=replication.lag_bytes(state, progress),
+                is_left_behind=state.is_left_behind(identity),
+                is_stopping=state.wants_to_stop(identity),
+                arrived_count=progress.path.arrived_count,
+                lost_count=progress.path.lost_count,
             )
             for identity, progress in (() if leadership is None else leadership.progress.items())
         )
@@ -585,10 +587,22 @@ class Server:
             state.levels.left_behind_in = state.cluster
             state.note(Action.OUTDATED, state.identity)
         if not self._check_term(leader, message.term, now_us):
-            self._send(leader, rejection(state.current_term, 0, 0, (0, 0), 0))
+            self._send(
+                leader,
+                rejection(state.current_term, round_=0, rejected_index=0, hint=(0, 0), level=0),
+            )
         elif state.role is not Role.LEADER:
             transitions.recognise_leader(state, leader, now_us)
-            self._send(leader, rejection(state.current_term, message.round, 0, (0, 0), supported))
+            self._send(
+                leader,
+                rejection(
+                    state.current_term,
+                    round_=message.round,
+                    rejected_index=0,
+                    hint=(0, 0),
+                    level=supported,
+                ),
+            )
 
     def _answer_leader(
         self, leader: ServerId, answer: AppendEntriesResponse | EntryPiecesReceived

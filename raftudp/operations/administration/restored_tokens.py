@@ -44,9 +44,9 @@ class TokenChanges:
     def lines(self, *, is_in_use: bool) -> list[str]:
         """The preview's lines about tokens. `is_in_use`: the cluster has keys."""
         kinds = (
-            ("add", self.added, "It can sign in again." * is_in_use),
-            ("change", self.changed, "It gets its earlier password and rights."),
-            ("delete", self.deleted, "It can't sign in any more."),
+            ("add", self.added, "can sign in again" if is_in_use else None),
+            ("change", self.changed, "gets its earlier password and rights"),
+            ("delete", self.deleted, "can't sign in any more"),
         )
         lines = []
         for verb, keys, result in kinds:
@@ -54,7 +54,8 @@ class TokenChanges:
                 what = "1 token or user" if len(keys) == 1 else f"{len(keys)} tokens or users"
                 lines.append(f"- {verb} {what}: {names_in(keys, TOKEN_RECORD_PREFIX)}")
                 if result:
-                    lines[-1] += f". {result if len(keys) == 1 else 'Each' + result[2:]}"
+                    subject = "It" if len(keys) == 1 else "Each"
+                    lines[-1] += f". {subject} {result}."
         if lines and is_in_use:
             lines.append(f"  To keep today's tokens and passwords, add {KEEP_TOKENS}")
         return lines
@@ -63,7 +64,7 @@ class TokenChanges:
 def names_in(keys: Sequence[bytes], prefix: bytes) -> str:
     """List the first keys without their prefix, and count the rest, for a message."""
     names = ", ".join(shown_key(key.removeprefix(prefix)) for key in keys[:GROUPS_SHOWN])
-    return names + f", and {len(keys) - GROUPS_SHOWN} more" * (len(keys) > GROUPS_SHOWN)
+    return f"{names}, and {len(keys) - GROUPS_SHOWN} more" if len(keys) > GROUPS_SHOWN else names
 
 
 def with_kept_tokens(
