@@ -75,7 +75,7 @@ def parse_options(words: Sequence[str]) -> argparse.Namespace:
     length.add_argument("--rounds", type=int, help="for each side; default: until a verdict")
     about_limit = (
         "the seconds after which a row of the summary ends without a verdict. A comparison with"
-        " the previous release gets a quarter, and other rows a twelfth; default: %(default)s"
+        " the baseline release gets a quarter, and other rows a twelfth; default: %(default)s"
     )
     length.add_argument("--limit", type=float, default=300, help=about_limit)
     parser.add_argument("--seconds", type=float, default=1, help="of a usual round; default: 1")
@@ -140,9 +140,9 @@ def peers_of(load: str) -> list[str]:
 
 
 def release_of(load: str) -> list[str]:
-    """It is saved with the figures, because "previous release" later means another one."""
+    """It is saved with the figures, because "baseline release" later means another one."""
     is_compared = any(row.load == load for row in RELEASE_ROWS)
-    return [f"previous release {RELEASE}"] if is_compared else []
+    return [f"baseline release {RELEASE}"] if is_compared else []
 
 
 def measure(group: Group, options: argparse.Namespace) -> Iterator[tuple[str, Measured]]:

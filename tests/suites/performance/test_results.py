@@ -125,7 +125,7 @@ def test_a_comparison_with_a_release_saves_its_version(load: str, names_it: bool
     pair = Pair(None, dict.fromkeys(compare.peers_of(load)))
     group = Group(lambda _: nullcontext(pair), {load: lambda *_: {RATE: 1}})
     [(_, one)] = compare.measure(group, compare.parse_options(["--rounds=1"]))
-    assert (f"previous release {LATEST}" in one.versions) == names_it
+    assert (f"baseline release {LATEST}" in one.versions) == names_it
 
 
 def test_several_peers_take_turns_and_the_readme_has_the_fastest_other_system() -> None:
@@ -135,7 +135,7 @@ def test_several_peers_take_turns_and_the_readme_has_the_fastest_other_system() 
         order.append(rate)
         return {RATE: rate}
 
-    pair = Pair(2, {"two writes": 9, "etcd": 1, "ZooKeeper": 3, "previous release": 4})
+    pair = Pair(2, {"two writes": 9, "etcd": 1, "ZooKeeper": 3, "baseline release": 4})
     sides = alternate(pair, one_round, lambda *_: len(order) > 4, 1, 1e4, compare.peers_of(load))
     assert order == [2, 1, 3, 4, 4, 3, 1, 2]
     table = headlines_text({load: Measured(*sides, 1, "", "", []).only([RATE])})
@@ -196,8 +196,8 @@ def test_a_round_ends_at_the_alarm_of_its_time_limit() -> None:
 
 
 def test_a_load_that_is_measured_again_does_not_change_the_versions_of_others() -> None:
-    old = measured(RATE, [1, 2])._replace(versions=["previous release 1"])
-    new = measured(RATE, [1, 2], "second")._replace(versions=["previous release 2"])
+    old = measured(RATE, [1, 2])._replace(versions=["baseline release 1"])
+    new = measured(RATE, [1, 2], "second")._replace(versions=["baseline release 2"])
     page = " ".join(page_text({"release-write-one": old, "release-jobs": new}).split())
-    assert "on first machine. Versions: previous release 1." in page
-    assert "on second machine: jobs of 8 workers. Versions: previous release 2." in page
+    assert "on first machine. Versions: baseline release 1." in page
+    assert "on second machine: jobs of 8 workers. Versions: baseline release 2." in page

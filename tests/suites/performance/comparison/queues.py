@@ -1,4 +1,4 @@
-"""Counters and job queues: beside kazoo, RQ and the previous release."""
+"""Counters and job queues: beside kazoo, RQ and the baseline release."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """A counter and a queue of each system, behind one interface.
 
-raftudp's part also runs with the previous release. Each class imports its own library, so that the
+raftudp's part also runs with the baseline release. Each class imports its own library, so that the
 others need not be installed.
 """
 

@@ -1,6 +1,6 @@
 """Measures one load on one running system, checks the outcome, and prints the figures as JSON.
 
-It also runs with the previous release. Each caller or worker is a process with its own client. They
+It also runs with the baseline release. Each caller or worker is a process with its own client. They
 report through shared memory, so a job needs no request of its own.
 """
 

@@ -1,6 +1,6 @@
 """A lock and a watch of each system. A client keeps its connection for all calls.
 
-raftudp's part also runs with the previous release. Each class imports its own library, so that a
+raftudp's part also runs with the baseline release. Each class imports its own library, so that a
 process loads only one.
 """
 

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from tests.suites.performance.report.data import Results
 from tests.suites.performance.report.rows import Compared, Row
 
-ETCD, ZOOKEEPER, RELEASE, TWO_WRITES = "etcd", "ZooKeeper", "previous release", "two writes"
+ETCD, ZOOKEEPER, RELEASE, TWO_WRITES = "etcd", "ZooKeeper", "baseline release", "two writes"
 LOCKS = (
     Row("lock-one-name-1", "1 caller, one name", headline="a lock, taken by one caller"),
     Row("lock-new-names-1", "1 caller, a new name each time"),
@@ -288,7 +288,7 @@ SECTIONS = (
         "PySyncObj",
     ),
     Section(
-        "Compared with the previous release",
+        "Compared with the baseline release",
         "Each side has its own replicas, gateways and clients. Under the steady load, 48 clients"
         " write about 500 times a second at random moments, and three watch all keys.",
         (
