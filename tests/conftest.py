@@ -6,47 +6,24 @@ marked `thorough` or `release`. tests/README.md says what runs when.
 
 from __future__ import annotations
 
+import pkgutil
 import signal
+import sys
 from collections.abc import Generator, Iterator
 
 import pytest
 import structlog
 from hypothesis import HealthCheck, settings
 
+import tests
 from tests import fast_collection, skip_check
 from tests.machine import workers_maximum
 from tests.sleep_check import recorded_sleeps
 
-# A failed `assert` in these support modules shows its values, as it does in a test file.
-pytest.register_assert_rewrite(
-    "tests.client.timed_operations",
-    "tests.core.store.pending_restores",
-    "tests.core.store.random_logs",
-    "tests.core.store.restoring",
-    "tests.core.store.words_machine",
-    "tests.formats.wire.checked_decoding",
-    "tests.gateways.etcd.grpc_caller",
-    "tests.gateways.etcd.http2_checks",
-    "tests.gateways.etcd.watch_stream",
-    "tests.gateways.http.paging",
-    "tests.gateways.shared.tls_peers",
-    "tests.native.message_cases",
-    "tests.native.random_runs",
-    "tests.native.store_pair",
-    "tests.operations.administration.recovery_operator",
-    "tests.server.replica.busy_leader",
-    "tests.server.replica.upgraded_cluster",
-    "tests.server.runtime.running_replica",
-    "tests.shell.completing",
-    "tests.suites.deployment.chart",
-    "tests.suites.features.subcommands",
-    "tests.suites.integration.backup_commands",
-    "tests.suites.integration.blocked_restores",
-    "tests.suites.integration.captured_shell",
-    "tests.suites.integration.etcd.administering",
-    "tests.suites.integration.etcd.administrator",
-    "tests.suites.integration.recipes",
-)
+# A failed `assert` in any support module shows its values, as it does in a test file. A name also
+# covers the modules below it. Modules that are already imported can't be rewritten.
+_names = (module.name for module in pkgutil.iter_modules(tests.__path__, "tests."))
+pytest.register_assert_rewrite(*(name for name in _names if name not in sys.modules))
 
 # A shell lets its background jobs ignore Ctrl-C, and all their processes inherit that. Tests that
 # press Ctrl-C in a process of their own would wait for ever. `nohup` does the same with SIGHUP.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import json
+import os
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
@@ -37,7 +38,7 @@ from raftudp.operations.administration.quorum_recovery import Recovered
 from raftudp.operations.local.process_failure import ProcessFailure
 from raftudp_shell.parsing.command_table import command_tree
 from raftudp_shell.printing.command_results import ExitStatus
-from raftudp_shell.printing.output import Output
+from raftudp_shell.printing.output import TRACEBACK_VARIABLE, Output
 from raftudp_shell.program.session import run_shell
 from raftudp_shell.running.context import CommandContext
 from raftudp_shell.running.lookups import Lookups
@@ -461,10 +462,22 @@ def run(
     return shell.exit_status
 
 
-def printed(capsys: Captured, cluster: FakeCluster, *lines: str, **options: Any) -> str:
-    """Run lines, and return the standard output."""
-    run(cluster, *lines, **options)
-    return capsys.readouterr().out
+def printed(
+    capsys: Captured,
+    cluster: FakeCluster,
+    *lines: str,
+    fails: bool = False,
+    **options: Any,
+) -> str:
+    """Run lines, and return the standard output.
+
+    The exit status must show a failure exactly if the test expects one. A crash is never expected.
+    """
+    with mock.patch.dict(os.environ, {TRACEBACK_VARIABLE: "1"}):
+        status = run(cluster, *lines, **options)
+    output, errors = capsys.readouterr()
+    assert (status is not ExitStatus.DONE) == fails and "Traceback" not in errors, errors or output
+    return output
 
 
 def printed_json(capsys: Captured, cluster: FakeCluster, *lines: str, **options: Any) -> list[Any]:

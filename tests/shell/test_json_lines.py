@@ -58,7 +58,7 @@ def test_status_of_one_server_has_the_same_fields(capsys: Captured) -> None:
     """NAME only selects the object."""
     (one,) = printed_json(capsys, FakeCluster(), "status ss-1")
     assert list(one) == [*STATUS_FIELDS, *DATA_FIELDS]
-    (silent,) = printed_json(capsys, FakeCluster(silent={"ss-1"}), "status ss-1")
+    (silent,) = printed_json(capsys, FakeCluster(silent={"ss-1"}), "status ss-1", fails=True)
     assert list(silent) == ["name", "error"]
 
 
@@ -92,7 +92,7 @@ def test_submit_has_these_fields(capsys: Captured) -> None:
 def test_compare_says_whether_it_was_done(capsys: Captured) -> None:
     """A different value is an outcome, not an error."""
     _, done, not_done = printed_json(
-        capsys, FakeCluster(), "sub w a 1", "sub c a 1 2", "sub c a 1 3"
+        capsys, FakeCluster(), "sub w a 1", "sub c a 1 2", "sub c a 1 3", fails=True
     )
     assert done == dict(zip(SUBMIT_FIELDS, ("compare", "a", "2", 6, "done"), strict=True))
     assert not_done == dict(
@@ -144,7 +144,7 @@ def test_a_failed_submit_says_its_outcome(
     capsys: Captured, failure: Exception, outcome: str
 ) -> None:
     """The five fields and the error. If the outcome is unknown, also the ID of the request."""
-    (failed,) = printed_json(capsys, FakeCluster(failure=failure), "sub c k 1 2")
+    (failed,) = printed_json(capsys, FakeCluster(failure=failure), "sub c k 1 2", fails=True)
     expected = ("compare", "k", "2", None, outcome)
     assert {name: failed[name] for name in SUBMIT_FIELDS} == dict(
         zip(SUBMIT_FIELDS, expected, strict=True)
@@ -203,7 +203,7 @@ def test_a_failed_command_has_its_fields_and_an_error(
 ) -> None:
     """It has the same fields as after a success. Unknown values are null."""
     (failed,) = printed_json(
-        capsys, FakeCluster(leader="", silent={"ss-1"}, failure=NotDone("no")), line
+        capsys, FakeCluster(leader="", silent={"ss-1"}, failure=NotDone("no")), line, fails=True
     )
     assert failed.pop("error")
     assert failed == fields

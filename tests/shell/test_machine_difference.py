@@ -16,7 +16,11 @@ TOLD = "not deterministic: ss-1 and ss-2 had other results than the leader."
 def test_commands_name_all_servers_that_differ(capsys: Captured, command: str) -> None:
     """With what to do. Other data would not help, because it would soon differ again."""
     cluster = FakeCluster(differing={"ss-1", "ss-2"}, digests={"ss-1": "cd" * 32})
-    out = " ".join(printed(capsys, cluster, command, processes=FakeProcessManager()).split())
+    out = " ".join(
+        printed(
+            capsys, cluster, command, fails=command == "compare", processes=FakeProcessManager()
+        ).split()
+    )
     assert TOLD in out
     assert "raftudp simulate --machine MODULE:CLASS" in out
     assert "forget" not in out

@@ -226,7 +226,7 @@ def test_help_in_30_columns(capsys: Captured, monkeypatch: pytest.MonkeyPatch) -
 
 def test_the_address_of_a_silent_server_is_shown_once(capsys: Captured) -> None:
     """It takes the place of the name, so the reason does not repeat it."""
-    out = printed(capsys, FakeCluster(silent={"ss-0", "ss-1", "ss-2"}), "status")
+    out = printed(capsys, FakeCluster(silent={"ss-0", "ss-1", "ss-2"}), "status", fails=True)
     assert out.splitlines()[-1] == "127.0.0.1:6002 did not answer within 10 s"
 
 
@@ -276,9 +276,9 @@ def test_commit_index_after_a_restart(capsys: Captured) -> None:
 def test_a_comparison_that_fails_does_not_claim_more_than_it_knows(capsys: Captured) -> None:
     """The key may be absent."""
     told = "not done: a is absent or has another value. To see it, run: submit read a\n"
-    assert printed(capsys, FakeCluster(), "submit compare a 1 2") == told
+    assert printed(capsys, FakeCluster(), "submit compare a 1 2", fails=True) == told
     cluster = FakeCluster(values={b"a": (b"0", 3)})
-    assert printed(capsys, cluster, "submit compare a 1 2") == told
+    assert printed(capsys, cluster, "submit compare a 1 2", fails=True) == told
 
 
 COMMAND = "raftudp recover --servers a=host:1,b=host:2 --marker /dir/marker --from a"
@@ -342,5 +342,5 @@ def test_status_suspects_a_missing_pod_only_if_the_addresses_are_right(
     cluster = Situation(line)
     evidence = Evidence(cluster.status(), places=cluster.places, pods=cluster.pods)
     monkeypatch.setattr("raftudp_shell.running.commands.status.evidence_of", lambda _: evidence)
-    text = printed(capsys, cluster, "status")
+    text = printed(capsys, cluster, "status", fails=not evidence.answers)
     assert ("ss-2: has no address now: its pod may be missing" in text) is blames_pod

@@ -160,6 +160,18 @@ def test_a_silent_member_can_be_removed() -> None:
     assert one.answers["out"] is None
 
 
+def test_a_member_that_never_answered_this_leader_can_be_removed() -> None:
+    """Such is a former leader that has crashed. It has acknowledged no membership."""
+    one = OneServer("abc")
+    one.win()
+    one.replicate(["b"])
+    one.give(MemberRemovalRequested("out", "c"))
+    for _ in range(3):
+        one.time_out()
+        one.replicate(["b"])
+    assert one.state.membership.dismissed == ("c",)
+
+
 def test_a_removal_needs_answers_to_a_later_round() -> None:
     """b answered in the same microsecond, and may have failed since.
 

@@ -185,3 +185,14 @@ def test_readers_of_one_key_share_only_requests_that_were_not_sent(
     http.client.before = failing(NoAnswer("no answer", "silent"), lambda _: True)
     failed = [http.begin("GET /v1/keys/a") for _ in range(8)]
     assert {call.answer().status for call in failed} == {503}
+
+
+def test_a_gateway_serves_at_once_after_a_recovery(http: Served, world: GatewayWorld) -> None:
+    """An ETag from before the recovery matches nothing. The clock is simulated."""
+    etag = http("PUT /v1/keys/a", b"1").headers["etag"]
+    world.store.recover()
+    began_s = world.loop.time()
+    # The gateway learns of the recovery from the refusal of the first request.
+    assert [http("PUT /v1/keys/a", b"2", {"If-Match": etag}).status for _ in range(2)] == [503, 412]
+    assert http("GET /v1/keys/a").body == b"1"
+    assert world.loop.time() - began_s < 0.5

@@ -31,7 +31,8 @@ from raftudp import (
 )
 from raftudp.client.locks.leader_loop import RETRY_S
 from raftudp.client.queues.queue_keys import QueueKeys
-from raftudp.client.queues.worker import QueueWorker
+from raftudp.client.queues.task_workers import EXPIRED_TIMEOUT_S
+from raftudp.client.queues.worker import GIVE_BACK_S, QueueWorker
 from raftudp.client.requests import ReadChanges
 from raftudp.core.store.keys.commands import Txn
 from tests.marks import thorough
@@ -43,7 +44,7 @@ from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
 @pytest.fixture(autouse=True)
 def long_wait_for_returned_jobs(monkeypatch: pytest.MonkeyPatch) -> None:
     """A worker that stops has only 2 s to return its job. A busy machine can need longer."""
-    monkeypatch.setattr("raftudp.client.queues.worker.GIVE_BACK_S", TIMEOUT_S)
+    monkeypatch.setattr("raftudp.client.queues.worker.GIVE_BACK_S", 15 * GIVE_BACK_S)
 
 
 def async_client(cluster: RealCluster) -> AsyncClient:
@@ -326,7 +327,7 @@ def test_a_job_that_blocks_the_loop_beyond_its_lease_is_finished(
 
     seen: list[int] = []
     other.put("q/waiting/a", "1")
-    with patch("raftudp.client.queues.task_workers.EXPIRED_TIMEOUT_S", TIMEOUT_S):
+    with patch("raftudp.client.queues.task_workers.EXPIRED_TIMEOUT_S", 30 * EXPIRED_TIMEOUT_S):
         asyncio.run(main())
     assert seen == [1] and not other.list()
 

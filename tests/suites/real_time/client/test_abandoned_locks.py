@@ -12,6 +12,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from itertools import count
+from pkgutil import resolve_name
 from types import FrameType
 
 import pytest
@@ -24,14 +25,13 @@ from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 from tests.suites.real_time.client.taken_locks import TTL_S, taken, wait_until_free
 
 pytestmark = pytest.mark.every_python
-WAIT_S = 60
 TRIES = 40
 TERMINATED = """
 import signal, sys, threading, time
 from raftudp import Client
 from raftudp.client.connection import program_exit
 
-program_exit.BLOCKS_END_US = 60_000_000  # a busy machine can need more than the usual 2 s
+program_exit.BLOCKS_END_US *= 30  # a busy machine can need more than the usual 2 s
 
 def work():
     with client.lock("n", ttl=600) as held:
@@ -58,16 +58,18 @@ wait()
 @pytest.fixture(autouse=True)
 def long_waits_for_releases(monkeypatch: pytest.MonkeyPatch) -> None:
     """A client waits only briefly for a release: a cancelled task for a quarter of a second.
-    A busy machine or a garbage collection can delay the servers' thread for longer.
+    A busy machine or a garbage collection can delay the servers' thread for longer. The real values
+    are multiplied, so that the tests still fail without a wait.
     """
     for name in (
         "async_client.SETTLE_S",
         "async_client.CLOSE_S",
         "locks.async_lock.GIVEN_UP_S",
         "locks.held_lock.RELEASE_TIMEOUT_S",
+        "connection.session_thread.LOCKS_END_US",
     ):
-        monkeypatch.setattr(f"raftudp.client.{name}", WAIT_S)
-    monkeypatch.setattr(session_thread, "LOCKS_END_US", WAIT_S * 1_000_000)
+        constant = f"raftudp.client.{name}"
+        monkeypatch.setattr(constant, 40 * resolve_name(constant))
 
 
 async def use(client: AsyncClient, name: str) -> None:
