@@ -119,6 +119,14 @@ def test_the_leader_is_found_in_time(world: NamedLeader, dns: str, is_status: bo
         assert isinstance(world.ask(Put(b"a", b"1")), Written)
 
 
+def test_a_name_is_soon_resolved_again(world: NamedLeader) -> None:
+    world.dns = [DEAD]
+    world.reported.clear()
+    assert isinstance(world.ask(Get(b"a")), NoAnswer)
+    world.dns = [world.address_of("ss-2")]
+    assert isinstance(world.ask(Put(b"a", b"1"), 1_500), Written)
+
+
 def test_further_addresses_get_nothing_while_the_first_one_answers(world: NamedLeader) -> None:
     world.dns = [world.address_of("ss-2"), DEAD]
     assert isinstance(world.ask(Put(b"a", b"1")), Written)

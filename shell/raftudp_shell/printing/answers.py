@@ -25,7 +25,12 @@ def read_answer(terminal: IO[str]) -> str | None:
     """
     was_waiting = _has_input(terminal, 0)
     line = _waiting_line(terminal) if was_waiting else terminal.readline()
-    if not line or is_answer(line) or not (was_waiting or _has_input(terminal, PASTE_PAUSE_S)):
+    is_entered = line.endswith(("\r", "\n"))  # a pasted `yes` confirms nothing without Enter
+    if (
+        not line
+        or (is_entered and is_answer(line))
+        or not (was_waiting or _has_input(terminal, PASTE_PAUSE_S))
+    ):
         return line
     with suppress(termios.error):  # the terminal is closed
         termios.tcflush(terminal, termios.TCIFLUSH)

@@ -157,13 +157,16 @@ def test_a_single_command_takes_no_pasted_line_for_its_answer(
         terminal.expect_exact("1 key deleted")
 
 
-@pytest.mark.parametrize(("line", "is_taken"), [("y", True), ("0a" * 16, True), ("ls", False)])
-def test_lines_that_were_pasted_into_bash_end_with_a_return(line: str, is_taken: bool) -> None:
+@pytest.mark.parametrize(
+    ("paste", "answer"),
+    [("y\rls\r", "y\r"), ("0a" * 16 + "\r",) * 2, ("ls\ry\r", None), ("yes", None)],
+)
+def test_lines_that_were_pasted_into_bash_end_with_a_return(paste: str, answer: str | None) -> None:
     keyboard, terminal = os.openpty()
     with os.fdopen(keyboard, "wb", 0) as keys, os.fdopen(terminal) as answers:
         usual = termios.tcgetattr(terminal)
         tty.setraw(terminal)
-        keys.write(f"{line}\recho next\r".encode())
+        keys.write(paste.encode())
         assert select.select([terminal], [], [], TIMEOUT_S)[0]
         termios.tcsetattr(terminal, termios.TCSANOW, usual)
-        assert read_answer(answers) == (f"{line}\r" if is_taken else None)
+        assert read_answer(answers) == answer

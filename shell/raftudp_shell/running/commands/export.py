@@ -184,10 +184,10 @@ def _warn_of_times_to_live(
         for key, left_s in context.client.lifetimes(keys[:CHECKED_KEYS_MAXIMUM]):
             if left_s is not None:
                 warnings.add(f"the key has a time to live. {_KEYS_STAY}", text_of(key))
-        if len(keys) <= CHECKED_KEYS_MAXIMUM:
+        # For a large export the note is routine, because it does not depend on the keys.
+        if len(keys) <= CHECKED_KEYS_MAXIMUM or not context.shows_routine:
             return
-    if context.shows_routine:  # each large export gets here, whatever its keys are
-        context.say(f"Not all keys were checked for a time to live. {_KEYS_STAY}")
+    context.say(f"Not all keys were checked for a time to live. {_KEYS_STAY}")
 
 
 @contextmanager

@@ -9,15 +9,17 @@ import signal
 import subprocess
 import sys
 import threading
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from itertools import count
 from pkgutil import resolve_name
 from types import FrameType
+from unittest.mock import Mock
 
 import pytest
 
-from raftudp import AsyncClient, Client, ClientError, Held, LockLost, NotDone
+from raftudp import AsyncClient, Client, ClientError, Held, LockHeld, LockLost, NotDone
 from raftudp.client.connection import session_thread
 from raftudp.client.locks.held_lock import Lock
 from raftudp.client.locks.lock_progress import key_of
@@ -390,3 +392,26 @@ def test_a_forked_process_has_no_lock(servers: ScriptedServers) -> None:
         assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
         held.check()
         assert taken(servers)
+
+
+def test_a_refused_block_has_released_its_lock_when_it_gets_the_error(
+    servers: ScriptedServers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A block is refused while another one of its lock object has lost the lock, and still runs."""
+
+    async def main() -> None:
+        async with AsyncClient(servers.addresses, key=KEY) as client:
+            lock = client.lock("n", ttl=TTL_S)
+            monkeypatch.setattr(lock, "_begin", Mock(side_effect=LockHeld("still inside")))
+            with pytest.raises(LockHeld, match="still inside"):
+                await lock.acquire()
+            assert not taken(servers)
+
+    asyncio.run(main())
+
+
+def test_a_lock_object_is_freed_without_a_collection(servers: ScriptedServers) -> None:
+    """It keeps its client alive."""
+    with Client(servers.addresses, key=KEY) as client:
+        lock = weakref.ref(client.lock("n"))
+        assert lock() is None
