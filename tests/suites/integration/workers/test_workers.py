@@ -75,13 +75,18 @@ def web_server(line: str, folder: Path, environment: dict[str, str]) -> Iterator
 def celery(folder: Path, environment: dict[str, str]) -> Iterator[Work]:
     def work(names: list[str]) -> list[dict[str, Any]]:
         sent = [sender["app"].send_task("application.work", [name]) for name in names]
+        # The file system broker reads a message as soon as its file exists, so only
+        # complete files are moved into the queue.
+        for message in sorted((folder / "outbox").iterdir()):
+            message.rename(folder / "queue" / message.name)
         return [result.get(timeout=120, interval=0.05) for result in sent]
 
     pytest.importorskip("celery")
-    for name in ("queue", "results"):
+    for name in ("outbox", "queue", "results"):
         (folder / name).mkdir()
     sender: dict[str, Any] = {}
     exec(settings := CELERY.format(folder=folder), sender)
+    sender["app"].conf.broker_transport_options["data_folder_out"] = str(folder / "outbox")
     (folder / "tasks.py").write_text(f"{settings}\nimport application\napp.task(application.work)")
     line = f"celery -A tasks worker -c {WORKERS} --max-tasks-per-child 3 --prefetch-multiplier 0"
     with running(line, folder, env=environment):
