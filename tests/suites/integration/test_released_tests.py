@@ -57,6 +57,12 @@ LATER_FILES = {
     "0.11.2": _FILES_SINCE_0_11_2,
     "0.11.3": _FILES_SINCE_0_11_2,
     "0.11.4": _FILES_SINCE_0_11_2,
+    "0.11.5": {
+        "client": "claims counting",
+        "suites/features": "address_forms durations shell_class shell_scripts",
+        "suites/real_time": "repeated_signals",
+        "suites/integration": "django signals_at_exit",
+    },
 }
 """By release: its files that the previous release lacks."""
 _SINCE_0_11_1 = {

@@ -22,6 +22,7 @@ COMMITS = {
     "0.11.2": "40c6b808",
     "0.11.3": "4b936215",
     "0.11.4": "1c190fd0",
+    "0.11.5": "eee5c7bd",
 }
 RELEASES = tuple(COMMITS)
 PREVIOUS = "0.10.0"
