@@ -186,7 +186,9 @@ class Configuration:
     With less, watches can resume and reads can go back only a shorter time.
     """
     is_data_limit_given: bool
-    """Whether the user has set `data_bytes_maximum`. Otherwise it follows the memory limit."""
+    """Whether the user has set `data_bytes_maximum`. Otherwise the data limit follows the memory
+    limit, up to `data_bytes_maximum`.
+    """
     is_history_limit_given: bool
     """Whether the user has set `history_bytes_maximum`. Otherwise it follows the data limit."""
     datagram_bytes: int | None

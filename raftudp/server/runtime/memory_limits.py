@@ -1,6 +1,9 @@
 """Adjusts a replica's limits for data and history when its memory limit changes.
 
-Kubernetes, Docker and systemd can all change that limit while the process runs.
+Kubernetes, Docker and systemd can all change that limit while the process runs. The replica's
+limits follow it down and back, but never exceed their values at the start. A raise often ends with
+the process, as for a pod that was resized in place. The next process could then not hold a store
+that had grown meanwhile.
 """
 
 from __future__ import annotations
@@ -25,8 +28,10 @@ def follow_memory_limit(
         return
     if not any(control_groups("memory", Path("/"))):
         return  # a process that can't open files now would get the memory of the whole machine
+
     memory_bytes = memory_maximum()
-    data_bytes = default_data_bytes_maximum(memory_bytes)
+    fitting_bytes = default_data_bytes_maximum(memory_bytes)
+    data_bytes = min(fitting_bytes, configuration.data_bytes_maximum)
     if data_bytes != replica.service.writes.data_limit.bytes_maximum:
         replica.limit_data(data_bytes)
         telemetry.log_event(
@@ -36,6 +41,8 @@ def follow_memory_limit(
             f" limit is {size_text(data_bytes)}.",
             data_bytes_maximum=data_bytes,
         )
+    telemetry.handle_unused_memory(memory_bytes, data_bytes, fitting_bytes)
+
     if not configuration.is_history_limit_given:
         # This is done each time, because a store from a snapshot begins with the initial limit.
         replica.limit_history(default_history_bytes(data_bytes))

@@ -92,7 +92,7 @@ LEVELS: Final[Mapping[Action, int]] = {
 FIRST_FIELDS: Final = ("timestamp", "event", "level", "server", "message")
 """The fields with which each JSON line begins, in this order."""
 MAKE_ROOM: Final = (
-    "delete keys that are not needed, or give all replicas more memory"
+    "delete keys that are not needed, or restart all replicas with more memory"
     " (or a higher --data-bytes-maximum, if they have enough); `raftudp du` shows the largest"
     " prefixes"
 )
@@ -314,6 +314,8 @@ class Telemetry:
         self._member_news = MemberNews(silent_us)
         self.lossy_paths = LossyPaths(silent_us)
         self._data_warnings = DataWarnings()
+        self._memory_bytes = 0
+        """The process's memory limit at the latest call of `handle_unused_memory`."""
         self._logged_commit = (0, 0)
         """The commit index that was logged last, and the time of that line in microseconds."""
         self._latest_action: Action | None = None
@@ -508,6 +510,24 @@ class Telemetry:
             data_bytes_maximum=limit.bytes_maximum,
             **facts,
         )
+
+    def handle_unused_memory(self, memory_bytes: int, limit_bytes: int, fitting_bytes: int) -> None:
+        """Log once for each new memory limit that has room for more than the data limit.
+        `fitting_bytes` is the data limit of a replica that starts with this memory.
+        """
+        is_new = memory_bytes != self._memory_bytes
+        self._memory_bytes = memory_bytes
+
+        if is_new and fitting_bytes > limit_bytes:
+            self.log_event(
+                logging.WARNING,
+                "data_limit_needs_restart",
+                message=f"{self.subject} now has {size_text(memory_bytes)} of memory, but its data"
+                f" limit rises above {size_text(limit_bytes)} only with a restart.",
+                what_to_do="for more room, raise the memory limit with which the replicas start"
+                " (on Kubernetes, in the StatefulSet), and restart them one at a time",
+                data_bytes_maximum=limit_bytes,
+            )
 
     def handle_format_fault(self, fault: FormatFault, now_us: int) -> None:
         """Log data that could not be encoded or decoded."""
