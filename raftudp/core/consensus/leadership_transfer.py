@@ -16,15 +16,22 @@ from raftudp.core.consensus.role_state import DiskProbe, LeadershipTransfer
 from raftudp.core.consensus.state import State
 from raftudp.core.consensus.trace import DISK_BEHIND, Action
 from raftudp.core.consensus.vocabulary import Entry, EntryKind, Index, Role, ServerId
+from raftudp.limits import MIB
 
 DISK_LAG_US_MAXIMUM: Final = 10_000_000
 """How long a leader's disk may lack a committed entry before the leader tries to hand over, and
 the shortest time between two attempts.
 """
 LONG_DISK_LAG_US: Final = 30_000_000
-"""The lag of a leader's disk from which a slow election is better than a growing use of memory."""
+"""The shortest lag of a leader's disk at which the leader accepts a slow election."""
+LARGE_BACKLOG_BYTES: Final = 8 * MIB
+"""The size of a leader's unsaved entries from which a slow election is better than a growing use of
+memory. Such an election pauses reads and renewals for seconds, so clients can lose their locks.
+"""
 SLOW_SAVING_US: Final = 10_000_000
-"""How long the followers may take to save the NOOP once the lag exceeds `LONG_DISK_LAG_US`."""
+"""How long the followers may take to save the NOOP once the leader's disk has reached both
+`LONG_DISK_LAG_US` and `LARGE_BACKLOG_BYTES`.
+"""
 
 
 def begin(state: State, target: str | None, now_us: int, detail: str = "") -> Refusal | None:
@@ -62,6 +69,7 @@ def watch_own_disk(state: State, now_us: int) -> Entry | None:
     leadership = state.as_leader
     leadership.disk_lag.update(leadership.persisted_index, state.commit_index, now_us)
     lag_us = now_us - leadership.disk_lag.since_us
+    unsaved_bytes = _measure_unsaved_bytes(state)
     probe = leadership.disk_probe
     if lag_us < DISK_LAG_US_MAXIMUM or leadership.transfer is not None:
         return None
@@ -72,7 +80,7 @@ def watch_own_disk(state: State, now_us: int) -> Entry | None:
     round_trip_us = max(progress.network_rtt_us for progress in saved)
     saving_us = now_us - probe.appended_us - round_trip_us
     allowed_us = state.configuration.election_timeout_us_maximum
-    if lag_us >= LONG_DISK_LAG_US:
+    if lag_us >= LONG_DISK_LAG_US and unsaved_bytes >= LARGE_BACKLOG_BYTES:
         allowed_us = max(allowed_us, SLOW_SAVING_US)
     leadership.disk_probe = probe._replace(is_evaluated=True)
     if saving_us <= allowed_us and not probe.is_evaluated:
@@ -82,6 +90,22 @@ def watch_own_disk(state: State, now_us: int) -> Entry | None:
         leadership.disk_probe = DiskProbe(state.log.last_index + 1, now_us)
         return Entry(state.current_term, EntryKind.NOOP, b"")
     return None
+
+
+def _measure_unsaved_bytes(state: State) -> int:
+    """Update `Leadership.saved_total_bytes`, and return the size of the leader's unsaved entries.
+
+    Compacted entries count too, because they stay in memory until the runtime has written them.
+    """
+    leadership = state.as_leader
+    log = state.log
+
+    # The leader's disk had the entries of earlier terms when it saved the leader's vote.
+    saved_index = max(leadership.persisted_index, leadership.first_index_of_term - 1)
+    if log.holds(saved_index):
+        leadership.saved_total_bytes = log.total_bytes_at(saved_index)
+
+    return log.total_bytes_at(log.last_index) - leadership.saved_total_bytes
 
 
 def _healthy_followers_with(state: State, index: Index, now_us: int) -> list[Progress]:

@@ -132,6 +132,13 @@ class Log:
         assert first > base_index
         return self._ends[last - base_index] - self._ends[first - base_index - 1]
 
+    def total_bytes_at(self, index: Index) -> int:
+        """The running total of the entries' sizes at `index`, which the log must hold. Only
+        differences are meaningful. A compaction does not change the totals.
+        """
+        assert self.holds(index)
+        return self._ends[index - self.base.index]
+
     def term_at(self, index: Index) -> Term:
         """The term at `index`, which must be the base or an entry of the log."""
         place = index - self.base.index

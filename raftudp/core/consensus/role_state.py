@@ -87,6 +87,10 @@ class Leadership:
     """Tracks how long the leader's own disk has lacked a committed entry. This can happen because a
     quorum of followers is enough for a commit.
     """
+    saved_total_bytes: int = 0
+    """`Log.total_bytes_at` of the last entry that the leader's disk had at the latest heartbeat. It
+    is kept here, because that entry may be compacted while the disk hangs.
+    """
     may_commit: bool = False
     """Whether the commit index must be calculated again, because a server has stored more entries
     or the membership has changed.

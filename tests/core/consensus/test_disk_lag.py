@@ -8,6 +8,7 @@ import pytest
 
 from raftudp.core.consensus.inputs import (
     EntriesPersisted,
+    LogCompacted,
     MemberRemovalRequested,
     TransferRequested,
 )
@@ -16,6 +17,7 @@ from raftudp.core.consensus.messages import TimeoutNow
 from raftudp.core.consensus.state import NEVER
 from raftudp.core.consensus.trace import DISK_BEHIND, Action
 from raftudp.core.consensus.vocabulary import EntryKind
+from raftudp.limits import KIB, MIB
 from tests.core.consensus.leading import Leading, asks
 
 HUNG_MS = 10**9
@@ -123,6 +125,13 @@ class HungLeader(Leading):
             saved = max(index for index, sent_us in self._sent_us.items() if sent_us <= before_us)
             self.acknowledge(follower, match_index=saved)
 
+    def write(self, size_bytes: int) -> None:
+        """Commit entries with this much data, which the followers save at once."""
+        for _ in range(size_bytes // (64 * KIB)):
+            self.propose(bytes(64 * KIB))
+            self._sent_us[self.state.log.last_index] = -NEVER
+            self.answer_heartbeat()
+
     def no_ops(self) -> int:
         return sum(entry.kind is EntryKind.NOOP for entry in self.appended)
 
@@ -157,6 +166,7 @@ def test_a_leader_stays_while_an_election_would_wait_for_another_disk(
 def test_after_thirty_seconds_a_leader_accepts_a_slow_election(sync_ms: int) -> None:
     """Its memory would grow without end. A failed handover is still not repeated at once."""
     one = HungLeader()
+    one.write(8 * MIB)
     one.sync_ms = dict.fromkeys("bc", sync_ms)
     one.beats(29_900)
     assert not one.actions
@@ -165,10 +175,55 @@ def test_after_thirty_seconds_a_leader_accepts_a_slow_election(sync_ms: int) -> 
     assert one.actions.count(Action.TRANSFER) == 1
 
 
+@pytest.mark.parametrize("is_compacted", [False, True])
+def test_a_leader_accepts_a_slow_election_only_from_eight_mib_of_unsaved_entries(
+    is_compacted: bool,
+) -> None:
+    """The election would pause reads. Compaction does not free the entries that wait for a disk."""
+    one = HungLeader()
+    one.sync_ms = dict.fromkeys("bc", 3_000)
+    one.write(8 * MIB - 64 * KIB)
+    one.beats(60_000)
+    assert not one.actions
+
+    if is_compacted:
+        one.give(LogCompacted(one.state.commit_index))
+        assert one.state.log.size_bytes < KIB
+    one.write(64 * KIB)
+    one.until(Action.TRANSFER, 14_000)
+
+
+def test_saved_entries_are_no_reason_for_a_slow_election() -> None:
+    one = HungLeader()
+    one.sync_ms = dict.fromkeys("bc", 3_000)
+    one.write(8 * MIB)
+    one.persist()
+    one.beat()
+
+    one.write(64 * KIB)
+    one.give(LogCompacted(one.state.commit_index))
+    one.beats(60_000)
+    assert one.no_ops() and not one.actions
+
+
+def test_entries_of_earlier_terms_are_no_reason_for_a_slow_election() -> None:
+    """The leader's disk hangs right after the election, so it reports nothing in this term."""
+    one = HungLeader()
+    one.sync_ms = dict.fromkeys("bc", 3_000)
+    one.write(8 * MIB)
+    one.persist()
+    one.follow(term=3)
+    one.win()
+
+    one.beats(60_000)
+    assert one.no_ops() > 1 and Action.TRANSFER not in one.actions
+
+
 @pytest.mark.parametrize("later_sync_ms", [11_000, HUNG_MS])
 def test_a_leader_stays_if_a_slow_disk_of_another_gets_worse(later_sync_ms: int) -> None:
     """What that disk has saved earlier shows nothing. The leader can still serve reads."""
     one = HungLeader()
+    one.write(8 * MIB)
     one.sync_ms = {"c": 700}
     one.beats(29_000)
     one.sync_ms = {"c": later_sync_ms}
@@ -181,7 +236,7 @@ def test_a_leader_stays_if_its_disk_returns_during_the_probe() -> None:
     one.sync_ms = {"c": 300}
     one.beats(10_200)
     assert one.no_ops() == 1
-    one.give(EntriesPersisted(one.state.log.last_index, one.state.log.last_term))
+    one.persist()
     one.beats(11_000)
     assert not one.actions and one.no_ops() == 1
 
