@@ -63,6 +63,8 @@ def test_a_lock_is_used_and_renewed_only_by_its_holder() -> None:
     """After a recovery, the earlier holder may still renew it."""
     resource = Resource(EventQueue(), opened().checks)
     lockers: list[Any] = [SimpleNamespace(name=name, has_lock=lambda _: False) for name in "ab"]
+    for locker in lockers:
+        resource.note_request(locker)
     resource.grant(lockers[0], 1, 0, CLUSTER)
     resource.grant(lockers[1], 2, 1, CLUSTER)
     resource.renew(lockers[0], 1, 2, CLUSTER._replace(epoch=2))

@@ -17,6 +17,7 @@ from raftudp.client.locks.lock_progress import LockProgress, key_of
 from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Renewed, Value
 from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.commands import PutWithTtl, RenewTtl
 from raftudp.errors import ClientError, StoreFull
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
@@ -55,7 +56,8 @@ class _Grant(NamedTuple):
 
     locker: Locker
     cluster: Cluster | None
-    began_us: int
+    asked_us: int
+    """When the client sent the request from which it counts the lock's time to live."""
 
 
 class Resource:
@@ -69,6 +71,8 @@ class Resource:
         self._highest_accepted = 0
         self._grants: dict[int, _Grant] = {}
         """All grants of the lock, by fencing token."""
+        self._asked_us: dict[str, int] = {}
+        """The time of each client's latest `note_request`, by the client's name."""
         self.highest_granted = 0
         """The highest fencing token that any client got with the lock. 0 before the first grant."""
         self.unserved: set[str] = set()
@@ -81,6 +85,10 @@ class Resource:
         """The cluster that clients can use now."""
         return self._checks.moment().cluster
 
+    def note_request(self, locker: Locker) -> None:
+        """Record that `locker` now sends a request that begins the lock's time to live."""
+        self._asked_us[locker.name] = self._schedule.now_us
+
     def grant(self, locker: Locker, token: int, earlier: int, cluster: Cluster | None) -> None:
         """Check and record that `locker` got the lock with the fencing token `token`. `earlier` is
         the highest token that was granted before its request.
@@ -89,12 +97,12 @@ class Resource:
         still rely on the lock. Two holders are tolerated after a clock jump, or after a recovery,
         which may lose the lock. Only fencing tokens protect the resource then.
         """
-        now_us = self._schedule.now_us
         if token <= earlier or token in self._grants:
             raise Violation("token", f"{locker.name} got {token} after {earlier} was given out")
         last = self._grants.get(self.highest_granted)
         if last is not None and last.locker.has_lock(self.highest_granted):
-            jumped = self._checks.clock_jumped_us >= last.began_us
+            # The leader already counts the time to live while its answer is on the way.
+            jumped = self._checks.clock_jumped_us >= last.asked_us
             if cluster == last.cluster and not jumped and token > self.highest_granted:
                 raise Violation(
                     "lock",
@@ -102,7 +110,7 @@ class Resource:
                     f" it with {self.highest_granted}",
                 )
         self.unserved.discard(locker.name)
-        self._grants[token] = _Grant(locker, cluster, now_us)
+        self._grants[token] = _Grant(locker, cluster, self._asked_us[locker.name])
         self.highest_granted = max(self.highest_granted, token)
 
     def renew(self, locker: Locker, token: int, earlier: int, cluster: Cluster | None) -> None:
@@ -210,6 +218,8 @@ class Locker(SimulatedCaller):
             return
         self._earlier_token = self._resource.highest_granted
         request = progress.next_request(now_us, self._session.roster.cluster)
+        if isinstance(request, PutWithTtl | RenewTtl):
+            self._resource.note_request(self)
         self._submit(request)
 
     def _is_elsewhere(self) -> bool:
