@@ -32,6 +32,10 @@ SLOW_SAVING_US: Final = 10_000_000
 """How long the followers may take to save the NOOP once the leader's disk has reached both
 `LONG_DISK_LAG_US` and `LARGE_BACKLOG_BYTES`.
 """
+NOTICE_HEARTBEATS: Final = 2
+"""The number of heartbeats after an election in which followers ask the new leader to stop or to
+leave. They repeat the request at each heartbeat, so one may be lost.
+"""
 
 
 def begin(state: State, target: str | None, now_us: int, detail: str = "") -> Refusal | None:
@@ -149,7 +153,24 @@ def _most_complete_follower(state: State, name: str | None, now_us: int) -> Serv
         for other, progress in state.as_leader.progress.items()
         if name in (None, other.name)
         and state.membership.is_filled_by(other)
-        and (name is not None or not state.wants_to_stop(other))
+        and (name is not None or _is_staying(state, other, progress))
         and state.is_answering(progress, now_us)
     ]
     return max(heard)[1] if heard else None
+
+
+def _is_staying(state: State, follower: ServerId, progress: Progress) -> bool:
+    """Whether a follower can be expected to keep the leadership. One that stops or leaves would
+    hand it on at once, and two such servers would hand it back and forth.
+    """
+    leadership = state.as_leader
+    if state.wants_to_stop(follower) or follower.name in leadership.removals:
+        return False
+
+    is_ending = state.shutdown.is_stopping or state.shutdown.is_leaving
+    if not is_ending:
+        return True
+
+    # A new leader learns of the others' stops only when they repeat their requests.
+    informed_us = leadership.elected_us + NOTICE_HEARTBEATS * state.configuration.heartbeat_us
+    return progress.last_heard_us is not None and progress.last_heard_us >= informed_us

@@ -4,14 +4,20 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.core.consensus.inputs import ReadRequested, TransferRequested
-from raftudp.core.consensus.messages import RequestPreVote, RequestVote, TimeoutNow
+from raftudp.core.consensus.inputs import (
+    Input,
+    LeaveRequested,
+    ReadRequested,
+    StopRequested,
+    TransferRequested,
+)
+from raftudp.core.consensus.messages import Leave, RequestPreVote, RequestVote, TimeoutNow
 from raftudp.core.consensus.outputs import Outputs, Refusal
 from raftudp.core.consensus.replication_messages import AppendEntries
 from raftudp.core.consensus.trace import HANDOVER, Action
 from raftudp.core.consensus.vocabulary import Role
 from raftudp.simulation.schedules.scripted_cluster import opened
-from tests.core.consensus.leading import Leading
+from tests.core.consensus.leading import HEARTBEAT_MS, Leading
 from tests.core.consensus.one_server import OneServer, follower_of, identity
 
 
@@ -150,6 +156,31 @@ def test_by_default_the_follower_with_the_most_complete_log_is_chosen() -> None:
     one.acknowledge("c")
     transfer(one, None)
     assert one.sent(TimeoutNow, "c") == [TimeoutNow(2)]
+
+
+def test_a_follower_that_leaves_is_not_chosen() -> None:
+    """It would hand the leadership on at once. Here d is down, so c is not removed."""
+    one = Leading("abcd")
+    one.falls_silent("d")
+    one.beats(1_000)
+    one.receive("c", Leave(1, 1))
+
+    transfer(one, None)
+
+    assert one.state.as_leader.transfer.target.name == "b"
+
+
+@pytest.mark.parametrize("ending", [StopRequested(), LeaveRequested()])
+def test_a_new_leader_that_ends_first_learns_who_else_does(ending: Input) -> None:
+    one = Leading()
+    one.give(ending)
+    one.beats(HEARTBEAT_MS)
+    transfer(one, None)
+    assert one.answers["t"] is Refusal.NO_TARGET
+
+    one.beats(HEARTBEAT_MS)
+    transfer(one, None)
+    assert one.answers["t"] is None
 
 
 def test_without_recent_answers_there_is_no_target() -> None:
