@@ -192,8 +192,8 @@ class ShutdownState:
     leave_deadline_us: int = NEVER
     """When this server next asks the leader to remove it."""
     is_stopping: bool = False
-    """Whether this server was told to stop for a later restart, and so asks the leader for
-    permission.
+    """Whether this server asks the leader for permission to stop: for a later restart, or because
+    it is leaving and was not removed in time.
     """
     may_stop: bool = False
     """The leader of the current term gave permission to stop."""

@@ -904,7 +904,9 @@ class Server:
                 self._use_machine(token, command, now_us)
             case LeaveRequested():
                 if not state.shutdown.is_leaving:
-                    state.shutdown.is_leaving, state.shutdown.leave_deadline_us = True, now_us
+                    state.shutdown.is_leaving = True
+                    state.shutdown.leave_deadline_us = now_us
+                    stop_permission.withdraw(state)
             case StopRequested():
                 stop_permission.begin(state, now_us)
             case _:

@@ -23,6 +23,17 @@ def begin(state: State, now_us: int) -> None:
         state.shutdown.is_stopping, state.shutdown.stop_deadline_us = True, now_us
 
 
+def withdraw(state: State) -> None:
+    """Stop asking for permission, and give up one that was granted.
+
+    A permission must be used at once, because the leader counts again on a member that keeps
+    answering. A server that waits for its removal would use it too late.
+    """
+    state.shutdown.is_stopping = False
+    state.shutdown.may_stop = False
+    state.shutdown.stop_deadline_us = NEVER
+
+
 def ask(state: State, now_us: int) -> tuple[ServerId, Stopping] | None:
     """Return the request for permission, at each heartbeat until it is answered."""
     if state.shutdown.may_stop:

@@ -6,10 +6,10 @@ from __future__ import annotations
 
 import logging
 import select
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from contextlib import closing
 from time import sleep, thread_time_ns
-from typing import Final, NamedTuple
+from typing import Final
 
 from raftudp.core.consensus.outputs import ServerStatus
 from raftudp.diagnosis.level_figure import level_figure
@@ -20,7 +20,11 @@ from raftudp.server.runtime.disk_storage import DiskStorage
 from raftudp.server.runtime.log.telemetry import Telemetry
 from raftudp.server.runtime.stand_in import StandIn
 from raftudp.server.runtime.status.status_publisher import StatusPublisher
-from raftudp.server.runtime.stopping.graceful_shutdown import ANNOUNCEMENT_US, GracefulShutdown
+from raftudp.server.runtime.stopping.graceful_shutdown import (
+    ANNOUNCEMENT_US,
+    GracefulShutdown,
+    StopSettings,
+)
 from raftudp.server.runtime.stopping.stop_intent import ALL_STOP, Intent, StopIntent
 from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
 from raftudp.server.runtime.waker import Waker
@@ -43,14 +47,6 @@ GSO_RETRY_INTERVAL_US: Final = 60_000_000
 again for the peers for which the kernel refused it. Until then, their datagrams are sent one by
 one.
 """
-
-
-class StopSettings(NamedTuple):
-    """The settings for `GracefulShutdown`."""
-
-    timeout_us: int
-    last_copy_timeout_us: int
-    peers: Collection[str]
 
 
 class Loop:
@@ -251,11 +247,10 @@ class Loop:
             self._transport.paths_deadline_us - now_us,
             SLEEP_US_MAXIMUM,
         )
-        if self._shutdown is not None:
-            end_us = self._announced_end_us or self._shutdown.deadline_us
-            sleep_us = min(sleep_us, SHUTDOWN_CHECK_US, end_us - now_us)
-        elif self._stops_wanted:
+        if self._stops_wanted or self._shutdown is not None:
             sleep_us = min(sleep_us, SHUTDOWN_CHECK_US)
+        if self._announced_end_us is not None:
+            sleep_us = min(sleep_us, self._announced_end_us - now_us)
         return (sleep_us + 999) // 1_000 if sleep_us > 0 else 0
 
     def _update_status(self, now_us: int) -> None:
@@ -310,10 +305,12 @@ class Loop:
         elif shutdown.may_end(status, now_us):
             self._ended = True
             why = shutdown.what_it_waits_for(status)
-            # With a timeout of 0 there was nothing to wait for.
-            if why is not None and shutdown.timeout_us > 0:
-                waited_us = now_us - shutdown.began_us
+            waited_us = now_us - shutdown.began_us
+            # With timeouts of 0 there was nothing to wait for.
+            if why is not None and waited_us > 0:
                 self._telemetry.handle_overdue(why, waited_us, self._replica.durability)
+        elif shutdown.should_ask_permission(now_us):
+            self._replica.ask_to_stop(now_us, leaves=False)
         elif shutdown.should_transfer_leadership(status, now_us):
             self._replica.transfer_leadership(now_us)
 
@@ -331,16 +328,9 @@ class Loop:
             leaves=intent.leaves,
             why=intent.why,
         )
-        timeout_us, last_copy_timeout_us, peers = self._stop_settings
-        may_have_only_copy = intent.waits and self._replica.durability == "memory"
-        self._shutdown = GracefulShutdown(
-            now_us,
-            timeout_us if intent.waits else 0,
-            leaves=intent.leaves,
-            peers=peers if intent.peers is None else intent.peers,
-            last_copy_timeout_us=last_copy_timeout_us if may_have_only_copy else 0,
-            missing_pods_timeout_us=0 if intent.peers is None else last_copy_timeout_us,
-        )
+
+        has_disk = self._replica.durability != "memory"
+        self._shutdown = self._stop_settings.shutdown_for(intent, now_us, has_disk=has_disk)
         self._telemetry.is_leaving = intent.leaves
         self._replica.ask_to_stop(now_us, leaves=intent.leaves)
         return self._shutdown

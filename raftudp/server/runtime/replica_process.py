@@ -52,7 +52,7 @@ from raftudp.server.runtime.log.telemetry import (
     Telemetry,
     configure_logging,
 )
-from raftudp.server.runtime.loop import Loop, StopSettings
+from raftudp.server.runtime.loop import Loop
 from raftudp.server.runtime.marker_file.marker_updater import MarkerUpdater
 from raftudp.server.runtime.marker_file.marker_watch import MarkerWatch
 from raftudp.server.runtime.marker_file.superseded import is_superseded
@@ -60,6 +60,7 @@ from raftudp.server.runtime.memory_limits import follow_memory_limit
 from raftudp.server.runtime.status.health import HealthState
 from raftudp.server.runtime.status.pod_events import pod_events
 from raftudp.server.runtime.status.status_publisher import StatusPublisher
+from raftudp.server.runtime.stopping.graceful_shutdown import StopSettings
 from raftudp.server.runtime.stopping.stop_intent import ALL_STOP_SIGNAL, stop_intent
 from raftudp.server.runtime.stopping.stop_watchdog import StopWatchdog, watch_after_sigterm
 from raftudp.server.runtime.transport.datagram_transport import DatagramTransport

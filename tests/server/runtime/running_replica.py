@@ -34,9 +34,10 @@ from raftudp.server.replica.replica import Instance, Replica
 from raftudp.server.replica.self_report import Identity
 from raftudp.server.replica.storage import MemoryStorage
 from raftudp.server.runtime.log.telemetry import Telemetry
-from raftudp.server.runtime.loop import Loop, StopSettings
+from raftudp.server.runtime.loop import Loop
 from raftudp.server.runtime.status.health import HealthState
 from raftudp.server.runtime.status.status_publisher import StatusPublisher
+from raftudp.server.runtime.stopping.graceful_shutdown import StopSettings
 from raftudp.server.runtime.stopping.stop_intent import RETURNS, StopIntent, at_once
 from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
 from raftudp.system.network.addresses import AddressBook, look_up_for
@@ -58,6 +59,7 @@ class Running:
         stop_intent: StopIntent | None = None,
         *,
         stop_timeout_us: int = 10 * WAIT_S * 1_000_000,
+        last_copy_timeout_us: int = 0,
         others: int = 0,
         recovered: RecoveredState | None = None,
     ) -> None:
@@ -111,7 +113,9 @@ class Running:
             telemetry=telemetry,
             clock=lambda: monotonic_us() + self.skipped_us,
             publisher=publisher,
-            stop_settings=StopSettings(stop_timeout_us, 0, [member.name for member in absent]),
+            stop_settings=StopSettings(
+                stop_timeout_us, last_copy_timeout_us, [member.name for member in absent]
+            ),
             stop_intent=stop_intent or StopIntent(lambda: RETURNS, start=at_once),
             run_periodic_tasks=self.kept_house.set,
         )

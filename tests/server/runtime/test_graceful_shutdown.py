@@ -142,10 +142,11 @@ def test_the_last_copy_waits_longer_for_a_recovery(following: ServerStatus) -> N
 
 
 def test_the_stop_timeout(following: ServerStatus) -> None:
-    """It ends a replica with a disk, one that leaves, and the follower in a cluster of two."""
+    """It ends a replica with a disk, also one that leaves, and the follower in a cluster of two."""
     for stop, status in (
         (GracefulShutdown(0, TIMEOUT_US, leaves=False, peers=["ss-1", "ss-2"]), following),
-        (shutdown(leaves=True), following),
+        (GracefulShutdown(0, TIMEOUT_US, leaves=True, peers=["ss-1", "ss-2"]), following),
+        (shutdown(leaves=True), with_two_members(following)),
         (shutdown(), with_two_members(following)),
     ):
         assert not stop.may_end(status, TIMEOUT_US - 1)
@@ -168,6 +169,38 @@ def test_a_member_without_a_disk_waits_while_its_end_would_lose_the_quorum() -> 
     cluster.restart(drained.name)
     cluster.run(2 * ELECTION_US)
     assert end_us_of(shutdown(), stopping.replica.status(cluster.now_us)) == 0
+
+
+def test_a_member_that_is_not_removed_in_time_needs_permission(following: ServerStatus) -> None:
+    """It leaves the cluster, and has no disk."""
+    leaving = shutdown(leaves=True)
+    assert not leaving.should_ask_permission(TIMEOUT_US - 1)
+    assert not leaving.may_end(following, TIMEOUT_US)
+
+    assert leaving.should_ask_permission(TIMEOUT_US)
+    assert not leaving.should_ask_permission(TIMEOUT_US)
+    assert leaving.should_announce_end(following._replace(may_stop=True))
+    assert end_us_of(leaving, following) == LAST_COPY_TIMEOUT_US
+
+
+def test_a_stop_timeout_of_zero_keeps_the_longer_wait(following: ServerStatus) -> None:
+    stop = GracefulShutdown(
+        0, 0, leaves=False, peers=["ss-1", "ss-2"], last_copy_timeout_us=LAST_COPY_TIMEOUT_US
+    )
+    assert stop.may_end(following._replace(may_stop=True), 0)
+    assert end_us_of(stop, following) == LAST_COPY_TIMEOUT_US
+
+
+@pytest.mark.parametrize("leaves", [False, True])
+def test_a_follower_names_its_own_network_as_a_possible_cause(
+    following: ServerStatus, leading: ServerStatus, leaves: bool
+) -> None:
+    """A missing member and a lost request look the same to it. A leader knows whom it hears."""
+    stop = shutdown(leaves=leaves)
+    reason = str(stop.what_it_waits_for(following))
+    assert "Start that member" in reason
+    assert f"check the network from it to {following.leader.name}" in reason
+    assert "check the network" not in str(stop.what_it_waits_for(leading._replace(followers=())))
 
 
 def test_the_reason_for_waiting(following: ServerStatus, leading: ServerStatus) -> None:

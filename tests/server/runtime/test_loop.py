@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import queue
 import socket
 import threading
 from collections.abc import Iterator, Sequence
@@ -231,6 +232,30 @@ def test_a_stop_can_turn_out_to_be_permanent(
             if len(told) > 1:
                 break
     assert told == [False, True]
+
+
+def test_a_leaving_replica_asks_for_permission_after_its_timeout(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """It has the only copy of the data. When the longer wait ends too, it warns of the loss."""
+    requests: queue.SimpleQueue[bool] = queue.SimpleQueue()
+    monkeypatch.setattr(Replica, "ask_to_stop", lambda *_, leaves: requests.put(leaves))
+    intent = StopIntent(lambda: LEAVES._replace(peers=("ss-1",)), start=at_once)
+
+    with (
+        capture_logs() as lines,
+        closing(Running(intent, stop_timeout_us=0, last_copy_timeout_us=10**9)) as running,
+    ):
+        running.create_cluster()
+        running.wait_until_it_leads()
+        running.loop.request_stop()
+        assert requests.get(timeout=WAIT_S) is True
+        assert requests.get(timeout=WAIT_S) is False
+
+        running.skipped_us = 10**9
+        assert running.ended()
+
+    assert "stop_timeout_over" in [line["event"] for line in lines]
 
 
 def test_an_administrators_stop_is_answered_before_the_end(running: Running) -> None:

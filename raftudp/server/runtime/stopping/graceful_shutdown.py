@@ -4,13 +4,14 @@ A leader hands over leadership first. A follower asks the leader for permission,
 permits one stop after the other (`core.consensus.stop_permission`). A replica that does not come
 back asks the leader to remove it from the membership instead. After a timeout the replica ends
 without permission. A member without a disk waits longer, for as long as its end would lose the
-quorum. See raftudp/docs/reference/replicas.md#stopping-a-replica.
+quorum. If such a member was not removed in time, it asks for permission like any other. See
+raftudp/docs/reference/replicas.md#stopping-a-replica.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.common.sentences import Names
 from raftudp.core.consensus.outputs import ServerStatus
@@ -18,6 +19,7 @@ from raftudp.core.consensus.quorum import quorum_size
 from raftudp.core.consensus.vocabulary import Role
 from raftudp.diagnosis.advice import BRING_BACK
 from raftudp.diagnosis.evidence import UNHEARD_US
+from raftudp.server.runtime.stopping.stop_intent import Intent
 
 TRANSFER_INTERVAL_US: Final = 100_000
 ANNOUNCEMENT_US: Final = 100_000
@@ -25,6 +27,26 @@ ANNOUNCEMENT_US: Final = 100_000
 other replicas. Over UDP, clients would otherwise notice the end only by a timeout. One notice at
 the end is not enough, because it would miss a watching client that is between two requests.
 """
+
+
+class StopSettings(NamedTuple):
+    """A replica's settings for `GracefulShutdown`."""
+
+    timeout_us: int
+    last_copy_timeout_us: int
+    peers: Collection[str]
+
+    def shutdown_for(self, intent: Intent, now_us: int, *, has_disk: bool) -> GracefulShutdown:
+        """Create the shutdown of a replica that is told to stop at `now_us`."""
+        may_have_only_copy = intent.waits and not has_disk
+        return GracefulShutdown(
+            now_us,
+            self.timeout_us if intent.waits else 0,
+            leaves=intent.leaves,
+            peers=self.peers if intent.peers is None else intent.peers,
+            last_copy_timeout_us=self.last_copy_timeout_us if may_have_only_copy else 0,
+            missing_pods_timeout_us=0 if intent.peers is None else self.last_copy_timeout_us,
+        )
 
 
 class GracefulShutdown:
@@ -63,21 +85,35 @@ class GracefulShutdown:
         self._missing_pods_timeout_us: Final = missing_pods_timeout_us
         self._deadline_us = now_us + stop_timeout_us
         self._transferred_us = now_us - TRANSFER_INTERVAL_US
+        self._asks_permission = not leaves
+        """Whether the replica has asked for permission to stop, and not only to be removed."""
 
     def may_end(self, status: ServerStatus, now_us: int) -> bool:
         """Whether the process may end now. `status` is the server's current status."""
+        # Once the cluster no longer needs the replica, the stop timeout begins again.
         later_us = min(now_us + self.timeout_us, self._needed_until_us(status))
         self._deadline_us = max(self._deadline_us, later_us)
-        return self._may_end_now(status) or now_us >= self._deadline_us
+
+        return self._may_end_now(status) or self.longest_wait_us(status, now_us) == 0
+
+    def should_ask_permission(self, now_us: int) -> bool:
+        """Whether a leaving replica must now ask for permission to stop, because it was not removed
+        within the stop timeout. This is true only once.
+        """
+        if self._asks_permission or now_us < self.began_us + self.timeout_us:
+            return False
+
+        self._asks_permission = True
+        return True
 
     def _needed_until_us(self, status: ServerStatus) -> int:
         """The time until which the stop timeout is suspended, if nothing changes."""
         if self.members_without_pods(status):  # this applies also to a replica with a disk
             return self.began_us + self._missing_pods_timeout_us
-        # One or two members have no quorum without this one, however long it waits. A replica that
-        # leaves must not hold up a scale-down. Both wait only to save the last copy of the data.
-        members = len(status.membership.members)
-        can_wait_help = members > quorum_size(status.membership) and not self.leaves
+
+        # One or two members have no quorum without this one, however long it waits. They wait only
+        # to save the last copy of the data.
+        can_wait_help = len(status.membership.members) > quorum_size(status.membership)
         waits = self._is_needed(status) if can_wait_help else self.holds_last_copy(status)
         return self._last_copy_until_us if waits else self.began_us
 
@@ -120,7 +156,7 @@ class GracefulShutdown:
             return not self._may_be_listed(status)
         membership = status.membership
         is_alone = len(membership.identities()) == 1 and self._peers <= {*membership.dismissed}
-        is_permitted = status.may_stop and status.role is not Role.LEADER and not self.leaves
+        is_permitted = status.may_stop and status.role is not Role.LEADER and self._asks_permission
         return is_alone or is_permitted
 
     def what_it_waits_for(self, status: ServerStatus) -> str | None:
@@ -139,7 +175,8 @@ class GracefulShutdown:
             return reason + _way_out(status)
         if self.leaves:
             return (
-                "this replica was not removed from the cluster, because another member is down: run"
+                "this replica can be removed from the cluster only while all other members run"
+                f"{_way_out(status)}. If it ends without being removed, run"
                 f" 'member remove {status.identity.name}' in the shell when all others are running"
             )
         if status.leader is None:
@@ -188,7 +225,7 @@ class GracefulShutdown:
 
 
 def _way_out(status: ServerStatus) -> str:
-    """Name the members whose return would let this replica end, as a further sentence. Empty if
+    """Name the members whose return would let this replica end, as further sentences. Empty if
     there are none.
     """
     # A follower hears only its leader, so it can't tell which of several other followers is down.
@@ -201,8 +238,17 @@ def _way_out(status: ServerStatus) -> str:
     names = Names(one.name for one in status.membership.members if one.name not in present)
     if not names:
         return ""
+
     if len(names) > 1 and status.role is not Role.LEADER:
         awaited = f"those of {names} that are down or behind, which `raftudp why` names"
     else:
         awaited = f"{names}"
-    return f". It waits for {awaited}. {BRING_BACK.format(awaited=names)}"
+    text = f". It waits for {awaited}. {BRING_BACK.format(awaited=names)}"
+
+    # A follower gets no answer either if its own request is lost on the way.
+    if status.role is not Role.LEADER and status.leader is not None:
+        text += (
+            ". If all members run, the datagrams of this replica may get lost: check the network"
+            f" from it to {status.leader.name}"
+        )
+    return text
