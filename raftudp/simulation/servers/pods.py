@@ -48,6 +48,8 @@ class Pods:
         self.latest: dict[str, Process] = {}
         """The latest process of each name, running or not."""
         self.twins: dict[str, Process] = {}
+        self.pending: set[str] = set()
+        """The names of the servers whose next process can't start, like a pod without a node."""
         self.outdated: set[str] = set()
         """The names of the servers whose next process runs the previous release, unless that
         release cannot read their disk.
@@ -66,7 +68,10 @@ class Pods:
             self.start(name)
 
     def start(self, name: str) -> None:
-        """Start a process with this name, unless one runs."""
+        """Start a process with this name, unless one runs or the name is in `pending`."""
+        if name in self.pending:
+            return
+
         known = self.latest.get(name)
         if known is None or not known.is_alive:
             self.latest[name] = self._make(name)

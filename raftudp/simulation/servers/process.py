@@ -454,12 +454,20 @@ class Process:
         """Begin a graceful shutdown, as the real event loop does on SIGTERM. With `leaves`, the
         server also leaves the cluster.
         """
-        if not self.is_alive or (self.shutdown is not None and self.shutdown.leaves >= leaves):
-            return
-        is_first = self.shutdown is None
-        self.shutdown = GracefulShutdown(
-            self.now_us(), STOP_TIMEOUT_US, leaves=leaves, peers=["another"]
+        self.begin_shutdown(
+            GracefulShutdown(self.now_us(), STOP_TIMEOUT_US, leaves=leaves, peers=["another"])
         )
+
+    def begin_shutdown(self, shutdown: GracefulShutdown) -> None:
+        """Follow `shutdown` from now on. It replaces an earlier one only if it makes the server
+        leave the cluster.
+        """
+        is_first = self.shutdown is None
+        is_now_leaving = self.shutdown is not None and shutdown.leaves and not self.shutdown.leaves
+        if not self.is_alive or not (is_first or is_now_leaving):
+            return
+
+        self.shutdown = shutdown
         self.stopping_since_us = self.environment.schedule.now_us
         self._has_asked = False
         if is_first:
@@ -509,7 +517,9 @@ class Process:
             else:
                 self.environment.stop_timed_out(self)
             return
-        if shutdown.should_transfer_leadership(status, now_us):
+        if shutdown.should_ask_permission(now_us):
+            self.act(lambda now_us: self.replica.ask_to_stop(now_us, leaves=False))
+        elif shutdown.should_transfer_leadership(status, now_us):
             self.act(self.replica.transfer_leadership)
 
     def _end(self, *, announces: bool) -> None:

@@ -8,6 +8,7 @@ import kubernetes_validate
 import pytest
 
 from raftudp.server.runtime.configuration import DEFAULTS
+from raftudp.simulation.planned_actions import stateful_set as simulated_set
 from raftudp.system.network.addresses import parse_named_servers
 from tests.marks import thorough
 from tests.suites.deployment.manifests import (
@@ -152,6 +153,10 @@ def test_pods_end_after_replicas_do(base: list[dict[str, Any]]) -> None:
     assert 3 * DAY_S < longest_s < pod["terminationGracePeriodSeconds"] - 5
     assert int(environment["RAFTUDP_STOP_TIMEOUT"]) < HOUR_S / 2 < longest_s
     assert int(environment["RAFTUDP_STOP_TIMEOUT"]) > float(DEFAULTS["stop_timeout"])
+
+    simulated_us = (simulated_set.STOP_TIMEOUT_US, simulated_set.LAST_COPY_TIMEOUT_US)
+    simulated_s = [one * simulated_set.SHORTENING // 1_000_000 for one in simulated_us]
+    assert simulated_s == [int(environment["RAFTUDP_STOP_TIMEOUT"]), longest_s]
 
 
 def test_a_replica_can_be_stopped_immediately_after_its_start(base: list[dict[str, Any]]) -> None:

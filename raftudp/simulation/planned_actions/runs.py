@@ -1,0 +1,225 @@
+"""Runs in which an operator overlaps planned actions at random, and their checks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from random import Random
+from typing import Final
+
+from raftudp.diagnosis import advice
+from raftudp.diagnosis.evidence import Evidence
+from raftudp.diagnosis.finding import Finding
+from raftudp.diagnosis.judgement import judge
+from raftudp.diagnosis.reports import ServerReport
+from raftudp.diagnosis.scaled_down import with_missing_pods
+from raftudp.simulation.checks.violations import Stuck, Violation
+from raftudp.simulation.environment.simulated_clock import MILLION
+from raftudp.simulation.network.transport import address_of
+from raftudp.simulation.planned_actions.expiry_probe import ExpiryProbe
+from raftudp.simulation.planned_actions.stateful_set import (
+    STOP_TIMEOUT_US,
+    StatefulSet,
+    ordinal_of,
+)
+from raftudp.simulation.schedules.world_schedules import ScriptedWorld
+from raftudp.simulation.servers.process import Environment, Process
+from raftudp.simulation.settings import DrawnFaults
+from raftudp.simulation.trace_lines import Incident
+from raftudp.simulation.world import SLICE_US, Counts
+
+REPLICAS_MINIMUM: Final = 3
+REPLICAS_MAXIMUM: Final = 7
+PAUSES_US_MAXIMUM: Final = (100_000, MILLION, 2 * STOP_TIMEOUT_US)
+"""The limits of the pause after an action. Each pause draws one of them."""
+PENDING_US: Final = (2 * STOP_TIMEOUT_US, 5 * STOP_TIMEOUT_US)
+"""The shortest and the longest time for which a drained pod stays Pending."""
+PATIENCE_US: Final = 30 * MILLION
+"""How long the operator waits for the pods before the run counts as stuck."""
+SPARE_ELECTIONS: Final = 2
+"""The number of elections that a run may have besides one for each stopping pod."""
+
+
+def random_planned_run(seed: int) -> Counts:
+    """Run the actions that `seed` draws. Raises Violation or Stuck."""
+    random = Random(f"planned actions {seed}")
+    replicas = random.randint(REPLICAS_MINIMUM, REPLICAS_MAXIMUM)
+
+    with PlannedWorld(replicas, seed) as world:
+        world.begin()
+        for _ in range(random.randint(2, 8)):
+            world.act_at_random(random)
+        return world.finish()
+
+
+class PlannedWorld(ScriptedWorld):
+    """A simulated StatefulSet without volumes. No process crashes, and each one ends exactly when
+    its `GracefulShutdown` says so.
+    """
+
+    def __init__(self, replicas: int, seed: int) -> None:
+        super().__init__(replicas, seed)
+        self.settings = self.settings._replace(rate=10)
+        interval_us = self._random.choice((100_000, MILLION))
+        self.stateful_set = StatefulSet(self.schedule, self.pods, interval_us)
+        self._leaders_at_start = 0
+        self._probe: ExpiryProbe
+
+    def _draw_faults(self, random: Random) -> DrawnFaults:
+        drawn = super()._draw_faults(random)
+        return drawn._replace(
+            loss=random.choice((0.0, 0.01)), delay_us=random.choice((2_000, 20_000))
+        )
+
+    def _environment_of_processes(self, random: Random) -> Environment:
+        # Other runs keep a process alive while the cluster needs it.
+        return replace(super()._environment_of_processes(random), may_lose=lambda _: True)
+
+    def _peers_of(self, name: str) -> tuple[tuple[str, str], ...]:
+        """The servers of the installation, because `kubectl scale` changes no settings."""
+        return tuple((peer, address_of(peer)) for peer in dict.fromkeys((*self.names, name)))
+
+    def begin(self) -> None:
+        """Create the cluster, and start its clients."""
+        self.create_cluster()
+        self._wait_for(self._has_wanted_members)
+        self._leaders_at_start = self.checks.leaders
+
+        self.start_clients()
+        self._probe = ExpiryProbe("probe", self._new_environment(self.names))
+        self._callers[self._probe.name] = self._probe
+        self._watch_elections()
+
+    # ---- actions
+
+    def act_at_random(self, random: Random) -> None:
+        """Begin one action, and pause. The action may last longer than the pause."""
+        name = random.choice(self.pods.wanted)
+        match random.choice(("rollout", "deletion", "drain", "drain", "scale", "scale")):
+            case "rollout":
+                self.begin_rollout()
+            case "deletion":
+                self._note_action(f"deletes {name}")
+                self.stateful_set.delete_pod(name)
+            case "drain":
+                self.drain(name, random.randint(*PENDING_US))
+            case _:
+                self.scale(random.randint(REPLICAS_MINIMUM, REPLICAS_MAXIMUM))
+
+        pause_us = random.randrange(random.choice(PAUSES_US_MAXIMUM))
+        self.schedule.run_until(self.schedule.now_us + pause_us)
+
+    def begin_rollout(self) -> None:
+        self._note_action("begins a rollout")
+        self.stateful_set.begin_rollout()
+
+    def scale(self, replicas: int) -> None:
+        self._note_action(f"scales to {replicas}")
+        self.stateful_set.scale(replicas)
+
+    def drain(self, name: str, pending_us: int) -> None:
+        """Delete a pod, and let no new one with its name start for `pending_us`."""
+        if name in self.pods.pending:
+            return
+
+        self._note_action(f"drains {name}")
+        self.pods.pending.add(name)
+        self.stateful_set.delete_pod(name)
+        self.schedule.after(pending_us, self._uncordon, name)
+
+    def _uncordon(self, name: str) -> None:
+        self._note_action(f"lets {name} start")
+        self.pods.pending.remove(name)
+        if name in self.pods.wanted:
+            self.pods.start(name)
+
+    def _note_action(self, text: str) -> None:
+        self.recent_events.append((self.schedule.now_us, "operator", Incident("action", text)))
+
+    # ---- the end of a run
+
+    def finish(self) -> Counts:
+        """Wait until all pods can run, do what `why` says, and scale the healthy cluster down. Then
+        make the final checks of an ordinary run.
+        """
+        self._wait_for(lambda: not self.pods.pending)
+        self._wait_for(lambda: self._has_wanted_members() or bool(self._members_without_pods()))
+        if missing := self._members_without_pods():
+            self._start_missing_members(missing)
+
+        self._scale_healthy_cluster_down(REPLICAS_MINIMUM)
+
+        self._probe.end()
+        self._heal()
+        return self._judge().counts
+
+    def _start_missing_members(self, missing: tuple[str, ...]) -> None:
+        """Start all members, wait until they are Ready, and scale down again, as `why` advises."""
+        wanted = self.stateful_set.replicas
+
+        # A pod that is still stopping may become a member without a pod meanwhile.
+        while missing:
+            self.scale(max(map(ordinal_of, missing)) + 1)
+            self._wait_for(lambda: self._has_wanted_members() or bool(self._members_without_pods()))
+            missing = self._members_without_pods()
+
+        self._scale_healthy_cluster_down(wanted)
+
+    def _scale_healthy_cluster_down(self, replicas: int) -> None:
+        """Check that the pods leave the cluster without a timeout, and without further steps."""
+        self.scale(replicas)
+        self._wait_for(self._has_wanted_members, STOP_TIMEOUT_US)
+
+    def _has_wanted_members(self) -> bool:
+        newest = self.checks.newest
+        assert newest is not None, "the cluster was created"
+        members = {member.name for member in newest.membership.members}
+        return members == set(self.pods.wanted) and self.stateful_set.is_ready
+
+    def _members_without_pods(self) -> tuple[str, ...]:
+        """The members for which `why` tells the operator to scale the StatefulSet up."""
+        found = self._ask_why()
+        return found.servers if found.cause == advice.MEMBERS_WITHOUT_PODS.cause else ()
+
+    def _ask_why(self) -> Finding:
+        reports = []
+        without_pod = []
+        for name, process in self.pods.latest.items():
+            if process.is_alive:
+                answer = process.replica.self_report.describe(0, process.now_us())
+                reports.append(ServerReport(address_of(name), name, answer, None))
+                continue
+
+            reports.append(ServerReport(address_of(name), name, None, "no answer"))
+            if name not in self.pods.wanted:
+                without_pod.append(name)
+
+        return judge(with_missing_pods(Evidence(reports, has_waited=True), without_pod))
+
+    def _wait_for(self, is_so: Callable[[], bool], timeout_us: int = PATIENCE_US) -> None:
+        deadline_us = self.schedule.now_us + timeout_us
+        while not is_so():
+            if self.schedule.now_us > deadline_us:
+                stopping = [one.name for one in self.pods.running() if one.shutdown is not None]
+                raise Stuck(
+                    f"the pods {self.pods.wanted} are not the Ready members after {timeout_us} us."
+                    f" These are stopping: {stopping}. `why` says: {self._ask_why().text}"
+                )
+            self.schedule.run_until(self.schedule.now_us + SLICE_US)
+
+    # ---- checks during a run
+
+    def _crashed(self, process: Process) -> None:
+        super()._crashed(process)
+
+        newest = self.checks.newest
+        if newest is not None and self.pods.is_lost(newest.cluster):
+            raise Violation("planned actions", f"the end of {process.identity} loses the quorum")
+
+    def _watch_elections(self) -> None:
+        self.schedule.after(SLICE_US, self._watch_elections)
+
+        elections = self.checks.leaders - self._leaders_at_start
+        stops = self.stateful_set.terminations
+        if elections > stops + SPARE_ELECTIONS:
+            raise Violation("calm", f"{stops} stopping pods have caused {elections} elections")
