@@ -68,6 +68,16 @@ STORE_FULL = Case(
     "Delete keys that are not needed, or restart the replicas with more memory or a higher"
     " --data-bytes-maximum. `raftudp du` shows the largest prefixes.",
 )
+LIMIT_TOO_LOW = Case(
+    "store-full",
+    "The store uses {used}, which is more than the data limit of {limits}.",
+    "Such a replica may run out of memory, and refuses writes that add data while it leads. Delete"
+    " keys that are not needed, or restart {servers} with more memory or a higher"
+    " --data-bytes-maximum.",
+)
+RAISE_IN_STATEFUL_SET = Case(
+    "", "Raise the memory limit in the StatefulSet, because each new pod gets it from there."
+)
 CERTIFICATE_EXPIRED = Case(
     "certificate-expired",
     "The TLS certificate '{it.subject}' of {servers} expired at {it.expires}, so clients can't"
@@ -116,6 +126,8 @@ REPLICA_FILES_REFUSED = {
 REPAIR_FILES = Case("", "Repair each file before the next restart. Servers notice the change.")
 MEMBER_DOWN = Case("member-down", "The cluster works, but {silence}: any further failure stops it.")
 SPARE_DOWN = Case("member-down", "The cluster works, but {silence}: it tolerates another failure.")
+_SPARE_STOPS = "will tolerate no further failure after the pending stops"
+SPARE_STOPPING = Case("member-down", "The cluster works, but {silence}: it " + _SPARE_STOPS + ".")
 ONLY_COPY = Case(
     "member-down",
     "The cluster works, but only {members} {members:has|have} the data, and {silence}.",
@@ -244,8 +256,9 @@ STOP_WAITS = Case(
     "",
     "{servers} {servers:was|were} told to stop, and {servers:waits|wait} for {awaited}, at most"
     " {left}.",
-    BRING_BACK + ". Don't kill {servers}: the majority needs {servers:it|them}.",
+    BRING_BACK + ".",
 )
+STILL_NEEDED = Case("", "Don't kill {servers}: the majority needs {servers:it|them}.")
 STOP_DELAYED = Case(
     "",
     "{servers} {servers:was|were} told to stop, and {servers:waits|wait} until the others can"
@@ -471,7 +484,9 @@ WRONG_SETTINGS = Case(
     " `raftudp up` with other options.",
     is_urgent=True,
 )
-SERVES = Case("", "The cluster still serves, {margin}.")
+SERVES = Case("", "The cluster still serves, but any further failure stops it.")
+SERVES_WITH_SPARE = Case("", "The cluster still serves, and tolerates a failure.")
+SERVES_WITH_STOPPING_SPARE = Case("", "The cluster still serves, but " + _SPARE_STOPS + ".")
 SERVES_NOT = Case("", "The cluster does not serve this client now.")
 POD_REPORT = Case("", "Kubernetes reports for {servers}: {why}.")
 POD_EVENTS = Case(

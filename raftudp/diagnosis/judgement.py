@@ -273,7 +273,7 @@ def _cluster(evidence: Evidence) -> Finding:
             # What a server has seen comes before the general advice.
             found = found._replace(step="").then(reason._replace(step=reason.step or found.step))
     found = _with_pods(_with_restart(found, evidence), evidence).then(_blocked_join(evidence))
-    found = found.then(_waiting_stop(evidence))
+    found = _with_low_limits(found, evidence).then(_waiting_stop(evidence))
     if here is None:
         return found
     if names := here.misconfigured:
@@ -532,11 +532,39 @@ def _lagging(evidence: Evidence) -> set[str]:
     return {*evidence.figure(DISK_WAIT), *evidence.followers_in(FOLLOWERS_BEHIND)}
 
 
+def _working(evidence: Evidence) -> set[str]:
+    """Return the names of the leader and of the voters that answer it."""
+    leader = evidence.leader
+    if leader is None:
+        return set()
+
+    voters = Voters(evidence)
+    running = [*voters.answering, *(name for name in voters.silent if name in evidence.unreached)]
+    return {name for name in running if name == leader.name or _is_heard(evidence, name)}
+
+
+def _spare_voters(evidence: Evidence, without: Collection[str] = ()) -> int:
+    """Return how many more voters than a majority can store a new entry soon, not counting those in
+    `without`. The result is negative if they are no majority.
+    """
+    storing = _working(evidence).difference(_lagging(evidence), without)
+    return len(storing) - Voters(evidence).needed
+
+
+def _by_tolerance(evidence: Evidence, *, none: Case, until_stops: Case, lasting: Case) -> Case:
+    """Choose a case by whether the cluster tolerates a further failure, and whether it still does
+    without the replicas that wait to stop.
+    """
+    if _spare_voters(evidence, without=evidence.figure(STOP_LEFT)) > 0:
+        return lasting
+    return until_stops if _spare_voters(evidence) > 0 else none
+
+
 def _waiting_writes(evidence: Evidence, leader: str) -> Finding | None:
     """The finding if the leader commits nothing, or if its next commit needs a server that lags."""
     voters, lagging = Voters(evidence), _lagging(evidence)
     running = [*voters.answering, *(name for name in voters.silent if name in evidence.unreached)]
-    heard = {name for name in running if name == leader or _is_heard(evidence, name)}
+    heard = _working(evidence)
     wait_us = evidence.figure(COMMIT_WAIT).get(leader, 0)
     if not wait_us and (not lagging or len(heard - lagging) >= voters.needed):
         return None
@@ -574,10 +602,13 @@ def _absent_members(evidence: Evidence, leader: StatusAnswer) -> Iterator[Findin
     # A member that receives nothing still asks for votes. It works only if it answers the leader.
     unreached = [n for n in members if n in evidence.unreached and _is_heard(evidence, n)]
     if missing := [name for name in evidence.silent if name in members and name not in unreached]:
-        voters = Voters(evidence)
-        heard = {name for name in (*voters.answering, *unreached) if _is_heard(evidence, name)}
-        has_spare = len({leader.name, *heard} - _lagging(evidence)) > voters.needed
-        yield _missing(advice.SPARE_DOWN if has_spare else advice.MEMBER_DOWN, evidence, missing)
+        case = _by_tolerance(
+            evidence,
+            none=advice.MEMBER_DOWN,
+            until_stops=advice.SPARE_STOPPING,
+            lasting=advice.SPARE_DOWN,
+        )
+        yield _missing(case, evidence, missing)
     if unreached:
         yield _at_addresses(advice.MEMBER_UNREACHED, evidence, unreached)
     outside = [name for name in evidence.silent if name not in leader.membership.dismissed]
@@ -607,16 +638,23 @@ def _blocked_join(evidence: Evidence) -> Finding | None:
 
 def _waiting_stop(evidence: Evidence) -> Finding | None:
     """Return a finding if replicas that were told to stop still wait. It names the members that the
-    leader does not hear, unless they have no pods: that finding has other advice.
+    leader does not hear, except those without pods: another finding has the advice for them.
     """
     left_s, leader = evidence.figure(STOP_LEFT), evidence.leader
     if not left_s:
         return None
-    followers = [name for name in evidence.members if leader and name != leader.name]
-    awaited = Names(name for name in followers if not _is_heard(evidence, name))
-    case = advice.STOP_WAITS if awaited and not evidence.without_pod else advice.STOP_DELAYED
+
+    stopping = sorted(left_s)
     left = duration_text(min(left_s.values()))
-    return case.found(servers=sorted(left_s), awaited=awaited, left=left)
+    followers = [name for name in evidence.members if leader and name != leader.name]
+    unheard = [name for name in followers if not _is_heard(evidence, name)]
+    awaited = Names(name for name in unheard if name not in evidence.without_pod)
+    if not awaited:
+        return advice.STOP_DELAYED.found(servers=stopping, left=left)
+
+    found = advice.STOP_WAITS.found(servers=stopping, awaited=awaited, left=left)
+    is_needed = _spare_voters(evidence, without=stopping) < 0
+    return found.then(advice.STILL_NEEDED.found(servers=stopping) if is_needed else None)
 
 
 def _has_just_started(evidence: Evidence, name: str) -> bool:
@@ -702,7 +740,7 @@ def pending_restore(report: RestoreReport, site: Site, cluster_id: bytes | None)
 
 def _full_store(evidence: Evidence, leader: str) -> Finding | None:
     """Return a finding if the leader's store counts as full, or else None."""
-    # Only the leader's limit counts. A new or older leader reports no refusal, but the sizes.
+    # Only the leader refuses writes. A new or older leader reports no refusal, but the sizes.
     used, maximum, has_refused = (
         evidence.figure(figure).get(leader, 0)
         for figure in ("data_memory_bytes", "data_bytes_maximum", "data_full")
@@ -710,6 +748,31 @@ def _full_store(evidence: Evidence, leader: str) -> Finding | None:
     if not is_full(used, maximum, has_refused=bool(has_refused)):
         return None
     return advice.STORE_FULL.found(used=size_text(used), maximum=size_text(maximum))
+
+
+def _with_low_limits(found: Finding, evidence: Evidence) -> Finding:
+    """Add to a finding the replicas whose data limit is below what the store uses. That becomes the
+    cause if there is no other.
+    """
+    if evidence.best_informed is None:
+        return found
+
+    # A replica that is catching up does not have the whole store yet.
+    used = evidence.figure("data_memory_bytes").get(evidence.best_informed.name, 0)
+    limits = evidence.figure("data_bytes_maximum")
+    names = sorted(name for name, limit in limits.items() if limit < used)
+    if not names:
+        return found
+
+    named_limits = Names(f"{name} ({size_text(limits[name])})" for name in names)
+    low = advice.LIMIT_TOO_LOW.found(servers=names, used=size_text(used), limits=named_limits)
+    if found.cause == advice.STORE_FULL.cause:  # that finding has the advice already
+        return found.then(low._replace(step=""))
+
+    low = low.then(_on_kubernetes(advice.RAISE_IN_STATEFUL_SET, evidence))
+    if found.cause == advice.WORKS.cause:
+        return low.then(found._replace(cause="", problem=""))
+    return found.then(low._replace(cause=""))
 
 
 def is_full(used: int, maximum: int, *, has_refused: bool) -> bool:
@@ -993,7 +1056,8 @@ def _reason_for_silence(evidence: Evidence) -> Finding | None:
 def _members_without_pods(evidence: Evidence) -> Finding:
     voters, effect = Voters(evidence), "The cluster does not work now."
     if evidence.leader is not None and voters.have_majority():
-        has_spare = len(voters.answering) > voters.needed
+        staying = set(voters.answering).difference(evidence.figure(STOP_LEFT))
+        has_spare = len(staying) > voters.needed
         effect = f"The cluster tolerates {'fewer failures' if has_spare else 'no failure'} now."
     return advice.MEMBERS_WITHOUT_PODS.found(evidence.site, evidence.without_pod, effect=effect)
 
@@ -1027,7 +1091,7 @@ def _with_pods(found: Finding, evidence: Evidence) -> Finding:
         reports.append(advice.POD_DETAILS.found(command=last.command))
         return reduce(Finding.then, reports, found)
     absent = waiting or found.servers
-    if outdated := [name for name in waiting if pods[name].is_outdated]:
+    if outdated := [n for n in waiting if pods[n].is_outdated and not pods[n].lacks_node]:
         last = advice.PODS_OUTDATED.found(site, outdated)
     elif all(_is_pod_new(evidence, name) and name not in failed for name in absent):
         how = "stopped, and will be started again" if waiting else "started"
@@ -1074,17 +1138,19 @@ def _service(evidence: Evidence) -> Finding:
     """The finding that says whether the cluster serves clients, and whether it tolerates
     a failure.
     """
-    voters, leader = Voters(evidence), evidence.leader
-    running = [*voters.answering, *(name for name in voters.silent if name in evidence.unreached)]
-    working = [n for n in running if leader and (n == leader.name or _is_heard(evidence, n))]
-    if not evidence.is_open or len(working) < voters.needed:
+    leader = evidence.leader
+    if not evidence.is_open or len(_working(evidence)) < Voters(evidence).needed:
         return advice.SERVES_NOT.found()
     if leader and (waiting := _waiting_writes(evidence, leader.name)):
         return Finding("", waiting.problem)
-    has_spare = len({*working} - _lagging(evidence)) > voters.needed
-    return advice.SERVES.found(
-        margin="and tolerates a failure" if has_spare else "but any further failure stops it"
+
+    case = _by_tolerance(
+        evidence,
+        none=advice.SERVES,
+        until_stops=advice.SERVES_WITH_STOPPING_SPARE,
+        lasting=advice.SERVES_WITH_SPARE,
     )
+    return case.found()
 
 
 # -- before `init` ---------------------------------------------------------------------------------

@@ -16,8 +16,8 @@ committing any, in microseconds.
 WAIT_US_MINIMUM: Final = 1_000_000
 """The shortest wait for a disk write or for a commit that a replica reports in its diagnosis."""
 STOP_LEFT: Final = "stop_left_s"
-"""The name of the `DiagnosisAnswer` value for how much longer a replica that was told to stop will
-wait for the others, in seconds.
+"""The name of the `DiagnosisAnswer` value for how much longer a replica that was told to stop or to
+leave will wait for the others, in seconds.
 """
 FOLLOWERS_BEHIND: Final = "followers_behind"
 """The name of the `DiagnosisAnswer` value that holds a bit mask of the lagging followers. A

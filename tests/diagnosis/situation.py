@@ -25,6 +25,7 @@ PODS = {
     "new": NO_IMAGE._replace(why="ContainerCreating"),
     "no-image": NO_IMAGE,
     "outdated": NO_IMAGE._replace(is_outdated=True),
+    "drained": NO_IMAGE._replace(why="Unschedulable", is_outdated=True, lacks_node=True),
     "killed": StuckPod("OOMKilled", found={}, has_failed=True, started_ago_s=2),
     "restarted": StuckPod("Completed", found={}, started_ago_s=2),
     "ending": StuckPod("Terminating", found={}),

@@ -35,6 +35,12 @@ def is_running(pod: Object) -> bool:
     return any("running" in each.get("state", {}) for each in _replica(pod))
 
 
+def is_unschedulable(pod: Object) -> bool:
+    """Whether the scheduler has found no node for the pod."""
+    conditions = pod.get("status", {}).get("conditions", ())
+    return any(each.get("reason") == "Unschedulable" for each in conditions)
+
+
 def has_failed(pod: Object) -> bool:
     """Whether the replica's container had a non-zero exit status when it last terminated."""
     return any(_last_end(each).get("exitCode") for each in _replica(pod))

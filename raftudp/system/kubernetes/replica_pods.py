@@ -20,6 +20,13 @@ REVISION_LABEL: Final = "controller-revision-hash"
 """The label that Kubernetes sets on each pod of a StatefulSet. It names the revision from which the
 pod was made.
 """
+_PLACEMENT_FIELDS: Final = (
+    "affinity",
+    "nodeSelector",
+    "priorityClassName",
+    "topologySpreadConstraints",
+)
+"""The fields of a pod's specification that choose its node, besides tolerations and resources."""
 
 
 def read_stateful_set(api: KubernetesApi, namespace: str, name: str) -> Object | None:
@@ -48,6 +55,10 @@ class StuckPod(NamedTuple):
     """
     has_failed: bool = False
     started_ago_s: float | None = None
+    lacks_node: bool = False
+    """Whether no node takes the pod, and none would take a new pod of its StatefulSet either, as
+    during a drain.
+    """
 
 
 def stuck_pods(api: KubernetesApi, namespace: str, names: Iterable[str]) -> dict[str, StuckPod]:
@@ -77,8 +88,28 @@ def stuck_pods(api: KubernetesApi, namespace: str, names: Iterable[str]) -> dict
                 is_outdated=is_waiting and _is_current(stateful_set) and revision != latest,
                 has_failed=pod_status.has_failed(pod),
                 started_ago_s=None if is_ending else pod_status.started_ago_s(pod, now_s),
+                lacks_node=pod_status.is_unschedulable(pod) and _needs_same_node(stateful_set, pod),
             )
     return stuck
+
+
+def _needs_same_node(stateful_set: Object, pod: Object) -> bool:
+    """Whether a new pod of the StatefulSet would make the same demands on a node as `pod`."""
+    new = stateful_set.get("spec", {}).get("template", {}).get("spec", {})
+    old = pod.get("spec", {})
+    if any(new.get(field) != old.get(field) for field in _PLACEMENT_FIELDS):
+        return False
+
+    # Kubernetes adds tolerations to each pod, and a service mesh adds a container.
+    if any(each not in old.get("tolerations", ()) for each in new.get("tolerations", ())):
+        return False
+    return all(each in _requests(old) for each in _requests(new))
+
+
+def _requests(specification: Object) -> list[tuple[str, Object | None]]:
+    """Return the name of each container of a pod, with the resources that it requests."""
+    containers = specification.get("containers", ())
+    return [(each["name"], each.get("resources", {}).get("requests")) for each in containers]
 
 
 def _ordinals(stateful_set: Object) -> range:

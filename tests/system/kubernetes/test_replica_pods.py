@@ -93,6 +93,37 @@ def test_pods_that_prevent_a_rollout_are_deleted(server: ApiServer) -> None:
     assert server.objects.keys() == {SET, PODS + "ss-2", PODS + "ss-3"}
 
 
+@pytest.mark.parametrize(
+    ("change", "lacks_node"),
+    [
+        ({}, True),
+        ({"containers": [{"name": "servidor", "image": "new"}]}, True),
+        ({"containers": [{"name": "servidor", "resources": {"requests": {"cpu": "1"}}}]}, False),
+        ({"nodeSelector": {"disk": "fast"}}, False),
+        ({"affinity": {"podAntiAffinity": {}}}, False),
+        ({"tolerations": [{"key": "dedicated"}]}, False),
+    ],
+)
+def test_a_new_pod_can_find_a_node_only_with_other_demands(
+    server: ApiServer, change: dict[str, Any], lacks_node: bool
+) -> None:
+    """The toleration and the sidecar of the old pod do not come from its StatefulSet."""
+    template = {"spec": {"containers": [{"name": "servidor"}]} | change}
+    server.put(SET, server.objects[SET] | {"spec": {"template": template}})
+    specification = {
+        "containers": [{"name": "servidor"}, {"name": "istio-proxy"}],
+        "tolerations": [{"key": "node.kubernetes.io/not-ready"}],
+    }
+    unscheduled = {"spec": specification, "status": {"conditions": [NO_NODE]}}
+    server.put(PODS + "ss-0", pod(NO_IMAGE) | unscheduled)
+    server.put(PODS + "ss-1", pod(NO_IMAGE) | {"spec": specification})
+
+    stuck = stuck_pods(server.api(), "here", ["ss-0", "ss-1"])
+
+    assert stuck["ss-0"].lacks_node == lacks_node
+    assert not stuck["ss-1"].lacks_node
+
+
 def test_init_deletes_pods_only_where_it_may(
     server: ApiServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -354,8 +354,7 @@ class StatusPublisher:
         if (why := shutdown.what_it_waits_for(status)) is None:
             return None
         left_s = shutdown.longest_wait_us(status, now_us) // 1_000_000
-        if not shutdown.leaves:
-            self._transport.figures[STOP_LEFT] = left_s
+        self._transport.figures[STOP_LEFT] = left_s
         if self._replica.durability != "memory" or not shutdown.holds_last_copy(status):
             message = (
                 f"{self._telemetry.subject} is stopping and waits for the others, at most"

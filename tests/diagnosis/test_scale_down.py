@@ -1,0 +1,83 @@
+"""What `why` says if five replicas are scaled down while ss-0 is down."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import replace
+
+from raftudp.core.consensus.vocabulary import Member, Membership
+from raftudp.diagnosis.evidence import Evidence
+from raftudp.diagnosis.judgement import judge
+from raftudp.diagnosis.reports import ServerReport
+from raftudp.diagnosis.scaled_down import with_missing_pods
+from raftudp.diagnosis.wait_figures import STOP_LEFT
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer, Figure
+from raftudp.formats.wire.client_messages import Follower
+from tests.diagnosis.situation import PODS, Situation
+
+MEMBERS = tuple(Member(f"ss-{n}", f"127.0.0.1:{6000 + n}", bytes([n]) * 16) for n in range(5))
+LEADER = "ss-1"
+
+
+def scaled_down(leaving: Collection[str], ended: Collection[str] = ()) -> Evidence:
+    """The `leaving` replicas wait, and the `ended` ones are still members."""
+    down = {"ss-0", *ended}
+    followers = tuple(
+        Follower(member.name, 4, 0, 9, 90_000_000 if member.name in down else 9)
+        for member in MEMBERS
+        if member.name != LEADER
+    )
+    usual = Situation("data leader data").answer(LEADER)
+    assert usual is not None
+
+    reports = []
+    for member in MEMBERS:
+        answer = usual._replace(
+            name=member.name,
+            instance_id=member.instance_id,
+            membership=Membership(MEMBERS),
+            role="leader" if member.name == LEADER else "follower",
+            followers=followers if member.name == LEADER else (),
+        )
+        if member.name in down:
+            reports.append(ServerReport(member.address, member.name, None, "no answer"))
+        else:
+            reports.append(ServerReport(member.address, member.name, answer, None))
+
+    waiting = DiagnosisAnswer(1, (), "", (Figure(STOP_LEFT, 200),))
+    diagnoses = {member.address: waiting for member in MEMBERS if member.name in leaving}
+    return with_missing_pods(Evidence(reports, diagnoses=diagnoses), ended)
+
+
+def during_a_drain(evidence: Evidence) -> str:
+    return judge(replace(evidence, pods={"ss-0": PODS["drained"]})).text
+
+
+def test_five_members_that_stay_tolerate_a_second_failure() -> None:
+    evidence = scaled_down(leaving=[])
+    assert "tolerates a failure" in during_a_drain(evidence)
+    assert "tolerates another failure" in judge(evidence).text
+
+
+def test_leaving_replicas_do_not_count_as_spare() -> None:
+    evidence = scaled_down(leaving=["ss-3", "ss-4"])
+    for text in (during_a_drain(evidence), judge(evidence).text):
+        assert "tolerates" not in text
+        assert "will tolerate no further failure after the pending stops" in text
+        assert "ss-3 and ss-4 were told to stop, and wait for ss-0" in text
+        assert "uncordon" in text
+        assert "Don't kill ss-3 and ss-4" in text
+
+
+def test_the_majority_does_not_need_a_single_leaving_replica() -> None:
+    text = during_a_drain(scaled_down(leaving=["ss-4"]))
+    assert "ss-4 was told to stop, and waits for ss-0" in text
+    assert "the majority needs" not in text
+
+
+def test_the_second_leaving_replica_waits_for_the_member_that_can_return() -> None:
+    text = during_a_drain(scaled_down(leaving=["ss-3"], ended=["ss-4"]))
+    assert "any further failure stops it" in text
+    assert "ss-3 was told to stop, and waits for ss-0, at most" in text
+    assert "uncordon" in text
+    assert "Don't kill ss-3" in text
