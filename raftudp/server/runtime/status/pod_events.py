@@ -24,7 +24,7 @@ WAITS_FOR_OTHERS: Final = "WaitsForOthers"
 MAY_HOLD_ONLY_COPY: Final = "MayHoldOnlyCopy"
 STOPPING: Final = frozenset({WAITS_FOR_OTHERS, MAY_HOLD_ONLY_COPY})
 """The `reason` values of the Events of a pod that was told to stop and still waits. These Events
-include the command that ends the pod at once.
+include the command that shows how to end the wait safely, and the one that ends the pod at once.
 """
 REASONS_OF_STATES: Final = {
     "quorum-lost": "QuorumLost",
@@ -79,14 +79,23 @@ class PodEvents:
 
         self._start(create)
 
+    def _ways_to_end_wait(self, namespace: str, reason: str) -> str:
+        """Return the last sentences of an Event about a pod that waits to stop."""
+        why = kubectl_command(namespace, "exec", self._pod, "--", "raftudp", "why")
+        # `kubectl delete --grace-period` does not help: the kubelet ignores it for a pod that is
+        # already stopping.
+        kill = kubectl_command(namespace, "exec", self._pod, "--", "sh", "-c", "kill -9 -1")
+        commands = (
+            f" `{why}` shows what to do. Only as a last resort, to end this pod now, which can lose"
+            f" the quorum and data that only it has: {kill}"
+        )
+        if reason != WAITS_FOR_OTHERS:
+            return commands
+        return f" If a failed rollout was undone, delete the pod that it broke.{commands}"
+
     def _event(self, namespace: str, reason: str, message: str, now: datetime.datetime) -> Object:
         """An Event in the format of the kubelet's own ones."""
-        end = ""
-        if reason in STOPPING:
-            # `kubectl delete --grace-period` does not help: before Kubernetes 1.22 it changes
-            # nothing for a pod that is already stopping.
-            command = kubectl_command(namespace, "exec", self._pod, "--", "sh", "-c", "kill -9 -1")
-            end = f" To end the pod now, and lose data that only it has: {command}"
+        end = self._ways_to_end_wait(namespace, reason) if reason in STOPPING else ""
         if len(message) + len(end) > MESSAGE_LENGTH_MAXIMUM:
             # A command that was cut in two must not be copied.
             logs = kubectl_command(namespace, "logs", self._pod, "--tail=20")
