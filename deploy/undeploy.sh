@@ -43,9 +43,9 @@ command -v kubectl >/dev/null || die 'kubectl is not installed'
 kubectl_here() { kubectl --namespace "$namespace" "$@"; }
 remove() { kubectl_here delete --ignore-not-found "$@"; }
 # What the StatefulSet ss makes, by name: the label app=rep may be on others' objects too.
-made_by_ss() { # made_by_ss KIND BEGINNING
+made_by_ss() { # made_by_ss KIND BEGINNING [OUTPUT]
   local labelled
-  labelled=$(kubectl_here get "$1" --selector app=rep --output name)
+  labelled=$(kubectl_here get "$1" --selector app=rep --output "${3:-name}")
   grep -E "/$2-[0-9]+\$" <<<"$labelled" || true
 }
 remove_those() { # remove_those "KIND/NAME ..." OPTION...
@@ -97,7 +97,16 @@ doing='stopping the nightly backups'
 remove cronjob raftudp-backup # Kubernetes removes its Jobs too
 remove job raftudp-expect
 doing='removing the replicas'
+# Without --cascade=orphan, a retention policy of the StatefulSet could delete the volumes.
 remove statefulset ss --cascade=orphan
+# A pod that was deleted earlier may wait for a week, and the kubelet ignores a second grace period.
+waiting=$(made_by_ss pods ss 'jsonpath={range .items[?(@.metadata.deletionTimestamp)]}pod/{.metadata.name}{"\n"}{end}')
+for pod in $waiting; do
+  say "ending $pod, which waits to stop"
+  # The delay lets `kubectl exec` end before its container does. It fails if the pod has just ended.
+  kubectl_here exec "$pod" --container servidor -- sh -c '(sleep 1; kill -9 -1) >/dev/null 2>&1 &' \
+    || say "could not end $pod; waiting until it is gone"
+done
 # Nobody is left to wait for: not even the time that a stop takes is needed.
 pods=$(made_by_ss pods ss)
 remove_those "$pods" --grace-period=1

@@ -382,6 +382,23 @@ def test_only_pods_and_volumes_of_the_deployment_are_removed(cluster: StandIns) 
     assert not any("app=rep" in words or "theirs" in words for words in deleted)
 
 
+@pytest.mark.parametrize("exec_status", [0, 1])
+def test_removal_ends_the_pods_that_wait_to_stop(cluster: StandIns, exec_status: int) -> None:
+    """A second deletion would not end them. If such a pod has just ended, the removal continues."""
+    here = "kubectl --namespace default"
+    get_pods = f"{here} get pods --selector app=rep --output"
+    cluster.answer(f"{get_pods} name", "pod/ss-0\npod/ss-2\npod/theirs\n")
+    cluster.answer(f"{get_pods} jsonpath=", "pod/ss-2\npod/theirs\n")
+    cluster.answer(f"{here} exec", status=exec_status)
+
+    assert cluster.run("undeploy.sh").returncode == 0
+
+    (kill,) = (call for call in cluster.calls if "kill -9" in call)
+    assert kill.startswith(f"{here} exec pod/ss-2 ")
+    deletion = f"{here} delete --ignore-not-found pod/ss-0 pod/ss-2 --grace-period=1"
+    assert cluster.calls.index(kill) < cluster.calls.index(deletion)
+
+
 def test_without_a_new_image_no_pod_restarts(cluster: StandIns) -> None:
     """The image is named by its digest, or by its tag if the digest is not known."""
 
