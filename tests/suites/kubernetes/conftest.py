@@ -147,8 +147,8 @@ def image_of(version: str, source: Path) -> Iterator[None]:
     run("docker", "image", "rm", "--force", "--no-prune", place)
 
 
-@pytest.fixture(scope="module")
-def cluster(images: None) -> Iterator[Cluster]:
+@contextmanager
+def deployed() -> Iterator[Cluster]:
     """Three replicas in a cluster, and the client's pod. Their namespace is removed at the end.
 
     It has the strictest Pod Security Standard, which Kubernetes enforces since 1.23.
@@ -163,6 +163,13 @@ def cluster(images: None) -> Iterator[Cluster]:
         cluster.wait_for_output("secret/raftudp-application-key", "get", "secrets", "-o", "name")
         cluster.kubectl("wait", "--for=condition=Ready", "pod/c1", seconds)
         cluster.ready_pods()
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def cluster(images: None) -> Iterator[Cluster]:
+    """The deployment that the tests of one file share."""
+    with deployed() as cluster:
         yield cluster
 
 

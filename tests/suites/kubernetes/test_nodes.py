@@ -12,7 +12,7 @@ import pytest
 import yaml
 
 from tests.suites.kubernetes.cluster import THREE, TIMEOUT_S, Cluster, with_own_images
-from tests.suites.kubernetes.conftest import namespace
+from tests.suites.kubernetes.conftest import deployed, namespace
 from tests.suites.kubernetes.load import Load
 from tests.suites.kubernetes.nodes import lost, nodes_of, ready_nodes
 from tests.suites.kubernetes.release import WAIT, Release, needs_helm
@@ -226,7 +226,93 @@ def test_a_rollout_during_a_drain_waits_for_the_drained_replica(cluster: Cluster
         assert "It waits for ss-0." in cluster.kubectl("describe", "pod", "ss-2")
         why = " ".join(cluster.in_client("raftudp", "why").split())
         assert "ss-2 was told to stop, and waits for ss-0" in why and "uncordon" in why
+        assert "kubectl delete" not in why
         cluster.shell("put drained yes")
     cluster.kubectl("rollout", "status", "statefulset/ss", f"--timeout={TIMEOUT_S:.0f}s")
     cluster.wait_for_voters(*THREE)
     assert cluster.shell("get drained")[0]["value"] == "yes"
+
+
+@pytest.fixture
+def own_cluster(images: None) -> Iterator[Cluster]:
+    """A deployment without volumes that a test may scale or remove."""
+    with deployed() as cluster:
+        yield cluster
+
+
+@contextmanager
+def pending_after_drain(cluster: Cluster, pod: str) -> Iterator[None]:
+    """Drain the pod's node of that pod. All nodes are cordoned, so its successor stays Pending."""
+    nodes = sorted(ready_nodes(cluster))
+    selector = f"--pod-selector=raftudp-test-drained={cluster.namespace}"
+    cluster.kubectl("label", "pod", pod, f"raftudp-test-drained={cluster.namespace}")
+    try:
+        cluster.kubectl("cordon", *nodes)
+        node = nodes_of(cluster, pod)[pod]
+        cluster.kubectl("drain", node, selector, f"--timeout={TIMEOUT_S:.0f}s")
+        cluster.wait_for_output("Unschedulable", "get", "pod", pod, "-o=yaml")
+        yield
+    finally:
+        cluster.kubectl("uncordon", *nodes)
+
+
+def why_with(cluster: Cluster, text: str) -> str:
+    """Wait until `why` says this, and return all of its output in one line."""
+
+    def why() -> str:
+        return " ".join(cluster.in_client("raftudp", "why").split())
+
+    return cluster.wait_for(repr(text), why, lambda told: text in told)
+
+
+def test_a_scale_down_during_a_drain_keeps_the_quorum(own_cluster: Cluster) -> None:
+    """After the stop timeout, which is short here, one leaving replica ends and the other serves.
+
+    When the drained replica is back, the advice of `why` completes the scale-down.
+    """
+    cluster = own_cluster
+    five = cluster.replicas(5)
+    cluster.kubectl("set", "env", "statefulset/ss", "RAFTUDP_STOP_TIMEOUT=45")
+    cluster.kubectl("rollout", "status", "statefulset/ss", f"--timeout={TIMEOUT_S:.0f}s")
+    cluster.scale(5)
+    cluster.wait_for_voters(*five)
+    cluster.ready_pods(5)
+    cluster.shell("put before yes")
+
+    with pending_after_drain(cluster, "ss-0"):
+        cluster.kubectl("scale", "statefulset", "ss", "--replicas=3")
+        why = why_with(cluster, "ss-3 and ss-4 were told to stop, and wait for ss-0")
+        assert "uncordon" in why
+        assert "tolerates a failure" not in why
+
+        pods = cluster.wait_for("the end of a pod", cluster.pods, lambda seen: len(seen) < 5)
+        (waiting,) = pods.keys() - set(THREE)
+        why = why_with(cluster, f"{waiting} was told to stop, and waits for ss-0")
+        assert f"Don't kill {waiting}" in why
+        cluster.wait_for_output('"stop_delayed", "level": "warning"', "logs", waiting)
+        assert "WaitsForOthers" in cluster.kubectl("describe", "pod", waiting)
+        cluster.shell("put during yes")
+
+    cluster.ready_pods(3)
+    why = why_with(cluster, "the StatefulSet is too small")
+    assert "statefulset ss --replicas=5" in why
+    cluster.scale(5)
+    cluster.wait_for_voters(*five)
+    cluster.scale(3)
+    cluster.wait_for_voters(*THREE)
+    assert [line["value"] for line in cluster.shell("get before", "get during")] == ["yes", "yes"]
+
+
+def test_undeploy_ends_a_pod_that_waits(own_cluster: Cluster) -> None:
+    """Without the script's help, that pod would wait for a week."""
+    cluster = own_cluster
+    cluster.wait_for_voters(*THREE)
+    cluster.shell("put before yes")
+
+    with pending_after_drain(cluster, "ss-0"):
+        cluster.kubectl("delete", "pod", "ss-2", "--wait=false")
+        why_with(cluster, "ss-2 was told to stop, and waits for ss-0")
+        told = cluster.follow(block("guides/kubernetes/kubectl.md", "undeploy.sh"))
+
+    assert "all is removed" in told
+    assert not cluster.kubectl("get", "pods", "-l", cluster.label, "-o", "name")
