@@ -551,11 +551,18 @@ def _spare_voters(evidence: Evidence, without: Collection[str] = ()) -> int:
     return len(storing) - Voters(evidence).needed
 
 
+def _stopping(evidence: Evidence) -> set[str]:
+    """Return the names of the replicas that are known to have been told to stop."""
+    # A replica reports its wait only after some seconds, but its pod shows it at once.
+    ending = {name for name, pod in evidence.pods.items() if pod.is_ending}
+    return ending.union(evidence.figure(STOP_LEFT))
+
+
 def _by_tolerance(evidence: Evidence, *, none: Case, until_stops: Case, lasting: Case) -> Case:
     """Choose a case by whether the cluster tolerates a further failure, and whether it still does
     without the replicas that wait to stop.
     """
-    if _spare_voters(evidence, without=evidence.figure(STOP_LEFT)) > 0:
+    if _spare_voters(evidence, without=_stopping(evidence)) > 0:
         return lasting
     return until_stops if _spare_voters(evidence) > 0 else none
 
@@ -1056,7 +1063,7 @@ def _reason_for_silence(evidence: Evidence) -> Finding | None:
 def _members_without_pods(evidence: Evidence) -> Finding:
     voters, effect = Voters(evidence), "The cluster does not work now."
     if evidence.leader is not None and voters.have_majority():
-        staying = set(voters.answering).difference(evidence.figure(STOP_LEFT))
+        staying = set(voters.answering) - _stopping(evidence)
         has_spare = len(staying) > voters.needed
         effect = f"The cluster tolerates {'fewer failures' if has_spare else 'no failure'} now."
     return advice.MEMBERS_WITHOUT_PODS.found(evidence.site, evidence.without_pod, effect=effect)

@@ -28,7 +28,7 @@ PODS = {
     "drained": NO_IMAGE._replace(why="Unschedulable", is_outdated=True, lacks_node=True),
     "killed": StuckPod("OOMKilled", found={}, has_failed=True, started_ago_s=2),
     "restarted": StuckPod("Completed", found={}, started_ago_s=2),
-    "ending": StuckPod("Terminating", found={}),
+    "ending": StuckPod("Terminating", found={}, is_ending=True),
     "missing": StuckPod("no pod"),
 }
 FIGURES = {"unknown_key_ago_us", "disk_write_us", "pause_us", "machine_differs_at", "future"}

@@ -69,6 +69,12 @@ def test_leaving_replicas_do_not_count_as_spare() -> None:
         assert "Don't kill ss-3 and ss-4" in text
 
 
+def test_terminating_pods_do_not_count_as_spare_before_they_report_a_wait() -> None:
+    pods = {"ss-0": PODS["drained"], "ss-3": PODS["ending"], "ss-4": PODS["ending"]}
+    found = judge(replace(scaled_down(leaving=[]), pods=pods))
+    assert "will tolerate no further failure after the pending stops" in found.text
+
+
 def test_the_majority_does_not_need_a_single_leaving_replica() -> None:
     text = during_a_drain(scaled_down(leaving=["ss-4"]))
     assert "ss-4 was told to stop, and waits for ss-0" in text

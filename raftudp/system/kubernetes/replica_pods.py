@@ -55,6 +55,7 @@ class StuckPod(NamedTuple):
     """
     has_failed: bool = False
     started_ago_s: float | None = None
+    is_ending: bool = False
     lacks_node: bool = False
     """Whether no node takes the pod, and none would take a new pod of its StatefulSet either, as
     during a drain.
@@ -88,6 +89,7 @@ def stuck_pods(api: KubernetesApi, namespace: str, names: Iterable[str]) -> dict
                 is_outdated=is_waiting and _is_current(stateful_set) and revision != latest,
                 has_failed=pod_status.has_failed(pod),
                 started_ago_s=None if is_ending else pod_status.started_ago_s(pod, now_s),
+                is_ending=is_ending,
                 lacks_node=pod_status.is_unschedulable(pod) and _needs_same_node(stateful_set, pod),
             )
     return stuck
