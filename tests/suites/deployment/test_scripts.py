@@ -606,7 +606,7 @@ def test_removal_keeps_volumes(cluster: StandIns) -> None:
     delete = "kubectl --namespace raft delete --ignore-not-found "
     kept = ("persistentvolumeclaim/raft-ss-0", "configmap raftudp-marker", "secret raftudp-key")
     assert cluster.run("undeploy.sh", "--namespace", "raft").returncode == 0
-    assert cluster.called(delete + "statefulset ss")
+    assert cluster.called(delete + "statefulset ss --cascade=orphan")  # or a policy may delete them
     assert not any(cluster.called(delete + what) for what in kept)
     assert cluster.run("undeploy.sh", "--namespace", "raft", "--purge").returncode == 0
     assert all(cluster.called(delete + what) for what in kept)
