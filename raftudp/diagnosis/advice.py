@@ -325,7 +325,7 @@ DATA_DIFFERS_HERE = Case(
 NEARLY_FULL = Case(
     "",
     "The store is nearly full, and then refuses writes that add data: delete keys that are not"
-    " needed, or give all replicas more memory. `raftudp du` shows the largest prefixes.",
+    " needed, or restart all replicas with more memory. `raftudp du` shows the largest prefixes.",
 )
 SLOW_MEMBER = Case(
     "slow-member",

@@ -7,7 +7,12 @@ import pytest
 from raftudp.core.consensus.outputs import ServerStatus
 from raftudp.core.consensus.trace import Action
 from raftudp.core.consensus.vocabulary import Member, Membership, Role
-from raftudp.server.runtime.stopping.graceful_shutdown import TRANSFER_INTERVAL_US, GracefulShutdown
+from raftudp.server.runtime.stopping.graceful_shutdown import (
+    TRANSFER_INTERVAL_US,
+    GracefulShutdown,
+    StopSettings,
+)
+from raftudp.server.runtime.stopping.stop_intent import LEAVES, intent_by
 from tests.in_memory_cluster import ELECTION_US, InMemoryCluster
 from tests.server.runtime import server_statuses
 
@@ -201,6 +206,15 @@ def test_a_follower_names_its_own_network_as_a_possible_cause(
     assert "Start that member" in reason
     assert f"check the network from it to {following.leader.name}" in reason
     assert "check the network" not in str(stop.what_it_waits_for(leading._replace(followers=())))
+
+
+def test_a_leaving_pod_gives_the_same_advice_as_why(following: ServerStatus) -> None:
+    settings = StopSettings(TIMEOUT_US, LAST_COPY_TIMEOUT_US, ())
+    pod = settings.shutdown_for(intent_by("ss", 2, replicas=2), 0, has_disk=False)
+    other = settings.shutdown_for(LEAVES, 0, has_disk=False)
+
+    assert str(pod.what_it_waits_for(following)).endswith("scale up and down again")
+    assert "'member remove " in str(other.what_it_waits_for(following))
 
 
 def test_the_reason_for_waiting(following: ServerStatus, leading: ServerStatus) -> None:

@@ -176,12 +176,21 @@ class GracefulShutdown:
         if self.leaves:
             return (
                 "this replica can be removed from the cluster only while all other members run"
-                f"{_way_out(status)}. If it ends without being removed, run"
-                f" 'member remove {status.identity.name}' in the shell when all others are running"
+                f"{_way_out(status)}. If it ends before that, {self._later_removal(status)}"
             )
         if status.leader is None:
             return "there is no leader, and only a leader can permit the stop"
         return "without this replica, no majority of the members has all data" + _way_out(status)
+
+    def _later_removal(self, status: ServerStatus) -> str:
+        """Say how to remove this replica from the cluster after its end."""
+        # `member remove` would bar the name from a later scale-up.
+        is_pod = bool(self._missing_pods_timeout_us and self._peers)
+        if is_pod:
+            return "scale up and down again"
+        return (
+            f"run 'member remove {status.identity.name}' in the shell when all others are running"
+        )
 
     def _may_be_listed(self, status: ServerStatus) -> bool:
         """Whether a replica that is leaving, and is not a voting member, may still be listed in the
