@@ -12,7 +12,13 @@ from raftudp.simulation.clients import clients
 from raftudp.simulation.network.transport import ENVELOPE_BYTES
 from raftudp.simulation.servers import process
 
-QUICK = {"test_determinism.py", "test_command.py", "test_exactly_once.py"}
+QUICK = {
+    "test_determinism.py",
+    "test_command.py",
+    "test_exactly_once.py",
+    "test_planned_actions.py",
+    "test_two_holders.py",
+}
 
 
 @pytest.hookimpl(tryfirst=True)

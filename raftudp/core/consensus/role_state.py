@@ -142,7 +142,10 @@ class Leadership:
 
     # Permission to stop
     stopping: dict[ServerId, int] = field(default_factory=dict)
-    """Members that asked for permission to stop, and when."""
+    """Members that asked for permission to stop, and when. The time is `NEVER` for a member that
+    has asked only while a membership was uncommitted: such a request only keeps the leader from
+    handing over to it.
+    """
     released: dict[ServerId, int] = field(default_factory=dict)
     """The members that got permission to stop, and when. The leader treats such a member as
     stopped, unless it has restarted or is still answering long after the permission.

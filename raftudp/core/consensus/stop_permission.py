@@ -51,19 +51,27 @@ def handle_request(state: State, sender: ServerId, now_us: int) -> MayStop | Non
     """
     if state.role is not Role.LEADER or not state.membership.is_filled_by(sender):
         return None
+
     # The first answer may be lost. The permission was counted already, so it is only repeated.
     if state.is_released(sender):
         return MayStop(state.current_term)
+
+    leadership = state.as_leader
     if not state.wants_to_stop(sender):  # an earlier request must not count for this one
         handle_restart(state, sender)
-    if state.log.membership_index > state.commit_index:
-        return None  # the change may be rolled back, and the previous membership needs a quorum too
-    leadership = state.as_leader
     if sender not in leadership.stopping:
         state.note(Action.MEMBER_STOPPING, sender)
+        leadership.stopping[sender] = NEVER
+    if state.log.membership_index > state.commit_index:
+        return None  # the change may be rolled back, and the previous membership needs a quorum too
+
     leadership.disk_lag.update(leadership.persisted_index, state.commit_index, now_us)
-    asked_us = leadership.stopping.setdefault(sender, now_us)
+    asked_us = min(leadership.stopping[sender], now_us)
+    leadership.stopping[sender] = asked_us
     since_us = now_us - state.configuration.election_timeout_us_minimum
+    if _is_removal_near(state, sender, since_us):
+        return None  # with permission, it would end before its removal and stay a member
+
     # Without this count, B and C could both get permission in a cluster of three: each request
     # alone leaves a quorum. A server with permission does not count as healthy.
     remaining = sum(
@@ -74,8 +82,21 @@ def handle_request(state: State, sender: ServerId, now_us: int) -> MayStop | Non
     )
     if remaining < quorum_size(state.membership):
         return None
+
     leadership.released[sender] = now_us
     return MayStop(state.current_term)
+
+
+def _is_removal_near(state: State, server: ServerId, since_us: int) -> bool:
+    """Whether the removal of `server` was requested, and all other members are healthy, as a
+    removal requires.
+    """
+    if server.name not in state.as_leader.removals:
+        return False
+
+    others = [identity for identity in state.membership.identities() if identity != server]
+    has_vacancy = len(others) + 1 < len(state.membership.members)
+    return not has_vacancy and all(state.is_healthy(other, since_us) for other in others)
 
 
 def handle_restart(state: State, sender: ServerId) -> None:

@@ -1,4 +1,4 @@
-"""A simulated client that checks that short times to live end."""
+"""A simulated client that checks that writes succeed, and that short times to live end."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import Final
 
 from raftudp.client.requests import Question
 from raftudp.core.store.commands import PutWithTtl
+from raftudp.errors import ClientError
 from raftudp.formats.wire import client_messages as wire
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients.coroutine_caller import CoroutineCaller
@@ -23,7 +24,10 @@ class ExpiryProbe(CoroutineCaller):
     async def _run(self) -> None:
         for number in count():
             key = b"probe/%d" % number
-            await self._result_of(PutWithTtl(key, b"", TTL_MS, None, None))
+            result = await self._result_of(PutWithTtl(key, b"", TTL_MS, None, None))
+            if isinstance(result, ClientError):
+                raise Violation("calm", f"the write of {key!r} has failed: {result!r}")
+
             await self._wait_for_end(key)
 
     async def _wait_for_end(self, key: bytes) -> None:

@@ -34,6 +34,8 @@ PAUSES_US_MAXIMUM: Final = (100_000, MILLION, 2 * STOP_TIMEOUT_US)
 """The limits of the pause after an action. Each pause draws one of them."""
 PENDING_US: Final = (2 * STOP_TIMEOUT_US, 5 * STOP_TIMEOUT_US)
 """The shortest and the longest time for which a drained pod stays Pending."""
+EXTRA_DELAYS_US: Final = (0, 30_000)
+"""The possible delays that are added to the messages of one distant pod."""
 PATIENCE_US: Final = 30 * MILLION
 """How long the operator waits for the pods before the run counts as stuck."""
 SPARE_ELECTIONS: Final = 2
@@ -47,6 +49,9 @@ def random_planned_run(seed: int) -> Counts:
 
     with PlannedWorld(replicas, seed) as world:
         world.begin()
+        distant_name = random.choice(world.names)
+        world.network.extra_delay_us[distant_name] = random.choice(EXTRA_DELAYS_US)
+
         for _ in range(random.randint(2, 8)):
             world.act_at_random(random)
         return world.finish()
@@ -147,6 +152,9 @@ class PlannedWorld(ScriptedWorld):
         if missing := self._members_without_pods():
             self._start_missing_members(missing)
 
+        if self.stateful_set.replicas == REPLICAS_MINIMUM:
+            self.scale(REPLICAS_MINIMUM + 2)
+            self._wait_for(self._has_wanted_members)
         self._scale_healthy_cluster_down(REPLICAS_MINIMUM)
 
         self._probe.end()

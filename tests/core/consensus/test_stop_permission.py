@@ -83,6 +83,31 @@ def test_no_member_stops_while_a_membership_is_uncommitted() -> None:
     assert asks(one, "d")
 
 
+def test_a_request_during_an_uncommitted_membership_rules_out_a_handover() -> None:
+    """Otherwise two stopping servers could hand the leadership back and forth, and neither would
+    lead long enough to commit that membership.
+    """
+    one = vacating("abcde", is_answered=False)
+    assert not asks(one, "e")
+
+    one.give(TransferRequested("t", None))
+
+    assert one.state.as_leader.transfer.target.name == "d"
+
+
+@pytest.mark.parametrize("down", ["", "e"])
+def test_a_leaving_member_gets_permission_only_if_it_cannot_be_removed(down: str) -> None:
+    one = Leading("abcde")
+    one.falls_silent(*down)
+    one.beats(700)
+    asks(one, "b")
+    one.beat()
+
+    one.receive("b", Leave(1, 1))
+
+    assert asks(one, "b") == bool(down)
+
+
 def test_members_that_failed_since_the_request_do_not_count() -> None:
     """Of five, b may stop, and e answered after d's request but failed before c came back.
 

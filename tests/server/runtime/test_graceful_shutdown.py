@@ -151,7 +151,6 @@ def test_the_stop_timeout(following: ServerStatus) -> None:
     for stop, status in (
         (GracefulShutdown(0, TIMEOUT_US, leaves=False, peers=["ss-1", "ss-2"]), following),
         (GracefulShutdown(0, TIMEOUT_US, leaves=True, peers=["ss-1", "ss-2"]), following),
-        (shutdown(leaves=True), with_two_members(following)),
         (shutdown(), with_two_members(following)),
     ):
         assert not stop.may_end(status, TIMEOUT_US - 1)
@@ -186,6 +185,23 @@ def test_a_member_that_is_not_removed_in_time_needs_permission(following: Server
     assert not leaving.should_ask_permission(TIMEOUT_US)
     assert leaving.should_announce_end(following._replace(may_stop=True))
     assert end_us_of(leaving, following) == LAST_COPY_TIMEOUT_US
+
+
+def test_one_of_two_members_waits_for_its_removal(following: ServerStatus) -> None:
+    """The other one would have no quorum."""
+    assert end_us_of(shutdown(leaves=True), with_two_members(following)) == LAST_COPY_TIMEOUT_US
+
+
+@pytest.mark.parametrize(
+    ("replicas", "has_disk", "end_us"),
+    [(3, False, LAST_COPY_TIMEOUT_US), (3, True, TIMEOUT_US), (0, False, 0), (0, True, 0)],
+)
+def test_a_pod_waits_long_only_without_a_disk_and_if_others_stay(
+    following: ServerStatus, replicas: int, has_disk: bool, end_us: int
+) -> None:
+    settings = StopSettings(TIMEOUT_US, LAST_COPY_TIMEOUT_US, ())
+    intent = intent_by("ss", int(following.identity.name[-1]), replicas)
+    assert end_us_of(settings.shutdown_for(intent, 0, has_disk=has_disk), following) == end_us
 
 
 def test_a_stop_timeout_of_zero_keeps_the_longer_wait(following: ServerStatus) -> None:

@@ -258,6 +258,19 @@ def test_a_leaving_replica_asks_for_permission_after_its_timeout(
     assert "stop_timeout_over" in [line["event"] for line in lines]
 
 
+def test_a_replica_with_a_disk_does_not_wait_for_the_last_copy(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(Replica, "durability", "disk")
+    intent = StopIntent(lambda: RETURNS._replace(peers=("ss-1",)), start=at_once)
+
+    with closing(Running(intent, stop_timeout_us=0, last_copy_timeout_us=10**9)) as running:
+        running.create_cluster()
+        running.wait_until_it_leads()
+        running.loop.request_stop()
+        assert running.ended()
+
+
 def test_an_administrators_stop_is_answered_before_the_end(running: Running) -> None:
     """The client gets the answer, and then the loop ends."""
     running.command(Stop())

@@ -111,9 +111,10 @@ class GracefulShutdown:
         if self.members_without_pods(status):  # this applies also to a replica with a disk
             return self.began_us + self._missing_pods_timeout_us
 
-        # One or two members have no quorum without this one, however long it waits. They wait only
-        # to save the last copy of the data.
-        can_wait_help = len(status.membership.members) > quorum_size(status.membership)
+        # One or two members have no quorum without this one, unless it is removed. So one that will
+        # come back waits only to save the last copy of the data.
+        has_spare_member = len(status.membership.members) > quorum_size(status.membership)
+        can_wait_help = has_spare_member or self.leaves
         waits = self._is_needed(status) if can_wait_help else self.holds_last_copy(status)
         return self._last_copy_until_us if waits else self.began_us
 
