@@ -75,6 +75,7 @@ LIMIT_TOO_LOW = Case(
     " keys that are not needed, or restart {servers} with more memory or a higher"
     " --data-bytes-maximum.",
 )
+LIMIT_EXCEEDED = Case("", "The store is above the data limit of {limits}.")
 RAISE_IN_STATEFUL_SET = Case(
     "", "Raise the memory limit in the StatefulSet, because each new pod gets it from there."
 )

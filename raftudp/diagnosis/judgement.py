@@ -772,10 +772,10 @@ def _with_low_limits(found: Finding, evidence: Evidence) -> Finding:
         return found
 
     named_limits = Names(f"{name} ({size_text(limits[name])})" for name in names)
-    low = advice.LIMIT_TOO_LOW.found(servers=names, used=size_text(used), limits=named_limits)
-    if found.cause == advice.STORE_FULL.cause:  # that finding has the advice already
-        return found.then(low._replace(step=""))
+    if found.cause == advice.STORE_FULL.cause:  # that finding has the size and the advice
+        return found.then(advice.LIMIT_EXCEEDED.found(limits=named_limits))
 
+    low = advice.LIMIT_TOO_LOW.found(servers=names, used=size_text(used), limits=named_limits)
     low = low.then(_on_kubernetes(advice.RAISE_IN_STATEFUL_SET, evidence))
     if found.cause == advice.WORKS.cause:
         return low.then(found._replace(cause="", problem=""))

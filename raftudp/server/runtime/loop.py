@@ -302,6 +302,9 @@ class Loop:
         if shutdown.should_announce_end(status):
             self._announced_end_us = now_us + ANNOUNCEMENT_US
             self._replica.announce_end(now_us)
+            if shutdown.leaves and status.membership.is_filled_by(status.identity):
+                waited_us = now_us - shutdown.began_us
+                self._telemetry.handle_missed_removal(shutdown.later_removal(status), waited_us)
         elif shutdown.may_end(status, now_us):
             self._ended = True
             why = shutdown.what_it_waits_for(status)
@@ -319,7 +322,7 @@ class Loop:
         name = self._telemetry.subject
         message = f"{name} was told to stop. It ends when the others can continue without it."
         if intent.leaves:
-            message = f"{name} was told to leave the cluster. It ends when it is removed."
+            message = f"{name} was told to leave the cluster, and waits for its removal."
         self._telemetry.log_event(
             logging.INFO,
             "stopping",

@@ -229,7 +229,7 @@ def test_a_leaving_pod_gives_the_same_advice_as_why(following: ServerStatus) -> 
     pod = settings.shutdown_for(intent_by("ss", 2, replicas=2), 0, has_disk=False)
     other = settings.shutdown_for(LEAVES, 0, has_disk=False)
 
-    assert str(pod.what_it_waits_for(following)).endswith("scale up and down again")
+    assert "scale up and down again" in str(pod.what_it_waits_for(following))
     assert "'member remove " in str(other.what_it_waits_for(following))
 
 

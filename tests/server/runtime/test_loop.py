@@ -258,6 +258,20 @@ def test_a_leaving_replica_asks_for_permission_after_its_timeout(
     assert "stop_timeout_over" in [line["event"] for line in lines]
 
 
+def test_a_leaving_replica_warns_if_it_ends_as_a_member(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(loop.GracefulShutdown, "should_announce_end", lambda *_: True)
+    intent = StopIntent(lambda: LEAVES, start=at_once)
+
+    with capture_logs() as lines, closing(Running(intent, others=2)) as running:
+        running.create_cluster()
+        running.loop.request_stop()
+        assert running.ended()
+
+    (warning,) = [line for line in lines if line["event"] == "stop_timeout_over"]
+    assert "was not removed" in warning["message"]
+    assert "'member remove ss-0'" in warning["what_to_do"]
+
+
 def test_a_replica_with_a_disk_does_not_wait_for_the_last_copy(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

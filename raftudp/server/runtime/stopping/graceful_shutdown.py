@@ -176,14 +176,14 @@ class GracefulShutdown:
             return reason + _way_out(status)
         if self.leaves:
             return (
-                "this replica can be removed from the cluster only while all other members run"
-                f"{_way_out(status)}. If it ends before that, {self._later_removal(status)}"
+                "this replica can be removed from the cluster only while all other members run. If"
+                f" it ends without being removed, {self.later_removal(status)}{_way_out(status)}"
             )
         if status.leader is None:
             return "there is no leader, and only a leader can permit the stop"
         return "without this replica, no majority of the members has all data" + _way_out(status)
 
-    def _later_removal(self, status: ServerStatus) -> str:
+    def later_removal(self, status: ServerStatus) -> str:
         """Say how to remove this replica from the cluster after its end."""
         # `member remove` would bar the name from a later scale-up.
         is_pod = bool(self._missing_pods_timeout_us and self._peers)
