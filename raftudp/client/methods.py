@@ -27,6 +27,7 @@ from raftudp.client.contention import CONFLICT, Conflict, ContendedCall
 from raftudp.client.coroutines import StoppedIteration, run_blocking
 from raftudp.client.deletion import DELETE, Deletion, warn_of_none
 from raftudp.client.inspection.comparison import PAUSE_S, Comparison, ComparisonProgress
+from raftudp.client.inspection.directory import address_of_sender
 from raftudp.client.inspection.levels import feature_level_of
 from raftudp.client.keys import LeaseInfo
 from raftudp.client.locks.lock_progress import Holder, holder_of, key_of
@@ -51,6 +52,7 @@ from raftudp.client.results import (
     Value,
     Written,
 )
+from raftudp.client.same_replica import ReplicaAddress
 from raftudp.common.clock import monotonic_s, monotonic_us
 from raftudp.core.store.commands import Delete, Transaction
 from raftudp.core.store.keys.commands import DeletePrefix
@@ -494,7 +496,7 @@ async def explain(client: ClientBase, *, timeout: float | None) -> Explanation:
     while True:
         has_waited = monotonic_s() >= deadline
         reports = await _reports(client, timeout)
-        answering = [report.server for report in reports if report.answer is not None]
+        answering: list[str] = [address_of_sender(report) for report in reports if report.answer]
         told = (
             await _answers(client, ask_diagnosis, DiagnosisAnswer, answering),
             await _answers(client, ask_history, HistoryAnswer, answering),
@@ -523,7 +525,7 @@ async def feature_level(client: ClientBase, *, timeout: float | None) -> Feature
 
 
 async def _levels(client: ClientBase, reports: list[ServerReport]) -> FeatureLevel:
-    answering = [report.server for report in reports if report.answer is not None]
+    answering: list[str] = [address_of_sender(report) for report in reports if report.answer]
     return feature_level_of(
         reports, await _answers(client, ask_diagnosis, DiagnosisAnswer, answering)
     )
@@ -593,7 +595,10 @@ async def store(
     """List the keys of one server."""
     address, timeout = await _find(client, server, timeout)
     listing = await run(client, calls.store(address, prefix), Listing, timeout)
-    return Dump(client._directory.name_of(address) or server, listing.applied_index, listing.items)
+    name = (
+        address.name if isinstance(address, ReplicaAddress) else client._directory.name_of(address)
+    )
+    return Dump(name or server, listing.applied_index, listing.items)
 
 
 async def stop(client: ClientBase, server: str, *, timeout: float | None) -> Administered:

@@ -1,10 +1,28 @@
-"""Decides whether an address that the client uses and a member's address are the same replica."""
+"""Relates the addresses that the client uses to the replicas that they should lead to."""
 
 from collections.abc import Iterable
+from typing import Self
 
 from raftudp.core.consensus.vocabulary import Member
 from raftudp.formats.wire.client_messages import LeaderHint
 from raftudp.system.network.addresses import is_same_server
+
+
+class ReplicaAddress(str):
+    """The `HOST:PORT` at which the replica `name` is expected. A request to it accepts an answer
+    only from that replica, because the replica behind an address can change.
+
+    It is a string, so that it passes through the public methods that take an address, and through
+    their overrides in subclasses.
+    """
+
+    name: str
+
+    def __new__(cls, address: str, name: str = "") -> Self:
+        """Create the address. If `name` is empty, any replica may answer."""
+        created = super().__new__(cls, address)
+        created.name = name
+        return created
 
 
 def is_same_replica(

@@ -175,8 +175,19 @@ class ServerAddresses:
         return ", ".join(dict.fromkeys(found)) if all(found) else ""
 
     def server_of(self, address: SocketAddress) -> str:
-        """The server with this address. Empty if there is none."""
-        return self._servers.get(address[:2], "")
+        """The server with this address. Empty if there is none.
+
+        A server that uses the address is preferred to one that has it as a spare, because the
+        requests to the latter may reach another replica.
+        """
+        server = self._servers.get(address[:2], "")
+        if not server or self._uses(server, address):
+            return server
+        return next((other for other in self._places if self._uses(other, address)), server)
+
+    def _uses(self, server: str, address: SocketAddress) -> bool:
+        addresses = self._places[server].addresses
+        return bool(addresses) and addresses[0][:2] == address[:2]
 
     def is_loopback(self, server: str) -> bool:
         """Whether the server is on this machine, as far as is known."""

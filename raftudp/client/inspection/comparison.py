@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
+from raftudp.client.inspection.directory import address_of_sender
 from raftudp.client.requests import Question, TimedQuestions
 from raftudp.client.results import ServerReport, Value
 from raftudp.core.consensus.vocabulary import Cluster
@@ -98,7 +99,7 @@ class ComparisonProgress:
     def questions(self) -> TimedQuestions:
         """Return a digest request for each server that has neither failed nor sent its digest."""
         return [
-            (Question(DigestRequest(0, self._index), report.server), ANSWER_TIMEOUT_S)
+            (Question(DigestRequest(0, self._index), address_of_sender(report)), ANSWER_TIMEOUT_S)
             for report in self._reports
             if report.server not in self._errors and not self._has_digest(report.server)
         ]

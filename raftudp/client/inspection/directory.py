@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from raftudp.client.connection.server_addresses import parse_servers
 from raftudp.client.requests import Question, TimedQuestions
 from raftudp.client.results import ServerReport, Value
-from raftudp.client.same_replica import is_same_replica
+from raftudp.client.same_replica import ReplicaAddress, is_same_replica
 from raftudp.core.consensus.vocabulary import Member
 from raftudp.diagnosis.advice import HINT_WRONG_REPLICA, NO_ANSWER, SILENT_ADVICE
 from raftudp.diagnosis.reports import failure_report
@@ -103,12 +103,18 @@ class Directory:
         return next((name for name, known in self._addresses.items() if known == server), None)
 
     def address_of(self, server: str) -> str | None:
-        """The address of a server that is given by name or as `HOST:PORT`. None if the name is
-        unknown.
+        """The address of a server that is given by name or as `HOST:PORT`. For a name, it is a
+        `ReplicaAddress`, or None if the name is unknown.
 
         Raises ConfigurationError if a text with a colon is not a valid `HOST:PORT`.
         """
-        return parse_servers([server])[0] if ":" in server else self._addresses.get(server)
+        if isinstance(server, ReplicaAddress):
+            return server
+        if ":" in server:
+            return parse_servers([server])[0]
+
+        address = self._addresses.get(server)
+        return None if address is None else ReplicaAddress(address, server)
 
     def require_address(self, server: str, *, is_change: bool) -> str:
         """Like `address_of`, but an unknown name raises an error. If no server has answered, the
@@ -168,6 +174,11 @@ class Directory:
         """The name of the member to which `server` should lead, whichever replica answers there."""
         members = self._members
         return next((m.name for m in members if is_same_replica(server, None, m, members)), None)
+
+
+def address_of_sender(report: ServerReport) -> ReplicaAddress:
+    """The address for further requests to the replica that answered in `report`."""
+    return ReplicaAddress(report.server, report.answer.name if report.answer else "")
 
 
 def _aliases_in(outcome: Value | ClientError) -> frozenset[str]:

@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Final, Protocol, TypeVar
 
 from raftudp.client.connection.listening import listening
+from raftudp.client.inspection.directory import address_of_sender
 from raftudp.common.clock import monotonic_s
 from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.advice import ELECTION
@@ -92,7 +93,7 @@ def gather(
 
     With `votes`, also collect refused votes and the reports of gateways, which only `why` shows.
     """
-    answering = [report.server for report in reports if report.answer is not None]
+    answering = [address_of_sender(report) for report in reports if report.answer is not None]
     told = client.ask_diagnosis(answering), client.ask_history(answering) if votes else {}
     asked = Evidence(reports, places, *told, used_cluster=client.cluster_id, processes=processes)
     return completed(with_reports(client, asked) if votes else asked)

@@ -145,6 +145,25 @@ class PendingAction(PendingRequest):
         attempt.is_due = True
         self.enqueue()
 
+    def ask_again(self) -> None:
+        """Ask for the challenge again, unless the replica has given one already."""
+        if self._latest is None:
+            self.renumber()
+            self._want_challenge()
+
+    def note_moved(self, server: KnownServer, /) -> None:
+        """Repeat the attempts for a named replica only at its address in the member list, because
+        `server` may lead to another replica now.
+        """
+        roster = self.requests.roster
+        own_address = roster.address_of_member(self.replica_name)
+        if own_address is None:
+            return
+
+        for attempt in self._open_attempts.values():
+            if attempt.server is server:
+                attempt.server = roster.server_at(own_address)
+
     def renumber(self) -> None:
         """Give the request a new number, and forget its latest challenge."""
         self._latest = self._challenger = None

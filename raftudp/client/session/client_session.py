@@ -320,10 +320,13 @@ class Session:
         now_us: int,
     ) -> None:
         self._learn(server, source, answer, now_us)
+        request = self._requests.answered_by(source, number)
+        if request is None and number in self._requests.by_number:
+            return  # the wrong replica has answered, so its version does not matter
         if server is None or server.checked_process != source.process:
             if self._old_replicas.takes(server, source, answer, now_us):
                 return
-        if request := self._requests.by_number.get(number):
+        if request is not None and not request.is_ended:
             if timer := request.response_timer:
                 self._response_timers.early.receive(timer.server, timer.delivery, answer, now_us)
             request.receive(source, answer, now_us)
@@ -392,7 +395,7 @@ class Session:
         self, source: AnswerSource, answer: RequestRefused, now_us: int, only: Scope | None = None
     ) -> None:
         for number in answer.requests:
-            request = self._requests.by_number.get(number)
+            request = self._requests.answered_by(source, number)
             if request is not None and only in (None, request.kind.scope):
                 request.refused(source, answer, number, now_us)
 
@@ -417,14 +420,12 @@ class Session:
             self._member_discovery.has_leader(server, answer.leader, now_us)
 
     def note_moved(self, address: str, now_us: int) -> None:
-        """Repeat the unanswered questions to a server that has another IP address now."""
+        """Tell the pending requests that a server has another IP address now."""
         if (server := self.roster.servers.get(address)) is None:
             return
         self._search.note_moved(server, now_us)
         for request in self._requests:
-            timer = request.response_timer
-            if isinstance(request, PendingQuestion) and timer and timer.server is server:
-                request.enqueue()
+            request.note_moved(server)
 
     def _served(self, source: AnswerSource) -> None:
         """Record that the source's cluster accepts clients in this recovery epoch."""

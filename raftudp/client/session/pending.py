@@ -12,6 +12,7 @@ from typing import Final
 from weakref import WeakKeyDictionary
 
 from raftudp.client.results import Value
+from raftudp.client.same_replica import ReplicaAddress
 from raftudp.client.session.leadership import LeaderSearch
 from raftudp.client.session.monotonic_reads import HighWaterMark
 from raftudp.client.session.refusals import not_sent, overloaded
@@ -89,6 +90,19 @@ class PendingRequests:
         """
         pending = list(self.by_handle.values())
         return (one for one in pending if isinstance(one, PendingRequest) and not one.is_ended)
+
+    def answered_by(self, source: AnswerSource, number: int) -> PendingRequest | None:
+        """Return the request that an answer or refusal with this number belongs to, or None.
+
+        A request for a named replica gets nothing from another one. So it also gets no challenge
+        with which another replica would execute an action.
+        """
+        request = self.by_number.get(number)
+        if request is None or request.replica_name in ("", source.identity.name):
+            return request
+
+        request.look_elsewhere(source.identity.name)
+        return None
 
     def give_up(self, why: NoAnswer, is_affected: Callable[[PendingOperation], bool]) -> None:
         """End the operations that `is_affected` selects with an error. Writes end first, because
@@ -185,6 +199,10 @@ class PendingRequest(PendingOperation):
     _refusals = 0
     overloaded_server: KnownServer | None = None
     """The server that last refused this request, if the reason was overload. None otherwise."""
+    replica_name = ""
+    """The name of the only replica that may answer. Empty if the caller named none."""
+    wrong_replica = ""
+    """The name of another replica that has answered at `directed_to`. Empty if none has."""
 
     def __init__(
         self,
@@ -201,6 +219,9 @@ class PendingRequest(PendingOperation):
         self.kind = kind
         self.directed_to = server
         """The address of the only server that is asked, if the caller named one."""
+        if isinstance(server, ReplicaAddress):
+            self.replica_name = server.name
+            self.directed_to = str(server)  # the roster must not pass the name on to other requests
         self.is_for_leader = kind.receiver is Receiver.LEADER and server is None and not stale
         self.number = number or next(requests.numbers)
         requests.by_handle[self.handle] = requests.by_number[self.number] = self
@@ -240,6 +261,31 @@ class PendingRequest(PendingOperation):
         timer = self.response_timer
         if timer is not None and timer.server is not self.requests.search.leader:
             self.enqueue()
+
+    def look_elsewhere(self, wrong_replica: str) -> None:
+        """Look for the named replica, because `wrong_replica` has answered in its place.
+
+        The request moves to the replica's address in the member list. If it is there already, the
+        address counts as silent, so that the client looks for another IP address.
+        """
+        assert self.directed_to is not None
+        roster = self.requests.roster
+        own_address = roster.address_of_member(self.replica_name)
+
+        if own_address in (None, self.directed_to):
+            self.wrong_replica = wrong_replica
+            roster.went_unanswered(roster.server_at(self.directed_to))
+        else:
+            self.directed_to = own_address
+            self.ask_again()
+
+    def ask_again(self) -> None:
+        """Resend the request at once, because it has another receiver now."""
+        self.renumber()
+        self.enqueue()
+
+    def note_moved(self, _server: KnownServer, /) -> None:
+        """Handle the change of a server's IP address. By default, nothing happens."""
 
     def choose_server(self, leader: KnownServer | None) -> KnownServer | None:
         """The server to ask now. If there is none, the request waits for a leader."""
@@ -310,6 +356,12 @@ class PendingRequest(PendingOperation):
             return not_sent(window.waiting_count)
         if self.directed_to is None:
             return self.requests.roster.explain(self.submitted_us)
+        if self.wrong_replica:
+            text = (
+                f"{self.replica_name} does not answer: its address {self.directed_to} leads to"
+                f" {self.wrong_replica}. `raftudp status` shows which replicas run"
+            )
+            return NoAnswer(text, "silent")
         return self.requests.roster.explain_silence(self.directed_to)
 
     def give_up(self, why: NoAnswer | None = None) -> None:

@@ -152,6 +152,11 @@ class PendingQuestion(PendingRequest):
         delivery = self.requests.transport.send(server.address, message, now_us)
         expect_answers([self], server, delivery, now_us)
 
+    def note_moved(self, server: KnownServer, /) -> None:
+        """Repeat the question if it waits for this server."""
+        if self.response_timer is not None and self.response_timer.server is server:
+            self.enqueue()
+
     def receive(self, source: AnswerSource, answer: Answer, now_us: int) -> None:
         """Process the answer, if `REQUESTS` lists its type for this kind of request."""
         if type(answer) in self.kind.answers:
@@ -167,7 +172,7 @@ class PendingQuestion(PendingRequest):
 
     def _take(self, source: AnswerSource, answer: Answer, _now_us: int) -> None:
         roster, address = self.requests.roster, self.directed_to
-        if isinstance(answer, StatusAnswer) and address is not None:
+        if isinstance(answer, StatusAnswer) and address is not None and not self.replica_name:
             if _is_from_wrong_replica(answer, address):
                 roster.went_unanswered(roster.server_at(address))
                 if not is_numeric(address):

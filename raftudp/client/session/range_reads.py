@@ -324,7 +324,8 @@ class PendingRange(PendingQuestion):
     def why_unanswered(self) -> NoAnswer:
         # The server that was named may have said why it has no data.
         server = self.requests.roster.servers.get(self.directed_to or "")
-        if server is not None and (server.condition_us or -1) >= self.submitted_us:
+        has_reported = server is not None and (server.condition_us or -1) >= self.submitted_us
+        if server is not None and has_reported and self.replica_name in ("", server.name):
             return self.requests.roster.explain_server(server)
         return super().why_unanswered()
 

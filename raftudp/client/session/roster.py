@@ -337,6 +337,10 @@ class Roster:
         """Return the server of each member, adding those that are unknown."""
         return [self._server_for(member) for member in self._member_list]
 
+    def address_of_member(self, name: str) -> str | None:
+        """The address of the member `name` in the member list, or None if it is not listed."""
+        return next((member.address for member in self._member_list if member.name == name), None)
+
     def _server_for(self, member: Member | LeaderHint) -> KnownServer:
         """Like `server_at`, but a member that is known by another form of its address is not added
         a second time.

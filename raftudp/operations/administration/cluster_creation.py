@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 from typing import Final, NamedTuple
 
+from raftudp.client.same_replica import ReplicaAddress
 from raftudp.common.sentences import Names, listed
 from raftudp.core.consensus.vocabulary import FIRST_EPOCH, Cluster, Member, Membership
 from raftudp.diagnosis import advice
@@ -400,9 +401,10 @@ class _Creation(AdministrativeCommand):
         return view._replace(is_committed=is_committed)
 
     def _tell(self, content: MarkerContent, member: Member) -> None:
+        address = ReplicaAddress(member.address, member.name)
         try:
             self._replicas.create_cluster(
-                member.address, content.cluster, content.membership, timeout=ASK_TIMEOUT_S
+                address, content.cluster, content.membership, timeout=ASK_TIMEOUT_S
             )
         except ClientError as error:
             self._say(f"{member.name} has not joined yet: {error}")

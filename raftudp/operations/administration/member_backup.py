@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftudp.client.blocking_client import Client
+from raftudp.client.same_replica import ReplicaAddress
 from raftudp.client.session.refusals import TEXTS
 from raftudp.client.steps import AdminSteps
 from raftudp.common.machine_memory import free_in_container
@@ -117,7 +118,8 @@ def _find(client: Client, member: str, timeout_s: float) -> tuple[str, StatusAns
         if member in (name, address) and answer is not None:
             if answer.cluster is None:
                 raise _not_made(f"{member} is empty. `raftudp status` shows who has data.")
-            return address, answer
+            # All blocks must come from the replica whose name the backup will carry.
+            return ReplicaAddress(address, answer.name), answer
     if not names:
         raise _not_made(f"no server answers. Check --servers and --key-file. {_FROM_DIRECTORY}")
     raise _not_made(f"{member} does not answer, only {', '.join(names)}. {_FROM_DIRECTORY}")

@@ -19,6 +19,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
+from raftudp.client.same_replica import ReplicaAddress
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.evidence import Evidence, log_end
@@ -331,8 +332,9 @@ class _Recovery(AdministrativeCommand):
         return False
 
     def _tell(self, content: MarkerContent, member: Member) -> None:
+        address = ReplicaAddress(member.address, member.name)
         try:
-            self._replicas.recover_epoch(member.address, content.cluster, timeout=ASK_TIMEOUT_S)
+            self._replicas.recover_epoch(address, content.cluster, timeout=ASK_TIMEOUT_S)
         except ClientError as error:
             self._say(f"{member.name} has not started the new epoch yet: {error}")
 

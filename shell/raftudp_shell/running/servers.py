@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from raftudp.client.calls import STATUS_TIMEOUT_S
 from raftudp.client.inspection.directory import numbers_in_order
 from raftudp.client.results import ServerReport
+from raftudp.client.same_replica import ReplicaAddress
 from raftudp.common.user_text import unusual_characters
 from raftudp.diagnosis.failed_request import NO_KEY, with_errors
 from raftudp.diagnosis.reports import failure_report, send_errors_of
@@ -203,7 +204,12 @@ class Servers:
             return
         self._addresses[report.answer.name] = report.server
         for member in report.answer.membership.members:
-            self._addresses.setdefault(member.name, member.address)
+            is_displaced = (
+                member.name != report.answer.name
+                and self._addresses.get(member.name) == report.server
+            )
+            if is_displaced or member.name not in self._addresses:
+                self._addresses[member.name] = member.address
 
     def known(self) -> dict[str, str]:
         """The addresses by name. The servers are asked if no name is known yet."""
@@ -263,5 +269,9 @@ class Servers:
         return outcome.answer
 
     def address(self, name: str) -> str:
-        """The address `host:port` of a server that `resolve` returned."""
-        return self._addresses.get(name, name)
+        """The address `host:port` of a server that `resolve` returned. If the server has a name,
+        no other replica can answer a request to the result.
+        """
+        if name not in self._addresses:
+            return name
+        return ReplicaAddress(self._addresses[name], name)

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from rich.console import Group, RenderableType
 from rich.text import Text
 
+from raftudp.client.inspection.directory import address_of_sender
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.results import ServerReport
 from raftudp.errors import NotDone
@@ -68,7 +69,7 @@ def run(
     # Other logs may be longer, as in figure 7 of the Raft paper. At most half of the rows lie
     # beyond the end of this server's log.
     last_index = min(max(ends), status.last_log_index + wanted // 2)
-    servers = [report.server for report in reports if report.answer is not None]
+    servers = [address_of_sender(report) for report in reports if report.answer is not None]
     answers = context.client.ask_history(
         servers, last_index=last_index, entries_maximum=wanted, with_summaries=True
     )
