@@ -28,6 +28,7 @@ from raftudp.operations.administration.administrative_command import TIMEOUT_S, 
 from raftudp.operations.administration.backup_places import STANDARD_STREAM, StandardOutput
 from raftudp.system.kubernetes.config_map_names import METAVAR
 from raftudp_shell.printing.output import Output
+from raftudp_shell.printing.questions import cluster_id_question
 from raftudp_shell.program.options import WrongSettings
 
 if TYPE_CHECKING:
@@ -167,16 +168,11 @@ def confirming(yes: str | None, output: Output) -> Confirm:
                 f" confirm, add this to the same command:\n--yes {wanted}"
             )
         output.note(f"To confirm, copy this cluster ID: {wanted}")
-        try:
-            typed = click.prompt(
-                "type the cluster ID to continue", default="", show_default=False, err=True
-            )
-        except click.Abort:
-            click.echo(err=True)  # the line of the question ends here
-            typed = ""
+        question = cluster_id_question(cluster_id)
+        typed = output.ask(sys.stdin, question)
         if not typed:
             raise click.ClickException("nothing was changed: no cluster ID was typed")
-        if str(typed).strip().lower() != wanted:
+        if not question.accepts(typed):
             raise click.ClickException("nothing was changed: that is not the ID of this cluster")
 
     return confirm

@@ -19,24 +19,29 @@ def is_answer(line: str) -> bool:
 
 
 def read_answer(terminal: IO[str]) -> str | None:
-    """Read a line without the line editor. Returns None after discarding a paste that is no answer.
+    """Read an answer that was entered before its question, without the line editor. Returns an
+    empty string if no input waits, and None after dropping input that is no answer.
 
-    The pasted lines may be meant for the user's own shell, and can't be kept for it.
+    Such input may be meant for the user's own shell, and can't be kept for it.
     """
-    was_waiting = _has_input(terminal, 0)
-    line = _waiting_line(terminal) if was_waiting else terminal.readline()
+    line = _waiting_line(terminal)
     is_entered = line.endswith(("\r", "\n"))  # a pasted `yes` confirms nothing without Enter
-    if (
-        not line
-        or (is_entered and is_answer(line))
-        or not (was_waiting or _has_input(terminal, PASTE_PAUSE_S))
-    ):
+    if not line or (is_entered and is_answer(line)):
         return line
-    with suppress(termios.error):  # the terminal is closed
-        termios.tcflush(terminal, termios.TCIFLUSH)
-        while _has_input(terminal, PASTE_PAUSE_S):
-            termios.tcflush(terminal, termios.TCIFLUSH)
+
+    drop_input(terminal)
     return None
+
+
+def drop_input(terminal: IO[str]) -> bool:
+    """Drop the waiting input and the rest of its paste. Returns whether a line was waiting."""
+    was_waiting = _has_input(terminal, PASTE_PAUSE_S)
+    if was_waiting:
+        with suppress(termios.error):  # the terminal is closed
+            termios.tcflush(terminal, termios.TCIFLUSH)
+            while _has_input(terminal, PASTE_PAUSE_S):
+                termios.tcflush(terminal, termios.TCIFLUSH)
+    return was_waiting
 
 
 def _waiting_line(terminal: IO[str]) -> str:

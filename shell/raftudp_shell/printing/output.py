@@ -21,6 +21,7 @@ from raftudp_shell.printing.command_results import (
     TextPart,
     Unwrapped,
 )
+from raftudp_shell.printing.questions import LINES_DROPPED, Question
 
 if TYPE_CHECKING:
     from rich.console import Console
@@ -278,23 +279,27 @@ class Output:
         else:
             self._errors.write(f"{self._errors.styled(head, 'bold red')}{text}\n")
 
-    def ask(self, answers: IO[str], question: str) -> str:
+    def ask(self, answers: IO[str], question: Question) -> str:
         """Print `question`, and read a line from `answers` without the line editor. Returns an
-        empty string after Ctrl-C or Ctrl-D.
+        empty string after Ctrl-C or Ctrl-D. If the user declines, the waiting lines are dropped.
         """
-        from raftudp_shell.printing.answers import read_answer
+        from raftudp_shell.printing.answers import drop_input, read_answer
 
         self.end_progress()
         stream = self._out if self.is_terminal else self._errors
         answer = ""
         with suppress(KeyboardInterrupt):
+            early_answer = read_answer(answers)
+            if early_answer is None:
+                stream.write(f"{LINES_DROPPED}\n")
             stream.write(question)
-            while (line := read_answer(answers)) is None:
-                stream.write(f"\nThe pasted lines were not run.\n{question}")
-            answer = line
-        if not answer:
+            answer = early_answer or answers.readline()
+        if not answer.endswith("\n"):
             stream.write("\n")
-        return answer.removesuffix("\n")
+
+        if not question.accepts(answer) and drop_input(answers):
+            stream.write(f"{LINES_DROPPED}\n")
+        return answer.rstrip("\r\n")
 
     def new_line(self) -> None:
         """End the line of the prompt, after Ctrl-C and Ctrl-D."""

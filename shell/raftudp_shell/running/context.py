@@ -16,6 +16,7 @@ from raftudp_shell.parsing.command_table import command_tree
 from raftudp_shell.parsing.words import split
 from raftudp_shell.printing.command_results import CommandResult, LongResult
 from raftudp_shell.printing.output import PIPE_WIDTH, Output
+from raftudp_shell.printing.questions import Question
 from raftudp_shell.running.lookups import Lookups
 from raftudp_shell.running.servers import Servers
 from raftudp_shell.running.value_files import ReadInput, ReleaseTerminal
@@ -26,8 +27,9 @@ if TYPE_CHECKING:
     from raftudp.operations.local.process_manager import ProcessManager
     from raftudp_shell.printing.screen import Screen
 
-_CONFIRMATION = "type yes to continue: "
-_WHOLE_WORD = "type the whole word yes, or press Enter to cancel: "
+_SHORT_FORMS = ("y", "ye")
+_CONFIRMATION = Question("type yes to continue: ", "yes", *_SHORT_FORMS)
+_WHOLE_WORD = Question("type the whole word yes, or press Enter to cancel: ", "yes")
 
 
 def _say_nothing(_line: object) -> None:
@@ -46,7 +48,7 @@ class CommandContext(NamedTuple):
     places: Places = NOWHERE
     say: Callable[[str], None] = _say_nothing
     """The function that prints a note on standard error at once, before the command's result."""
-    ask: Callable[[str], str] | None = None
+    ask: Callable[[Question], str] | None = None
     """The function that asks the user a question and returns the answer. None if no question can be
     asked, as in a script or with `--json`.
     """
@@ -153,7 +155,7 @@ def context_of(
 def require_confirmation(
     warning: str,
     say: Callable[[str], None],
-    ask: Callable[[str], str] | None,
+    ask: Callable[[Question], str] | None,
     command: str | None = None,
 ) -> None:
     """Show the warning, and raise an error unless the user types yes."""
@@ -164,7 +166,7 @@ def require_confirmation(
         )
     say(warning)
     answer = ask(_CONFIRMATION).strip().lower()
-    if answer in ("y", "ye"):
+    if answer in _SHORT_FORMS:
         answer = ask(_WHOLE_WORD).strip().lower()
     if answer in ("", "n", "no"):
         raise NotDone("nothing was changed")

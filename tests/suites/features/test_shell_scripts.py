@@ -7,6 +7,7 @@ import select
 import sys
 import termios
 import tty
+from pathlib import Path
 from subprocess import PIPE, Popen, run
 
 import pexpect
@@ -111,9 +112,10 @@ def test_an_export_through_a_terminal_can_be_imported(
 
 DELETE, PUTS = "del --prefix app/\r", "put app/a 1\r\rput app/b 2\rput app/c 3\r"
 BRACKETED = "\x1b[200~{}\x1b[201~"
+each_paste = pytest.mark.parametrize("paste", ["{}", BRACKETED], ids=["plain", "bracketed"])
 
 
-@pytest.mark.parametrize("paste", ["{}", BRACKETED], ids=["plain", "bracketed"])
+@each_paste
 def test_pasted_commands_wait_for_the_answer(
     other: Client, settings: dict[str, str], paste: str
 ) -> None:
@@ -125,12 +127,10 @@ def test_pasted_commands_wait_for_the_answer(
         other.put("app/old", "0")
         terminal.send(paste.format(DELETE + PUTS))
         terminal.expect_exact("type yes")
-        terminal.send(paste.format("put app/d 4\r"))  # a late part of the paste
-        terminal.expect(r"put app/d 4.*\n.*type yes")
         assert keys() == [b"old"]
         terminal.send("yes\r")
-        terminal.expect_exact("done: app/d")
-        assert keys() == [b"a", b"b", b"c", b"d"]
+        terminal.expect_exact("done: app/c")
+        assert keys() == [b"a", b"b", b"c"]
 
         terminal.send(paste.format(f"{DELETE}y\ryes\rput app/e 5\r"))
         terminal.expect_exact("done: app/e")
@@ -145,16 +145,92 @@ def test_pasted_commands_wait_for_the_answer(
         assert keys() == [b"e"]
 
 
-def test_a_single_command_takes_no_pasted_line_for_its_answer(
+@each_paste
+def test_a_command_at_a_question_declines_it(
+    other: Client, settings: dict[str, str], paste: str
+) -> None:
+    """The user corrects a prefix that is too wide, and `yes` must not confirm the first one."""
+    other.put("app/a", "1")
+    other.put("app/tmp/a", "1")
+    with terminal_with(settings, "shell") as terminal:
+        terminal.expect_exact("raftudp>")
+        terminal.send(DELETE)
+        terminal.expect_exact("type yes")
+        terminal.send(paste.format("del --prefix app/tmp/\r"))
+        terminal.expect(r"app/tmp/.*\n.*(raftudp>|type yes)")
+        terminal.send("yes\rget app/a\r")
+        terminal.expect(r"app/a.*\n.*(raftudp>|type yes)")
+        assert other.get("app/a")
+
+        terminal.send("exit\r")
+        terminal.expect(pexpect.EOF)
+    assert other.get("app/a") and other.get("app/tmp/a")
+
+
+@each_paste
+@pytest.mark.parametrize(
+    ("pasted", "typed"), [("", "no\r"), ("no\r", ""), ("", "y\rno\r"), ("", "\x04")]
+)
+def test_a_declined_question_drops_the_waiting_lines(
+    other: Client, settings: dict[str, str], tmp_path: Path, paste: str, pasted: str, typed: str
+) -> None:
+    other.put("app/a", "1")
+    file = tmp_path / "keys.jsonl"
+    file.write_text("older keys")
+    with terminal_with(settings, "shell") as terminal:
+        terminal.expect_exact("raftudp>")
+        terminal.send(paste.format(f"export app/ --file {file}\r{pasted}del --prefix app/ --yes\r"))
+        terminal.expect_exact("type yes")
+        for line in typed.splitlines(keepends=True):
+            terminal.send(line)
+            if line == "y\r":
+                terminal.expect_exact("whole word")
+        terminal.expect_exact("nothing was changed")
+        shown = terminal.before
+        terminal.send("exit\r")
+        terminal.expect(pexpect.EOF)
+
+    assert other.get("app/a")
+    assert "were not run" in str(shown)
+    assert file.read_text() == "older keys"
+
+
+@each_paste
+def test_a_failure_without_a_question_keeps_the_waiting_lines(
+    other: Client, settings: dict[str, str], tmp_path: Path, paste: str
+) -> None:
+    with terminal_with(settings, "shell") as terminal:
+        terminal.expect_exact("raftudp>")
+        terminal.send(paste.format(f"import {tmp_path}/absent.jsonl\r{PUTS}"))
+        terminal.expect_exact("done: app/c")
+    assert len(other.list("app/")) == 3
+
+
+def test_a_single_command_drops_earlier_lines_before_it_asks(
     other: Client, settings: dict[str, str]
 ) -> None:
     other.put("app/old", "0")
     with terminal_with(settings, "del", "--prefix", "app/") as terminal:
-        for _ in range(2):  # before the question, and after it
-            terminal.send(PUTS)
-            terminal.expect_exact("were not run")
+        terminal.send(PUTS)
+        terminal.expect(r"were not run.*type yes")
         terminal.sendline("yes")
         terminal.expect_exact("1 key deleted")
+
+
+@pytest.mark.parametrize("answer", ["no", "raftudp del --prefix app/tmp/"])
+def test_a_declined_single_command_leaves_no_line_for_the_next_program(
+    other: Client, settings: dict[str, str], answer: str
+) -> None:
+    other.put("app/old", "0")
+    script = '"$0" -m raftudp del --prefix app/; echo "status $?"; read line; echo "next: $line"'
+    command = ["-c", script, sys.executable]
+    with TerminalProcess("sh", command, env=settings, timeout=4 * TIMEOUT_S) as terminal:
+        terminal.expect_exact("type yes")
+        terminal.send(f"{answer}\ryes\r")
+        terminal.expect(r"were not run.*status 1")
+        terminal.sendline("later")
+        terminal.expect_exact("next: later")
+    assert other.get("app/old")
 
 
 @pytest.mark.parametrize(
@@ -170,3 +246,31 @@ def test_lines_that_were_pasted_into_bash_end_with_a_return(paste: str, answer: 
         assert select.select([terminal], [], [], TIMEOUT_S)[0]
         termios.tcsetattr(terminal, termios.TCSANOW, usual)
         assert read_answer(answers) == answer
+
+
+ASKS_FOR_THE_ID = """
+import click
+from raftudp.cli.administration import confirming
+from raftudp_shell.printing.output import Output
+try:
+    confirming(None, Output())(bytes(16), [])
+except click.ClickException as error:
+    print(error)
+print("done")
+print("next:", input())
+input()
+"""
+
+
+@pytest.mark.parametrize(("answer", "next_line"), [("00" * 16, "pasted"), ("0a" * 16, "later")])
+def test_only_the_right_cluster_id_keeps_the_waiting_lines(answer: str, next_line: str) -> None:
+    """`init`, `recover`, `restore` and `skip` share this question."""
+    command = ["-c", ASKS_FOR_THE_ID]
+    with TerminalProcess(
+        sys.executable, command, env=clean_environment(), timeout=4 * TIMEOUT_S
+    ) as terminal:
+        terminal.expect_exact("type the cluster ID")
+        terminal.send(f"{answer}\rpasted\r")
+        terminal.expect_exact("done")
+        terminal.sendline("later")
+        terminal.expect_exact(f"next: {next_line}")

@@ -96,6 +96,15 @@ _UP_TO_0_11_1 = {
     ),
 }
 EXCEPTIONS: dict[str, dict[str, str]] = {
+    "0.11.5": {
+        "suites/features/test_shell_scripts.py::test_pasted_commands_wait_for_the_answer": (
+            "expects that a question is asked again after a command"
+        ),
+        "suites/features/test_shell_scripts.py"
+        "::test_a_single_command_takes_no_pasted_line_for_its_answer": (
+            "expects that a question is asked again after a paste"
+        ),
+    },
     "0.11.1": {
         **_UP_TO_0_11_1,
         "shell/test_membership.py::test_a_given_timeout_replaces_that_of_the_client": (

@@ -109,8 +109,8 @@ class Keyboard:
         return text.partition("\n")[0]
 
     def take_waiting(self) -> list[KeyPress]:
-        """Remove all waiting input, and return it for `restore`."""
-        while self.is_readable(PASTE_PAUSE_S if self._keys else 0):
+        """Remove all waiting input and the rest of its paste, and return it for `restore`."""
+        while self.is_readable(PASTE_PAUSE_S):
             self._parse(self._read())
         taken = [*self._keys]
         self._keys.clear()

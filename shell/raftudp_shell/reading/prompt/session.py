@@ -10,9 +10,9 @@ import click
 
 from raftudp.diagnosis.environment import programs_directory
 from raftudp.diagnosis.places import Prompt
-from raftudp_shell.parsing.arguments import first_word
 from raftudp_shell.parsing.command_lines import END_OF_INPUT, InputLine
 from raftudp_shell.printing.answers import is_answer
+from raftudp_shell.printing.questions import LINES_DROPPED, Question
 from raftudp_shell.reading.prompt.editor import LineCancelled, LineEditor
 from raftudp_shell.reading.prompt.history import SharedHistory
 from raftudp_shell.reading.prompt.keyboard import Keyboard
@@ -118,30 +118,29 @@ class TerminalSession:
         if not self._terminal.is_dumb:
             click.clear()
 
-    def _ask(self, question: str) -> str:
+    def _ask(self, question: Question) -> str:
         """Read the answer to a question. Empty after Ctrl-C or Ctrl-D.
 
-        Pasted commands wait until the question is answered. Ctrl-C and Ctrl-D discard them.
+        Commands that were entered before the question wait for the answer. If the user declines,
+        they are dropped, and so is the input that follows the answer.
         """
         self._output.end_progress()
         keyboard = self._keyboard
-        commands = [] if is_answer(keyboard.waiting_line()) else keyboard.take_waiting()
-        with closing(LineEditor(self._terminal, keyboard)) as editor:
-            try:
-                while self._is_command(line := editor.read(question)):
-                    keyboard.put_back(f"{line}\n")  # the paste arrived after the question
-                    commands += keyboard.take_waiting()
-            except (EOFError, LineCancelled):
-                return ""
-        keyboard.restore(commands)
-        return line
+        has_commands = not keyboard.is_idle and not is_answer(keyboard.waiting_line())
+        waiting = keyboard.take_waiting() if has_commands else []
 
-    def _is_command(self, line: str) -> bool:
-        """Whether a line that was read at a question is a command, or the start of a paste."""
-        if is_answer(line):
-            return False
-        tree = self._runner.context.command_tree
-        name, arguments = first_word(tree, line)
-        # A single typed word, such as `exit` or `stop`, declines like any other wrong answer.
-        has_more_lines = bool(self._keyboard.waiting_line()) or not self._keyboard.is_idle
-        return has_more_lines or (name in tree.children and bool(arguments))
+        answer = ""
+        with (
+            closing(LineEditor(self._terminal, keyboard)) as editor,
+            suppress(EOFError, LineCancelled),
+        ):
+            answer = editor.read(question)
+
+        if question.accepts(answer):
+            keyboard.restore(waiting)
+            return answer
+
+        waiting += keyboard.take_waiting()
+        if any(key.data.strip() for key in waiting):
+            self._output.note(LINES_DROPPED)
+        return answer

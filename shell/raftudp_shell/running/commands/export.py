@@ -16,6 +16,7 @@ from raftudp_shell.parsing.arguments import WrongUsage, typed_revision
 from raftudp_shell.parsing.texts import bytes_of, counted, revision_note, text_of
 from raftudp_shell.printing.command_results import CommandResult, FailedCommand, LongResult
 from raftudp_shell.printing.long_results import KeyPages, joined
+from raftudp_shell.printing.questions import Question
 from raftudp_shell.printing.reserved_keys import check_printable, is_protected
 from raftudp_shell.running.context import CommandContext, require_confirmation
 from raftudp_shell.running.key_files.file_warnings import FileWarnings
@@ -36,7 +37,7 @@ class Streams(NamedTuple):
     """
 
     say: Callable[[str], None]
-    ask: Callable[[str], str] | None
+    ask: Callable[[Question], str] | None
     read_input: ReadInput | None
     show: Callable[[LongResult], None]
     shows_routine: bool

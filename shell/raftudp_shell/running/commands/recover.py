@@ -25,10 +25,10 @@ from raftudp_shell.printing.command_results import (
     failed_action,
     server_action,
 )
+from raftudp_shell.printing.questions import cluster_id_question
 from raftudp_shell.running.context import CommandContext
 from raftudp_shell.running.findings import evidence_of, stopped_servers, urgent_advice
 
-_QUESTION = "type the cluster ID to continue: "
 _INIT: Final = ("cluster_id", "epoch", "is_new")
 """The JSON fields of `init`, the same as those of `raftudp init --json`."""
 
@@ -73,10 +73,11 @@ def recover(
             )
         if yes is None:
             context.say(f"To confirm, copy this cluster ID: {wanted}")
-        given = yes if context.ask is None or yes is not None else context.ask(_QUESTION)
+        question = cluster_id_question(cluster_id)
+        given = yes if context.ask is None or yes is not None else context.ask(question)
         if not given:
             raise NotDone("no ID was given; nothing was changed")
-        if given.strip().lower() != wanted:
+        if not question.accepts(given):
             raise NotDone("that is not the cluster's ID; nothing was changed")
 
     recovered = context.processes.recover(name, confirm, context.say, gone=lost)
