@@ -154,7 +154,9 @@ def raftudp_cluster(tmp_path: Path) -> Iterator[LocalCluster]:
 def raftudp_shared_cluster(
     raftudp_cluster_source: Callable[[], LocalCluster], monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[LocalCluster]:
-    """One cluster for all tests, emptied before each. `Client()` without servers uses it."""
+    """One cluster for all tests, emptied before each. `Client()` without servers uses it, unless
+    the test or the program overwrites `RAFTUDP_SERVERS`, as `load_dotenv(override=True)` can.
+    """
     cluster = raftudp_cluster_source()
     _use(cluster, monkeypatch)
     yield cluster
