@@ -61,3 +61,8 @@ def block(page: str | Path, text: str) -> CodeBlock:
     found = [each for each in blocks(page) if text in each.text]
     assert len(found) == 1, f"{page} has {len(found)} blocks with {text!r}"
     return found[0]
+
+
+def unchained(commands: str) -> str:
+    """The commands without the `&&` at the ends of lines, for a test that runs them one by one."""
+    return re.sub(r"(?m) &&(?= *(#.*)?$)", "", commands)

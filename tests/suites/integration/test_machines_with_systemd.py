@@ -15,7 +15,7 @@ import pytest
 from raftudp.operations.administration.backup_file import verify
 from tests.suites.integration.replicas import free_ports, wait_until
 from tests.suites.integration.systemd_machines import NAMES, Machines
-from tests.suites.manual import block
+from tests.suites.manual import block, unchained
 from tests.suites.released.sources import PREVIOUS, unpack_package
 
 pytestmark = pytest.mark.timeout(400)
@@ -60,7 +60,8 @@ def test_each_machine_knows_of_the_cluster_after_a_replacement_and_a_loss(
 
 def test_backups_go_on_after_going_back(machines: Machines, tmp_path: Path) -> None:
     """By the guide. A search path with the previous release takes the place of `pip install`."""
-    _install, setup, start = block("guides/operate/upgrade.md", "systemctl start").text.splitlines()
+    steps = block("guides/operate/upgrade.md", "systemctl start").text
+    _install, setup, start = unchained(steps).splitlines()
     machines.ports = {"ss-0": machines.ports["ss-0"]}
     machines.set_up("ss-0", "--backups")
     machines.backups.mkdir()

@@ -23,6 +23,7 @@ from raftudp.operations.administration.restic import backups
 from tests.suites.integration.replicas import free_ports, wait_until
 from tests.suites.integration.s3_store import STALL_BYTES, S3Store, guide, needs_restic, s3_store
 from tests.suites.integration.systemd_machines import NAMES, Machines
+from tests.suites.manual import unchained
 
 pytestmark = [pytest.mark.timeout(600), needs_restic]
 LARGE = random.Random(1).randbytes(3 * STALL_BYTES)
@@ -47,7 +48,7 @@ class Site(Machines):
         block = re.sub(r"(ss-\d)=[\d.:]+", lambda m: f"{m[1]}=127.0.0.1:{self.ports[m[1]]}", block)
         variables = self.environment(name) if name in self.processes else {}
         variables["PATH"] = f"{sysconfig.get_path('scripts')}:{os.environ['PATH']}"
-        for line in block.splitlines():
+        for line in unchained(block).splitlines():
             if line.startswith("systemctl"):
                 assert line == "systemctl start raftudp-backup"
                 self.back_up()

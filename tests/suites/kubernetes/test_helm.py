@@ -27,7 +27,7 @@ from tests.suites.kubernetes.etcd_service import USERS_SECRET, VALUES, EtcdServi
 from tests.suites.kubernetes.gateway import forwarded
 from tests.suites.kubernetes.release import WAIT, Release, needs_helm
 from tests.suites.kubernetes.user import changed, paste
-from tests.suites.manual import block
+from tests.suites.manual import block, unchained
 
 pytestmark = [pytest.mark.release, pytest.mark.timeout(1200), needs_helm]
 SECONDS = f"--timeout={TIMEOUT_S:.0f}s"
@@ -268,7 +268,8 @@ def test_applications_follow_a_change_of_the_key(
         cluster.wait_for(f"the new {path}", texts, lambda seen: seen == {text})
 
     script = block("guides/secure/cluster-key.md", "use old new").text
-    *preparation, function, first, second, third = script.replace("; sleep 180", "").splitlines()
+    lines = unchained(script.replace(" && sleep 180", "")).splitlines()
+    function, *preparation, first, second, third = lines
     orders.follow("\n".join(preparation))
     old, new = orders.key(), (orders.home / "new").read_text()
     for step, (line, text) in enumerate({first: old + new, second: new + old, third: new}.items()):

@@ -14,7 +14,7 @@ from tests.suites.integration.s3_store import STALL_BYTES, S3Store, guide, needs
 from tests.suites.kubernetes.cluster import REGISTRY, TAG, run
 from tests.suites.kubernetes.conftest import image_with, namespace
 from tests.suites.kubernetes.release import Release, needs_helm
-from tests.suites.manual import block
+from tests.suites.manual import block, unchained
 
 pytestmark = [pytest.mark.release, pytest.mark.timeout(1200), needs_helm, needs_restic]
 LARGE = random.Random(1).randbytes(3 * STALL_BYTES)
@@ -133,7 +133,7 @@ def test_the_guide_leads_from_the_repository_to_the_same_keys(site: Site, store:
     store.assert_encrypted(LARGE, b"app/password", b"correct-horse-battery")
     site.follow(private_ca, RESTIC_CACERT=store.settings["RESTIC_CACERT"])
     steps = block("guides/operate/recover.md", "helm install").text
-    install, _, restore = steps.strip().rpartition("\n")
+    install, _, restore = unchained(steps).strip().rpartition("\n")
     site.follow(install)
     assert site.export() == []
     assert f"backup.restic.replaces={lost}" in site.job_log("empty", 1)

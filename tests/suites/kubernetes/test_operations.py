@@ -65,7 +65,8 @@ def test_a_nightly_backup_is_restored_after_a_total_loss(release: Release) -> No
     init = re.findall("kubectl exec .* raftudp init .*", told)[0].replace(" -ti", "")
     done = release.run_when_answered("sh", "-c", f"{init} --yes {lost}")
     assert done.returncode == 0, done.stderr
-    listing, rest = block("guides/operate/back-up.md", "backups.sh").text.split("\n", 1)
+    listing = block("guides/operate/back-up.md", "backups.sh list")
+    rest = block("guides/operate/back-up.md", "backups.sh fetch").text
     (line,) = release.follow(listing).splitlines()
     # The second key is the report of the job.
     assert "2 keys" in line and line.endswith(f"of the cluster {lost}")

@@ -24,7 +24,7 @@ from tests.gateways.shared.authority import Authority
 from tests.suites.integration.etcd.servers import accepts, etcdctl, program, running, tcp_ports
 from tests.suites.integration.http_gateway.callers import until
 from tests.suites.integration.replicas import clean_environment
-from tests.suites.manual import blocks
+from tests.suites.manual import blocks, unchained
 from tests.suites.programs.kubernetes import Kubernetes, Refused, any_kubernetes
 from tests.suites.programs.workloads import (
     CONFIG_MAPS,
@@ -46,7 +46,7 @@ PAGE = max(1, OBJECTS * 3 // 50)
 SAVE, RESTORE, START, API_SERVER = (
     step.text for step in blocks("guides/etcd/move.md", section="Replace the etcd of Kubernetes")
 )
-CREATE_FILES, SERVE = re.split(r"\n(?=raftudp etcd )", START)
+CREATE_FILES, SERVE = re.split(r"\n(?=raftudp etcd )", unchained(START))
 SHORT_LEASES = (b"/registry/masterleases/", b"/registry/peerserverleases/")
 """These keys expire some seconds after the API server has stopped."""
 

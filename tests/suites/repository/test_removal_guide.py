@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 from raftudp.operations.systemd.machine_files import MachineSettings, machine_files
-from tests.suites.manual import block
+from tests.suites.manual import block, unchained
 
 GUIDE = "guides/hosts/systemd.md"
 
@@ -27,7 +27,7 @@ def test_no_file_is_left(tmp_path: Path) -> None:
         block(GUIDE, "disable --now raftudp@").text,
         block(GUIDE, "userdel").text,
     ]
-    for line in map(str.strip, "\n".join(steps).splitlines()):
+    for line in map(str.strip, unchained("\n".join(steps)).splitlines()):
         if line.startswith("rm "):
             subprocess.run(["bash", "-c", line.replace(" /", " ./")], cwd=tmp_path, check=True)
     assert not [path for path in tmp_path.rglob("*") if path.is_file()]

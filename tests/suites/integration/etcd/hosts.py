@@ -19,7 +19,7 @@ from tests.suites.integration.http_gateway.callers import until
 from tests.suites.integration.replicas import until_timeout
 from tests.suites.integration.systemd_machines import NAMES, Machines
 from tests.suites.integration.user_shell import Ports, UserShell
-from tests.suites.manual import CodeBlock
+from tests.suites.manual import CodeBlock, unchained
 
 HOSTS = dict(zip(NAMES, ("10.0.0.1", "10.0.0.2", "10.0.0.3"), strict=True))
 ETCD_NAMES = dict(zip(NAMES, "abc", strict=True))
@@ -72,7 +72,7 @@ class Hosts(Machines):
         """Run commands on these machines, by default on the first. Returns their output."""
         output, text = "", step if isinstance(step, str) else step.text
         for name in names or NAMES[:1]:
-            for part in _ONE_SETUP_OR_SYSTEMCTL.split(self._adapted(text, name)):
+            for part in _ONE_SETUP_OR_SYSTEMCTL.split(self._adapted(unchained(text), name)):
                 if part.startswith("systemctl"):
                     self._systemctl(name, part)
                 elif part.strip():

@@ -17,7 +17,7 @@ from tests.suites.integration.http_gateway.callers import TIMEOUT_S, until
 from tests.suites.integration.systemd_machines import NAMES
 from tests.suites.integration.up_process import started_up
 from tests.suites.integration.user_shell import Ports, UserShell
-from tests.suites.manual import CodeBlock, block, blocks
+from tests.suites.manual import CodeBlock, block, blocks, unchained
 
 pytestmark = pytest.mark.timeout(400)
 INSTALL = "guides/hosts/systemd.md"
@@ -126,7 +126,7 @@ def wait_for_etcd(hosts: Hosts) -> None:
 
 def resume_patroni(hosts: Hosts, step: CodeBlock) -> None:
     """The guides say to wait until the list shows the leader."""
-    show, resume = step.text.splitlines()
+    show, resume = unchained(step.text).splitlines()
     hosts.wait_for("pg-0", "etcdctl get /service/test/leader")
     hosts.wait_for("Leader", show)
     assert "resumed" in hosts.follow(resume)

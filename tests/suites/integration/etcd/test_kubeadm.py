@@ -8,7 +8,7 @@ from pathlib import Path
 
 from raftudp import LocalCluster
 from tests.suites.integration.etcd.servers import etcdctl, program, server
-from tests.suites.manual import blocks
+from tests.suites.manual import blocks, unchained
 
 # With a version, kubeadm does not look for the latest one. The node's name needs no DNS, and its
 # container runtime does not exist. The advertised address is only written into files.
@@ -45,7 +45,7 @@ def test_kubeadm_accepts_the_gateway(cluster: LocalCluster, tmp_path: Path) -> N
     local = LOCAL_SETTINGS.format(version=version, folder=tmp_path)
     (tmp_path / "certificates.yaml").write_text(certificates + local)
     (tmp_path / "users.toml").write_text(users)
-    for command in commands.splitlines():
+    for command in unchained(commands).splitlines():
         kubeadm(tmp_path, *command.removeprefix("sudo kubeadm").split())
     pki = tmp_path / "pki/etcd"
     options = [f"--tls-certificate-file={pki}/server.crt", f"--tls-key-file={pki}/server.key"]

@@ -19,7 +19,7 @@ from tests.suites.integration.commands import call
 from tests.suites.integration.procedures.programs import Programs
 from tests.suites.integration.procedures.site import ETCD_GATEWAY, HTTP_GATEWAY, Site
 from tests.suites.integration.released_version import NEW
-from tests.suites.manual import CodeBlock, block, blocks
+from tests.suites.manual import CodeBlock, block, blocks, unchained
 from tests.suites.released.sources import PREVIOUS
 
 pytestmark = [pytest.mark.release, pytest.mark.timeout(1_800)]
@@ -50,7 +50,7 @@ class Step(NamedTuple):
 
 
 def line_of(step: CodeBlock, text: str) -> str:
-    (line,) = (line for line in step.commands.splitlines() if text in line)
+    (line,) = (line for line in unchained(step.commands).splitlines() if text in line)
     return line
 
 
@@ -70,7 +70,7 @@ def install(site: Site) -> None:
     site.operate(line_of(NEW_CERTIFICATES, "new app").replace("app", "former"))
     site.operate(REVOKE)
     http = line_of(block(CERTIFICATES, "raftudp http"), "raftudp http")
-    etcd = block(CERTIFICATES, "raftudp etcd").text.strip() + " --client-crl-file ca.crl"
+    etcd = unchained(block(CERTIFICATES, "raftudp etcd").text).strip() + " --client-crl-file ca.crl"
     for name, command in zip(GATEWAYS, (http, etcd), strict=True):
         site.operate(f"{command.replace('data/token', 'token')} > {name}.log 2>&1 &")
     for address in (HTTP_GATEWAY, ETCD_GATEWAY):
