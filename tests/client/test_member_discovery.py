@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from raftudp.client.requests import Get
 from raftudp.client.results import Found, Written
 from raftudp.client.session.member_discovery import ENOUGH_SERVERS
@@ -18,7 +20,7 @@ from raftudp.formats.wire.client_messages import (
     Write,
 )
 from raftudp.limits import MEMBERS_MAXIMUM
-from tests.client.world import SECOND, SessionWorld, expect, for_kind, ignores, refuses
+from tests.client.world import NOBODY, SECOND, SessionWorld, expect, for_kind, ignores, refuses
 
 
 def without_the_given_server() -> SessionWorld:
@@ -204,3 +206,39 @@ def test_a_client_goes_on_after_all_given_servers_were_replaced() -> None:
     world.change("ss-0", "ss-1", "ss-2", "ss-3", is_up=False)
     world.state.leader = "ss-4"
     expect(world.ask(Put(b"a", b"3")), Written)
+
+
+def with_a_cut_off_server() -> SessionWorld:
+    """The only given server, ss-0, was the leader, and knows no leader now."""
+    world = without_the_given_server()
+    world.state.leader = "ss-2"
+
+    server = world["ss-0"]
+    hello = for_kind(Hello, lambda one: [server._answer(one)[0]._replace(leader=NOBODY)])
+    refusal = refuses(RefusalReason.NOT_LEADER, Read, Write)
+    server.script = lambda one: hello(one) or refusal(one)
+    server.is_up = True
+    return world
+
+
+@pytest.mark.parametrize("is_empty", [False, True])
+def test_a_client_leaves_a_server_that_is_cut_off(is_empty: bool) -> None:
+    world = with_a_cut_off_server()
+    if is_empty:
+        world["ss-0"].cluster = None
+    expect(world.ask(Put(b"a", b"2"), SECOND), Written)
+
+
+def test_members_that_are_down_are_asked_rarely() -> None:
+    """The client still finds them when they return."""
+    world = with_a_cut_off_server()
+    world.change("ss-1", "ss-2", is_up=False)
+    before = world.datagrams - len(world["ss-0"].received)
+
+    expect(world.ask(Get(b"a"), 60 * SECOND), NoAnswer, "start ss-1 and ss-2")
+
+    unanswered = world.datagrams - len(world["ss-0"].received) - before
+    assert unanswered <= 2 * 16  # after 0.5, 1, 2 and 4 seconds, and then every 5 seconds
+
+    world.change("ss-1", "ss-2", is_up=True)
+    expect(world.ask(Get(b"a"), 6 * SECOND), Found)

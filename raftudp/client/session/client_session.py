@@ -420,9 +420,16 @@ class Session:
             self._member_discovery.has_leader(server, answer.leader, now_us)
 
     def note_moved(self, address: str, now_us: int) -> None:
-        """Tell the pending requests that a server has another IP address now."""
+        """Handle the change of a server's IP address."""
         if (server := self.roster.servers.get(address)) is None:
             return
+
+        if server.process is not None:
+            # Another replica may answer there now. Answers of the former process must not count
+            # for this address, or their acknowledgements would go to that other replica.
+            self._search.abandon(server, now_us)
+            self.roster.forget_process(server)
+
         self._search.note_moved(server, now_us)
         for request in self._requests:
             request.note_moved(server)

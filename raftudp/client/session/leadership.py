@@ -275,6 +275,15 @@ class LeaderSearch:
         self._rounds += 1
         self._round_timer = self._timers.schedule(now_us + wait_us, self._ask_round)
 
+    def ask_once(self, address: str, now_us: int) -> None:
+        """Send one Hello to a server that is not in the roster. Only an answer adds the server to
+        the roster, and so to the rounds of the search.
+        """
+        server = KnownServer(address, configured=False)
+        if self._hellos_to(server):
+            self._roster.went_unanswered(server)  # it may have another IP address now
+        self._ask(server, now_us)
+
     def _ask(self, server: KnownServer, now_us: int) -> None:
         request = next(self._numbers)
         self._asked[request] = _PendingHello(server, now_us)

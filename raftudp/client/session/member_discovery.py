@@ -7,6 +7,9 @@ it asks if a short host name may or may not mean the leader.
 
 A leader that the client was not given shows that its list of servers is incomplete or outdated.
 From then on, the client asks each new leader, however many servers it was given.
+
+A server that reports an outage may only be cut off from the others. So the client then asks the
+members that are missing from its roster who leads.
 """
 
 from __future__ import annotations
@@ -46,6 +49,8 @@ class MemberDiscovery:
         self._name_tries = 0
         self._outage_due_us = 0
         """The earliest time at which an outage causes another request."""
+        self._others_due_us = 0
+        """The earliest time at which an outage causes another Hello to the unknown members."""
         self._hint_due_us = 0
         """The earliest time at which a leader hint causes another request."""
 
@@ -78,6 +83,23 @@ class MemberDiscovery:
         ):
             self._outage_due_us = now_us + OUTAGE_ASK_US
             self._names_wanted_from = server
+
+        self._ask_other_members(server, now_us)
+
+    def _ask_other_members(self, server: KnownServer, now_us: int) -> None:
+        """Ask the unknown members who leads, if `server` has had no leader for longer than an
+        election takes.
+
+        The pause grows with the outage, because these members are usually down, and many clients
+        may be waiting.
+        """
+        outage_us = now_us - (server.changed_us or now_us)
+        if outage_us < ELECTION_US or now_us < self._others_due_us:
+            return
+
+        for member in self._roster.unknown_members():
+            self._requests.search.ask_once(member.address, now_us)
+            self._others_due_us = now_us + min(outage_us, OUTAGE_ASK_US)
 
     def has_leader(self, server: KnownServer, hint: LeaderHint, now_us: int) -> None:
         """Handle the answer of `server` that names a leader. If the roster needs the member list to

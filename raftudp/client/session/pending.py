@@ -280,7 +280,7 @@ class PendingRequest(PendingOperation):
             self.ask_again()
 
     def ask_again(self) -> None:
-        """Resend the request at once, because it has another receiver now."""
+        """Resend the request at once, and ignore the answers to its earlier messages."""
         self.renumber()
         self.enqueue()
 

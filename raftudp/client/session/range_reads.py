@@ -136,15 +136,12 @@ class PendingRange(PendingQuestion):
         super().renumber()
         self._early.clear()
 
-    def _ask_again(self) -> None:
-        self.renumber()
-        self.enqueue()
-
     # ---- requests
 
     def choose_server(self, leader: KnownServer | None) -> KnownServer | None:
         # A stale read stays with its server, because another one may be behind its revision.
-        if self.wanted.stale and self._server is not None and not self._server.unanswered_count:
+        may_choose = self.wanted.stale and not self.replica_name
+        if may_choose and self._server is not None and not self._server.unanswered_count:
             return self._server
         return super().choose_server(leader)
 
@@ -188,7 +185,7 @@ class PendingRange(PendingQuestion):
             self.window.progress_us = now_us
         if not self._fits(answer):
             if answer.is_last:  # it may answer a request that could not name the revision
-                self._ask_again()
+                self.ask_again()
         elif self._is_probing and answer.page.total > min(len(answer.page.keys), SHORT_READ_KEYS):
             self._is_probing = False
             self._wait_in(self._window("long", LONG_CALLS_AT_A_TIME, growth=1))
@@ -242,7 +239,7 @@ class PendingRange(PendingQuestion):
         if is_first and self._is_very_long(page):
             self._wait_in(self._window("very long", VERY_LONG_READS_MAXIMUM, growth=1))
         elif page.is_last:
-            self._ask_again()
+            self.ask_again()
 
     @property
     def _needs_more(self) -> bool:
@@ -276,7 +273,7 @@ class PendingRange(PendingQuestion):
             self.finish(too_many_changes())
         else:
             self._begin()
-            self._ask_again()
+            self.ask_again()
 
     def epoch_changed(self) -> None:
         """Start again with the first page."""

@@ -337,6 +337,16 @@ class Roster:
         """Return the server of each member, adding those that are unknown."""
         return [self._server_for(member) for member in self._member_list]
 
+    def unknown_members(self) -> list[Member]:
+        """The members for which the roster has no server, by address or by name."""
+        addresses = {server.member_address for server in self.servers.values()}
+        names = {server.name for server in self.servers.values() if server.is_answering}
+        return [
+            member
+            for member in self._member_list
+            if member.address not in addresses and member.name not in names
+        ]
+
     def address_of_member(self, name: str) -> str | None:
         """The address of the member `name` in the member list, or None if it is not listed."""
         return next((member.address for member in self._member_list if member.name == name), None)
