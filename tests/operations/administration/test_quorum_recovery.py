@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from unittest.mock import patch
+from unittest.mock import patch
 
 import pytest
 
@@ -38,6 +39,15 @@ def test_the_surviving_server_continues_in_a_new_epoch(lost: Operator) -> None:
     assert content.state is MarkerState.RECOVERED
     assert content.cluster == recovered.cluster
     assert content.membership == Membership((lost["ss-0"].member,))
+
+
+def test_the_request_for_the_new_epoch_names_the_surviving_server(lost: Operator) -> None:
+    """Its address can lead to another replica after the survey."""
+    with patch.object(lost, "recover_epoch", wraps=lost.recover_epoch) as recover_epoch:
+        lost.recover()
+
+    address, _ = recover_epoch.call_args.args
+    assert address.name == "ss-0"
 
 
 def test_an_old_server_is_not_shut_out(lost: Operator) -> None:
