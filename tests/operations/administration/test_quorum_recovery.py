@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from unittest.mock import patch
-from unittest.mock import patch
 
 import pytest
 
