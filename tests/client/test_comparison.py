@@ -129,3 +129,7 @@ def test_a_server_of_another_cluster_is_not_compared() -> None:
     found = progress.receive(answers(*[(4, True, GOOD)] * 3), 1)
     assert found is not None and found.equal is None
     assert "older recovery epoch" in found.servers[2].error
+
+
+def test_each_digest_must_come_from_the_replica_that_reported_its_status() -> None:
+    assert [question.server.name for question, _ in begin().questions()] == list(ADDRESSES)

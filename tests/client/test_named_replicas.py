@@ -37,7 +37,7 @@ def world() -> SessionWorld:
 @pytest.mark.parametrize("action", [Stop(), RecoverEpoch(RECOVERED)])
 def test_an_action_is_not_sent_to_another_replica(world: SessionWorld, action: Stop) -> None:
     world["ss-0"].is_up = False
-    expect(world.ask(Administer(SS_0, action)), NotDone, "host-0:6000")
+    expect(world.ask(Administer(SS_0, action)), NotDone, "host-0:6000, and all:6000 leads to ss-1")
     assert not world.received(Admin)
 
 
@@ -98,3 +98,11 @@ def test_a_wrong_replica_at_the_address_of_the_member_counts_as_silence(
 def test_a_request_to_an_address_accepts_any_replica(world: SessionWorld) -> None:
     expect(world.ask(Administer(SHARED, Stop())), Administered)
     assert world["ss-1"].actions
+
+
+def test_a_named_request_leaves_no_name_on_its_address(world: SessionWorld) -> None:
+    """The address is new to the client, and a later request means any replica there."""
+    world.by_address["other:6000"] = world["ss-0"]
+    world.ask(Question(Status(0), ReplicaAddress("other:6000", "ss-0")))
+
+    assert not any(isinstance(address, ReplicaAddress) for address in world.session.roster.servers)

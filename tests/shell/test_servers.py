@@ -88,3 +88,18 @@ def test_leader_is_the_current_leader_unless_a_name_begins_with_it() -> None:
         assert Servers(FakeCluster(), {name: "10.0.0.9:6000"}).resolve("leader") == name
     with pytest.raises(NotDone, match="there is no leader now"):
         Servers(FakeCluster(leader=""), {}).resolve("leader")
+
+
+@pytest.mark.parametrize("has_asked", [False, True])
+@pytest.mark.parametrize(("given_name", "replica"), [("a", "ss-0"), ("ss-1", "ss-1")])
+def test_a_given_name_is_a_label_unless_a_member_has_it(
+    given_name: str, replica: str, has_asked: bool
+) -> None:
+    """The name is given for the address at which ss-0 answers."""
+    servers = Servers(FakeCluster(), {given_name: ADDRESSES["ss-0"]})
+    if has_asked:
+        servers.ask()
+
+    servers.require_answer(given_name)
+
+    assert servers.address(given_name).name == replica

@@ -203,6 +203,8 @@ class PendingRequest(PendingOperation):
     """The name of the only replica that may answer. Empty if the caller named none."""
     wrong_replica = ""
     """The name of another replica that has answered at `directed_to`. Empty if none has."""
+    _detour = ""
+    """Why the request has left the address that its caller gave. Empty if it has not."""
 
     def __init__(
         self,
@@ -276,6 +278,7 @@ class PendingRequest(PendingOperation):
             self.wrong_replica = wrong_replica
             roster.went_unanswered(roster.server_at(self.directed_to))
         else:
+            self._detour = f"{self.directed_to} leads to {wrong_replica}"
             self.directed_to = own_address
             self.ask_again()
 
@@ -360,6 +363,12 @@ class PendingRequest(PendingOperation):
             text = (
                 f"{self.replica_name} does not answer: its address {self.directed_to} leads to"
                 f" {self.wrong_replica}. `raftudp status` shows which replicas run"
+            )
+            return NoAnswer(text, "silent")
+        if self._detour:
+            text = (
+                f"{self.replica_name} did not answer at {self.directed_to}, and {self._detour}."
+                " `raftudp status` shows which replicas run"
             )
             return NoAnswer(text, "silent")
         return self.requests.roster.explain_silence(self.directed_to)

@@ -127,6 +127,10 @@ class Servers:
         self._processes = processes
         self._given_names = {address: name for name, address in named.items()}
         self._addresses = dict(named)
+        self._unconfirmed = dict(named)
+        """The given addresses at which no replica has answered yet, by given name."""
+        self._own_names: dict[str, str] = {}
+        """The replica's own name, for each given name that is only the user's label for it."""
         self._unnamed: set[str] = set()
         """The addresses of the servers that did not answer and whose names are not known. `status`
         shows such an address in place of a name, and commands accept it as one.
@@ -202,6 +206,8 @@ class Servers:
     def _learn(self, report: ServerReport) -> None:
         if report.answer is None:
             return
+
+        self._learn_label(report.server, report.answer)
         self._addresses[report.answer.name] = report.server
         for member in report.answer.membership.members:
             is_displaced = (
@@ -210,6 +216,20 @@ class Servers:
             )
             if is_displaced or member.name not in self._addresses:
                 self._addresses[member.name] = member.address
+
+    def _learn_label(self, address: str, answer: StatusAnswer) -> None:
+        """Bind a given name that no replica has to the first replica that answers at its
+        address.
+        """
+        given_name = self._given_names.get(address, "")
+        if self._unconfirmed.pop(given_name, None) is None:
+            return
+
+        is_member = answer.membership.member(given_name) is not None
+        # If the user knows this replica's own name, another name can't be a label for it.
+        is_own_name_given = answer.name in self._given_names.values()
+        if not (is_member or is_own_name_given):
+            self._own_names[given_name] = answer.name
 
     def known(self) -> dict[str, str]:
         """The addresses by name. The servers are asked if no name is known yet."""
@@ -261,7 +281,17 @@ class Servers:
         """
         if self._is_stopped(name):
             raise NotDone(self._why_stopped(name))
-        address = self.address(name)
+
+        if name in self._unconfirmed:
+            address = self._unconfirmed[name]
+            answer = self._status_at(address, name)
+            self._learn_label(address, answer)
+            if answer.name == self._own_names.get(name, name):
+                return answer
+
+        return self._status_at(self.address(name), name)
+
+    def _status_at(self, address: str, name: str) -> StatusAnswer:
         outcome = self._client.ask_status([address], timeout=STATUS_TIMEOUT_S)[address]
         if isinstance(outcome, ClientError):
             report = self._told(failure_report(address, name, outcome), name, ())
@@ -274,4 +304,4 @@ class Servers:
         """
         if name not in self._addresses:
             return name
-        return ReplicaAddress(self._addresses[name], name)
+        return ReplicaAddress(self._addresses[name], self._own_names.get(name, name))

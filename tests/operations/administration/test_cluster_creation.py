@@ -97,6 +97,14 @@ def lost(servers: Servers) -> Cluster:
     return cluster
 
 
+def test_the_request_to_join_names_its_member(servers: Servers) -> None:
+    """Its address can lead to another replica after the survey."""
+    with patch.object(servers, "create_cluster", wraps=servers.create_cluster) as create_cluster:
+        servers.run_init()
+
+    assert [call.args[0].name for call in create_cluster.call_args_list] == ["ss-0", "ss-1", "ss-2"]
+
+
 def test_a_cluster_is_created(servers: Servers) -> None:
     """All servers get the membership, the marker file records the creation, and the cluster is
     opened to clients.
