@@ -80,6 +80,19 @@ def test_the_lines_of_each_script_are_joined() -> None:
     assert not unguarded, "These lines must end with &&:\n" + "\n".join(unguarded)
 
 
+def test_joined_lines_have_no_comments() -> None:
+    """By default, an interactive zsh runs `#` as a command, which ends the chain of `&&`."""
+    commented = [
+        f"{page.relative_to(ROOT)}: {line}"
+        for page in PAGES
+        for one in blocks(page, "sh")
+        if "&&\n" in one.text or re.search("&& +#", one.text)
+        for line in one.text.splitlines()
+        if re.search("(^| )# ", line)
+    ]
+    assert not commented, "Move these comments into the text:\n" + "\n".join(commented)
+
+
 @pytest.mark.parametrize(
     ("failing_call", "changes"), [(1, 0), (2, 0), (3, 0), (4, 1), (5, 2), (0, 3)]
 )
