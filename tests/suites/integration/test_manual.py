@@ -31,7 +31,6 @@ TESTED_ELSEWHERE = {
     "report_lock": "tests/suites/integration/workers/test_workers.py",
     "class MyShell": "tests/suites/features/test_shell_class.py",
     "# shop/": "tests/suites/integration/test_django.py",
-    "load_dotenv()": "tests/suites/integration/test_pytest_plugin.py",
     "class Bank": "tests/suites/integration/test_own_machines.py",
     'client.ask("alice")': "tests/suites/integration/test_own_machines.py",
 }
