@@ -103,3 +103,19 @@ def test_a_given_name_is_a_label_unless_a_member_has_it(
     servers.require_answer(given_name)
 
     assert servers.address(given_name).name == replica
+
+
+def test_the_name_of_a_removed_member_is_no_label() -> None:
+    cluster = FakeCluster(membership=Membership(MEMBERSHIP.members, ("ss-3",)))
+    servers = Servers(cluster, {"ss-3": ADDRESSES["ss-0"]})
+
+    servers.require_answer("ss-3")
+
+    assert servers.address("ss-3").name == "ss-3"
+
+
+def test_a_learned_address_replaces_an_outdated_given_one() -> None:
+    servers = Servers(FakeCluster(), {"ss-0": "127.0.0.1:1"})
+    servers.ask()
+
+    assert servers.require_answer("ss-0").name == "ss-0"

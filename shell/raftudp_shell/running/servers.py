@@ -128,7 +128,7 @@ class Servers:
         self._given_names = {address: name for name, address in named.items()}
         self._addresses = dict(named)
         self._unconfirmed = dict(named)
-        """The given addresses at which no replica has answered yet, by given name."""
+        """The address of each given name that may be either a replica's name or a label."""
         self._own_names: dict[str, str] = {}
         """The replica's own name, for each given name that is only the user's label for it."""
         self._unnamed: set[str] = set()
@@ -218,17 +218,17 @@ class Servers:
                 self._addresses[member.name] = member.address
 
     def _learn_label(self, address: str, answer: StatusAnswer) -> None:
-        """Bind a given name that no replica has to the first replica that answers at its
-        address.
+        """Bind a given name to the first replica that answers at its address, unless a member or a
+        removed member has that name.
         """
-        given_name = self._given_names.get(address, "")
-        if self._unconfirmed.pop(given_name, None) is None:
-            return
+        members = [member.name for member in answer.membership.members]
+        for name in (answer.name, *members, *answer.membership.dismissed):
+            self._unconfirmed.pop(name, None)
 
-        is_member = answer.membership.member(given_name) is not None
+        given_name = self._given_names.get(address, "")
+        is_unknown = self._unconfirmed.pop(given_name, None) is not None
         # If the user knows this replica's own name, another name can't be a label for it.
-        is_own_name_given = answer.name in self._given_names.values()
-        if not (is_member or is_own_name_given):
+        if is_unknown and answer.name not in self._given_names.values():
             self._own_names[given_name] = answer.name
 
     def known(self) -> dict[str, str]:
