@@ -43,6 +43,13 @@ def test_a_workflow_runs_each_stage(tier: str, workflow: str) -> None:
     assert sorted(jobs.split(", ")) == sorted(stages.split())
 
 
+def test_each_environment_has_the_pip_that_installs_into_it() -> None:
+    """A plugin of the user's tox, such as tox-uv, can change the default runner."""
+    runners = {name: TOX[name]["runner"] for name in TOX if "runner" in TOX[name]}
+    assert " -m pip " in TOX["testenv"]["install_command"]
+    assert runners == {"testenv": "virtualenv"}
+
+
 def test_the_lowest_versions_are_those_of_the_package() -> None:
     project = PROJECT["project"]
     extras = project["optional-dependencies"]
