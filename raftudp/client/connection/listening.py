@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import errno
-import select
+import selectors
 import socket
 from collections.abc import Iterable, Mapping
 from contextlib import ExitStack, suppress
@@ -37,7 +37,8 @@ def listening_at(ips: Mapping[str, Iterable[str]]) -> dict[str, bool]:
     """
     found: dict[str, bool] = {}
     with ExitStack() as stack:
-        poll = select.poll()  # `select.select` fails in a process with over 1,024 open files
+        # eventlet removes `select.poll`, and `select.select` fails with over 1,024 open files.
+        selector = stack.enter_context(selectors.DefaultSelector())
         asked: dict[int, tuple[str, str, socket.socket]] = {}
         for server, addresses in ips.items():
             for ip in addresses:
@@ -47,12 +48,12 @@ def listening_at(ips: Mapping[str, Iterable[str]]) -> dict[str, bool]:
                     probe.connect((ip, int(server.rpartition(":")[2])))
                     probe.send(b"")
                     asked[probe.fileno()] = server, ip, probe
-                    poll.register(probe, select.POLLIN)
+                    selector.register(probe, selectors.EVENT_READ)
         deadline = monotonic_s() + WAIT_S
         while asked and (remaining_s := deadline - monotonic_s()) > 0:
-            for descriptor, _ in poll.poll(remaining_s * 1_000):
-                poll.unregister(descriptor)
-                server, _, probe = asked.pop(descriptor)
+            for key, _ in selector.select(remaining_s):
+                selector.unregister(key.fd)
+                server, _, probe = asked.pop(key.fd)
                 if probe.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) == errno.ECONNREFUSED:
                     found[server] = False
     for server, ip, _ in asked.values():
