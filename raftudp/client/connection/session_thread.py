@@ -459,7 +459,7 @@ class SessionThread:
 
     def wait_for_threads(self) -> None:
         """Wait for the client's idle threads to end, if uWSGI will fork this process."""
-        self._threads.wait(lambda: self._has_calls or self._own_locks.has_blocks)
+        self._threads.wait(lambda: self._has_calls or self._own_locks.has_callers)
 
     @property
     def _has_calls(self) -> bool:

@@ -77,8 +77,15 @@ class OwnLocks:
 
     @property
     def has_blocks(self) -> bool:
-        """Whether any `with` block of a lock, lease or `present` key is unfinished, even if it has
-        lost its lock.
+        """Whether any `with` block of a lock, lease or `present` key has begun and is unfinished,
+        even if it has lost its lock. An attempt to enter a block does not count.
+        """
+        return any(job.has_begun and not job.has_left for job in self._jobs.copy())
+
+    @property
+    def has_callers(self) -> bool:
+        """Whether any caller is in a `with` block of a lock, lease or `present` key, or waits to
+        enter one.
         """
         return any(not job.has_left for job in self._jobs.copy())
 

@@ -1,0 +1,51 @@
+"""A client that waits for a lock while `raftudp up` is restarted."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from raftudp import AsyncClient, AsyncHeld
+from raftudp.common.connection import recorded
+from tests.suites.integration.scripted_servers import KEY, ScriptedServers
+
+OLD_KEY = bytes(reversed(KEY))
+"""The scripted servers ignore a client with this key, as a new run of `raftudp up` does."""
+
+
+@contextmanager
+def recorded_up(servers: ScriptedServers, key_file: Path, key: bytes, run: int) -> Iterator[None]:
+    """Record the servers as a run of `raftudp up`, whose key file is deleted at its end."""
+    key_file.write_text(key.hex())
+    os.utime(key_file, (run, run))
+
+    with recorded(",".join(servers.addresses), key_file, key_file.with_name("marker")):
+        yield
+    key_file.unlink()
+
+
+def test_an_attempt_at_a_lock_does_not_keep_the_old_cluster(
+    servers: ScriptedServers, tmp_path: Path
+) -> None:
+    """In a service with `work` and `run_as_leader`, some attempt is always running."""
+
+    async def lead(_held: AsyncHeld) -> str:
+        return "led"
+
+    async def serve() -> None:
+        with recorded_up(servers, tmp_path / "old", OLD_KEY, run=1):
+            client = AsyncClient(timeout=20)
+
+        async with client, asyncio.TaskGroup() as tasks:
+            leader = tasks.create_task(client.run_as_leader("clean-up", lead))
+            while not client._own_locks.are_in_use:
+                await asyncio.sleep(0)
+
+            with recorded_up(servers, tmp_path / "new", KEY, run=2):
+                await client.put("a", "1", timeout=10)
+                assert await leader == "led"
+
+    asyncio.run(serve())
