@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from threading import Event, Thread, current_thread
 from unittest.mock import Mock
 
 import pytest
@@ -12,23 +13,44 @@ from raftudp_shell.program.session import run_shell
 from raftudp_shell.shell import Shell
 from tests.shell.fakes import Captured, FakeCluster, as_at_a_terminal, context_for, run, run_piped
 
+DATA_COMMANDS = ("export", "ls --keys", "ls --values", "ls --count", "get a --raw", "get a --json")
 
-@pytest.mark.parametrize(
-    ("line", "is_data"),
-    [
-        *((line, True) for line in ("export", "ls --keys", "ls --values", "ls --count")),
-        *((line, True) for line in ("get a --raw", "get a --json")),
-        ("get a", False),
-    ],
-)
+
+@pytest.mark.parametrize("line", [*DATA_COMMANDS, "get a"])
 def test_a_single_command_adds_nothing_to_its_data_on_a_terminal(
-    capsys: Captured, monkeypatch: pytest.MonkeyPatch, line: str, is_data: bool
+    capsys: Captured, monkeypatch: pytest.MonkeyPatch, line: str
 ) -> None:
     as_at_a_terminal(monkeypatch)
     monkeypatch.setattr(output, "_Spinner", spinner := Mock())
     cluster = FakeCluster(values={b"a": (b"1", 1)})
     assert run_shell(cluster, named={}, commands=[line], as_json=False) == 0
-    assert capsys.readouterr().err == "" and spinner.called != is_data
+    assert capsys.readouterr().err == ""
+    assert spinner.call_args.kwargs["needs_reason"] == (line in DATA_COMMANDS)
+
+
+@pytest.mark.parametrize("reason", ["no server answers", None])
+def test_a_command_for_programs_shows_its_wait_only_with_a_reason(
+    monkeypatch: pytest.MonkeyPatch, reason: str | None
+) -> None:
+    as_at_a_terminal(monkeypatch)
+    monkeypatch.setattr(output, "PROGRESS_DELAY_S", 0)
+    monkeypatch.setattr(output, "REASON_DELAY_S", 0)
+    monkeypatch.setattr("rich.console.Console.status", status := Mock())
+    searches: list[Thread] = []
+    has_searched = Event()
+
+    def explain() -> str | None:
+        searches.append(current_thread())
+        has_searched.set()
+        return reason
+
+    printer = output.Output()
+    with printer.as_data(wanted=True), printer.progress("waiting", explain):
+        assert has_searched.wait(10)
+        searches[0].join()
+
+    shown = [call.args[0] for call in status.call_args_list]
+    assert shown == ([f"waiting\n{reason}"] if reason else [])
 
 
 def test_a_session_still_shows_the_revision(
@@ -45,9 +67,15 @@ def test_missing_input_is_reported(capsys: Captured, data: bytes) -> None:
     assert ("add -i" in capsys.readouterr().err) == (not data)
 
 
-@pytest.mark.parametrize("switch", ["", "0", "1"])
+@pytest.mark.parametrize(
+    ("switch", "is_on"),
+    [
+        *((switch, False) for switch in ("", "0", "false", "No", "off\r", '"false"')),
+        *((switch, True) for switch in ("1", "true", "YES", "full")),
+    ],
+)
 def test_a_switch_shows_the_traceback(
-    capsys: Captured, monkeypatch: pytest.MonkeyPatch, switch: str
+    capsys: Captured, monkeypatch: pytest.MonkeyPatch, switch: str, is_on: bool
 ) -> None:
     class OwnShell(Shell):
         def do_fail(self, _: str) -> None:
@@ -59,4 +87,4 @@ def test_a_switch_shows_the_traceback(
     OwnShell.with_context(context_for(FakeCluster()), output.Output()).onecmd("fail")
     errors = capsys.readouterr().err
     assert "RAFTUDP_TRACEBACK=1" in errors
-    assert ("in read" in errors) == ("in do_fail" in errors) == (switch == "1")
+    assert ("in read" in errors) == ("in do_fail" in errors) == is_on

@@ -8,10 +8,11 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from functools import cached_property
 from itertools import chain
-from threading import Timer
+from threading import Lock, Timer
 from typing import IO, TYPE_CHECKING
 
 from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.common.user_text import without_residue
 from raftudp.errors import RaftudpError
 from raftudp_shell.parsing.texts import bytes_of, text_of, visible, visible_lines
 from raftudp_shell.printing.command_results import (
@@ -41,6 +42,17 @@ def is_terminal(file: IO[str]) -> bool:
     read or write.
     """
     return hasattr(file, "isatty") and file.isatty()
+
+
+def _wants_traceback() -> bool:
+    """Whether RAFTUDP_TRACEBACK has a value other than `0`, `false`, `off` or the like."""
+    import click
+
+    value = without_residue(os.environ.get(TRACEBACK_VARIABLE, "")).strip(" \t\"'")
+    try:
+        return bool(click.BOOL(value or "0"))
+    except click.BadParameter:
+        return True
 
 
 class _Stream:
@@ -265,7 +277,7 @@ class Output:
 
     def show_traceback(self) -> None:
         """Print the traceback of the exception that is being handled, if the user asks for that."""
-        if os.environ.get(TRACEBACK_VARIABLE, "").strip() not in ("", "0"):
+        if _wants_traceback():
             import traceback
 
             self._errors.write(visible_lines(traceback.format_exc()))
@@ -312,10 +324,12 @@ class Output:
         """Show `message` with a spinner at a terminal if the `with` block takes over a second.
 
         `explain` returns the reason for the wait, which is added to the message. It runs in a
-        thread and may be slow, so it is started before the message appears.
+        thread and may be slow, so it is started before the message appears. A message without a
+        reason is routine: see `shows_routine`.
         """
-        if self._errors.is_terminal and self.shows_routine:
-            self._waiting = _Spinner(self._errors, message, explain)
+        if self._errors.is_terminal:
+            needs_reason = not self.shows_routine
+            self._waiting = _Spinner(self._errors, message, explain, needs_reason=needs_reason)
         try:
             yield
         finally:
@@ -331,28 +345,55 @@ class Output:
 class _Spinner:
     """The delayed spinner and message that `Output.progress` shows."""
 
-    def __init__(self, stream: _Stream, message: str, explain: Callable[[], str | None]) -> None:
+    def __init__(
+        self,
+        stream: _Stream,
+        message: str,
+        explain: Callable[[], str | None],
+        *,
+        needs_reason: bool,
+    ) -> None:
+        """With `needs_reason`, nothing is shown unless `explain` returns a reason."""
+        self._stream = stream
+        self._message = message
+        self._needs_reason = needs_reason
+        self._lock = Lock()
+        self._is_stopped = False
         self._status: Status | None = None
-        self._start = Timer(PROGRESS_DELAY_S, self._show, (stream, message))
-        self._search = Timer(REASON_DELAY_S, self._add_reason, (message, explain))
+
+        self._start = Timer(PROGRESS_DELAY_S, self._show_message)
+        self._search = Timer(REASON_DELAY_S, self._add_reason, (explain,))
         for timer in (self._start, self._search):
             timer.daemon = True
             timer.start()
 
-    def _show(self, stream: _Stream, message: str) -> None:
-        self._status = stream.console.status(message)
-        self._status.start()
+    def _show_message(self) -> None:
+        if not self._needs_reason:
+            self._show(self._message)
 
-    def _add_reason(self, message: str, explain: Callable[[], str | None]) -> None:
+    def _add_reason(self, explain: Callable[[], str | None]) -> None:
         reason = explain()
         self._start.join()
-        if reason is not None and self._status is not None:
-            self._status.update(f"{message}\n{visible(reason)}")
+        if reason is not None:
+            self._show(f"{self._message}\n{visible(reason)}")
+
+    def _show(self, text: str) -> None:
+        with self._lock:
+            if self._is_stopped:
+                return
+
+            if self._status is None:
+                self._status = self._stream.console.status(text)
+                self._status.start()
+            else:
+                self._status.update(text)
 
     def stop(self) -> None:
+        with self._lock:
+            self._is_stopped = True
+
         self._search.cancel()
         self._start.cancel()
-        self._start.join()
         if self._status is not None:
             self._status.stop()
 

@@ -88,6 +88,7 @@ MOVED = {
     "0.10.0": _SINCE_0_11_0,
     "0.11.0": _SINCE_0_11_0 | _MODULE_LIMIT,
     "0.11.1": _SINCE_0_11_1 | _MODULE_LIMIT | _OLD_PATHS,
+    "0.11.5": {" and spinner.called != is_data": ""},
 }
 """By release: replacements in the old tests, for internal parts and the wording of advice."""
 _UP_TO_0_11_1 = {
