@@ -64,8 +64,10 @@ class Option(click.Option):
 
 def option(name: str, *names: str, **attributes: Any) -> Callable[[FC], FC]:
     """An option with an environment variable. The command line has priority. Help shows the
-    default.
+    default. A path is checked by `possible_path`, because no shell may have seen the variable.
     """
+    if isinstance(attributes.get("type"), click.Path):
+        attributes.setdefault("callback", possible_path)
     attributes = {"cls": Option, "show_default": "default" in attributes, **attributes}
     return click.option(name, *names, envvar=variable(name), show_envvar=True, **attributes)
 
@@ -131,7 +133,6 @@ some_servers_option = cluster_option(
 key_file_option = option(
     "--key-file",
     type=click.Path(path_type=Path),
-    callback=possible_path,
     help="The cluster's key file, made by `raftudp keygen`. Without a key, only replicas on this"
     " machine answer.",
 )

@@ -12,6 +12,7 @@ import os
 import re
 import stat
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -33,6 +34,20 @@ _ODD: Final = (
 def why_odd(path: str) -> str:
     """Why a path is probably not meant as it is written; '' if it is an ordinary one."""
     return _why_odd(path, path)
+
+
+def why_unreadable(path: str | os.PathLike[str], error: OSError) -> str:
+    """Describe `error`, and add a hint if the path looks like a mistake (see `why_odd`). The path
+    may have been made absolute by `absolute_path`.
+    """
+    given = os.fspath(path)
+    with suppress(OSError):  # the working directory was deleted
+        given = given.removeprefix(os.path.join(os.getcwd(), ""))
+
+    why = error.strerror or str(error)
+    if odd := why_odd(given):
+        return f"{why}; the path {given!r} {odd}"
+    return why
 
 
 def why_not_new(path: str) -> str:

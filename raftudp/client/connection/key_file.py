@@ -6,7 +6,7 @@ import logging
 import os
 from typing import Final
 
-from raftudp.common.user_files import absolute_path, read_limited, stamp_of, why_odd
+from raftudp.common.user_files import absolute_path, read_limited, stamp_of, why_unreadable
 from raftudp.common.user_text import decode
 from raftudp.errors import ConfigurationError, TextError
 from raftudp.formats.wire.envelope import KeyRing
@@ -27,8 +27,7 @@ def key_ring(key: str | bytes | None, key_file: str | os.PathLike[str] | None) -
         try:
             key = decode(read_limited(key_file, KEY_FILE_BYTES_MAXIMUM))
         except OSError as error:
-            odd = why_odd(str(key_file))
-            why = f"{error.strerror or error}{f'; this path {odd}' if odd else ''}"
+            why = why_unreadable(key_file, error)
             raise ConfigurationError(f"the key file {key_file} can't be read ({why})") from None
         except TextError as error:
             raise ConfigurationError(
