@@ -1,5 +1,6 @@
 """The storage of a replica with a data directory. It writes the outputs of each step as records of
-the log, which another thread makes durable, and snapshots as files.
+the log, and snapshots as files. The event loop syncs the log itself if the disk is fast, and leaves
+that to another thread otherwise.
 """
 
 from __future__ import annotations

@@ -19,7 +19,7 @@ class Lanes {
     $("now").addEventListener("click", () => this.follow());
     $("write").addEventListener("click", () => controls.write());
     $("ranges").append(...Object.entries(RANGES).map(([label, range]) => html("button", { click: () => this.follow(range) }, label)));
-    $("symbols").append(...["timer", "election", "vote", "leader", "down", "crash", "start", "commit"].map((kind) => html("span", { class: "row" }, kindIcon(kind), KINDS[kind].label)));
+    $("symbols").append(...["timer", "election", "vote", "leader", "down", "crash", "stop", "start", "commit"].map((kind) => html("span", { class: "row" }, kindIcon(kind), KINDS[kind].label)));
     this.follow();
   }
 
