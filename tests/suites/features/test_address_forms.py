@@ -22,11 +22,12 @@ from raftudp.client.connection.listening import listening, listening_at
 from raftudp_shell.running.servers import Servers
 from raftudp_shell.shell import Shell
 from tests.suites.integration.replicas import (
+    EXPIRING_S,
     LONG_S,
     TIMEOUT_S,
     RealCluster,
     free_ports,
-    wait_until,
+    wait_for_state,
 )
 
 DNS = {
@@ -34,8 +35,6 @@ DNS = {
     "other-name.test": ["127.0.0.1"],
 }
 NAMES = ["ss-0", "ss-1", "ss-2"]
-EXPIRING_S = 3
-"""The timeout of calls that must both hear the running replicas and give up on the others."""
 
 
 @pytest.fixture(autouse=True)
@@ -94,14 +93,6 @@ def check(client: Client, running: list[str]) -> None:
     else:
         check_outage(client)
     check_status(client, running)
-
-
-def wait_for_state(cluster: RealCluster, name: str, state: str) -> None:
-    address = cluster.addresses[name]
-    with cluster.client() as client:
-        wait_until(
-            lambda: client.ask_status([address], timeout=TIMEOUT_S)[address].answer.state == state
-        )
 
 
 @pytest.mark.parametrize(

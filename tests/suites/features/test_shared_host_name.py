@@ -20,8 +20,13 @@ from raftudp.operations.administration.member_backup import MachineChoice, back_
 from raftudp.system.network.addresses import look_up_for, parse_host_port
 from raftudp.system.network.udp import SocketAddress
 from raftudp_shell.shell import Shell
-from tests.suites.features.test_address_forms import EXPIRING_S, wait_for_state
-from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
+from tests.suites.integration.replicas import (
+    EXPIRING_S,
+    TIMEOUT_S,
+    RealCluster,
+    wait_for_state,
+    wait_until,
+)
 
 SHARED = "all.test"
 

@@ -50,6 +50,8 @@ RESERVED_PORTS = len(PORTS) // (4 * max(2, int(os.environ.get("PYTEST_XDIST_WORK
 _NEXT_PORTS = islice(cycle(PORTS), random.randrange(len(PORTS)), None)
 _RESERVATIONS = Path(tempfile.gettempdir(), f"raftudp-test-ports-{os.getuid()}")
 _reserved: deque[int] = deque()
+EXPIRING_S = 3
+"""The timeout of calls that must both hear the running replicas and give up on the others."""
 LONG_S = 600
 """For leases that must not expire during a test."""
 
@@ -433,6 +435,14 @@ CREATION_S = 100.0
 
 # The former names, for tests that still use them.
 patiently = until_timeout
+
+
+def wait_for_state(cluster: RealCluster, name: str, state: str) -> None:
+    address = cluster.addresses[name]
+    with cluster.client() as client:
+        wait_until(
+            lambda: client.ask_status([address], timeout=TIMEOUT_S)[address].answer.state == state
+        )
 
 
 def execute(client: Client, operations: Iterable[ClientOperation]) -> None:
