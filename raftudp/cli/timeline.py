@@ -8,7 +8,7 @@ from typing import BinaryIO, cast
 import click
 
 from raftudp.cli.log_places import default_source, files_in, hints_for_up
-from raftudp.common.program import examples, option
+from raftudp.common.program import examples, option, possible_path
 from raftudp.common.sentences import listed
 from raftudp.errors import TextError
 from raftudp.timeline.crashes import with_crashes
@@ -39,6 +39,7 @@ NOTHING_FOUND = (
     "--output",
     default=OUTPUT,
     type=click.Path(path_type=Path, dir_okay=False),
+    callback=possible_path,
     metavar="HTML",
     help="The page to write.",
 )

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, Final, NoReturn, TypeVar
 
 import click
+from click.core import ParameterSource
 from click.decorators import FC
 
 from raftudp.common.connection import find_connection
@@ -64,10 +65,10 @@ class Option(click.Option):
 
 def option(name: str, *names: str, **attributes: Any) -> Callable[[FC], FC]:
     """An option with an environment variable. The command line has priority. Help shows the
-    default. A path is checked by `possible_path`, because no shell may have seen the variable.
+    default. A path in the variable is checked by `possible_path`, because no shell has expanded it.
     """
     if isinstance(attributes.get("type"), click.Path):
-        attributes.setdefault("callback", possible_path)
+        attributes.setdefault("callback", _possible_path_in_variable)
     attributes = {"cls": Option, "show_default": "default" in attributes, **attributes}
     return click.option(name, *names, envvar=variable(name), show_envvar=True, **attributes)
 
@@ -83,6 +84,15 @@ def possible_path(_context: click.Context, _option: click.Parameter, path: PathT
     """
     if path is not None and (why := why_not_new(str(path))):
         raise click.BadParameter(why)
+    return path
+
+
+def _possible_path_in_variable(
+    context: click.Context, option: click.Parameter, path: PathT
+) -> PathT:
+    source = context.get_parameter_source(option.name or "")
+    if source is ParameterSource.ENVIRONMENT:
+        return possible_path(context, option, path)
     return path
 
 
@@ -133,6 +143,7 @@ some_servers_option = cluster_option(
 key_file_option = option(
     "--key-file",
     type=click.Path(path_type=Path),
+    callback=possible_path,
     help="The cluster's key file, made by `raftudp keygen`. Without a key, only replicas on this"
     " machine answer.",
 )

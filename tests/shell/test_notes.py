@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from queue import SimpleQueue
 from threading import Event, Thread, current_thread
 from unittest.mock import Mock
 
@@ -51,6 +52,29 @@ def test_a_command_for_programs_shows_its_wait_only_with_a_reason(
 
     shown = [call.args[0] for call in status.call_args_list]
     assert shown == ([f"waiting\n{reason}"] if reason else [])
+
+
+def test_a_reason_that_is_found_after_the_command_is_not_shown(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    as_at_a_terminal(monkeypatch)
+    monkeypatch.setattr(output, "REASON_DELAY_S", 0)
+    monkeypatch.setattr("rich.console.Console.status", status := Mock())
+    searches: SimpleQueue[Thread] = SimpleQueue()
+    has_ended = Event()
+
+    def explain() -> str:
+        searches.put(current_thread())
+        has_ended.wait(60)
+        return "no server answers"
+
+    printer = output.Output()
+    with printer.as_data(wanted=True), printer.progress("waiting", explain):
+        search = searches.get(timeout=60)
+    has_ended.set()
+    search.join()
+
+    assert not status.called
 
 
 def test_a_session_still_shows_the_revision(
