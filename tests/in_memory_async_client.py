@@ -39,7 +39,8 @@ class InMemoryLink(Link):
     ) -> None:
         self._node_names = {node.address: node.name for node in replicas.nodes.values()}
         super().__init__(servers or [*self._node_names], None, places, wake, lambda _: None)
-        self._replicas, self._wake = replicas, wake
+        self._replicas = replicas
+        self._wake = wake
         port = len(replicas.receivers) + 1
         self._origin = Origin(("127.0.0.1", port), self._identity.instance_id)
         self._arrived: list[tuple[AnswerSource, bytes]] = []
@@ -56,7 +57,9 @@ class InMemoryLink(Link):
         self._replicas.run(0)
 
     def receive(self, maximum: int = 0) -> int:
-        time_us, arrived, self._arrived = monotonic_us(), self._arrived, []
+        time_us = monotonic_us()
+        arrived = self._arrived
+        self._arrived = []
         for source, body in arrived:
             self.session.receive(source, body, time_us)
         self.session.handle_timer(time_us)
@@ -119,7 +122,8 @@ class InMemoryAsyncClient(AsyncClient):
             except Exception as bug:
                 receive(bug)
 
-        task, given_up = self._loop.create_task(run()), OutcomeUnknown("it was cancelled", "")
+        task = self._loop.create_task(run())
+        given_up = OutcomeUnknown("it was cancelled", "")
         task.add_done_callback(lambda _: task.cancelled() and receive(given_up))
         return task.cancel
 

@@ -129,9 +129,12 @@ class Node:
         body_bytes: int = BODY_BYTES,
     ) -> None:
         """`pod` counts the pods that ran under this name."""
-        self.name, self.peers, self.pod = name, peers, pod
+        self.name = name
+        self.peers = peers
+        self.pod = pod
         self.address = dict(peers)[name]
-        self._machine, self._body_bytes = machine, body_bytes
+        self._machine = machine
+        self._body_bytes = body_bytes
         self.identity = ServerId("", bytes(16))
         self.process = name.encode().ljust(16, b"p")
         self.watcher = Watcher()
@@ -247,7 +250,8 @@ class InMemoryCluster:
         """Deliver all messages, encoded and decoded as on the network, until there are none."""
         while any(node.addressed_messages for node in self.nodes.values()):
             for name, node in self.nodes.items():
-                sent, node.addressed_messages = node.addressed_messages, []
+                sent = node.addressed_messages
+                node.addressed_messages = []
                 decoded = [
                     one._replace(message=decode_message(encode_message(one.message)))
                     for one in sent
@@ -269,7 +273,8 @@ class InMemoryCluster:
             self.deliver()
         self.now_us = end_us
         for node in self.nodes.values() if self.receivers else ():
-            answers, node.answers = node.answers, []
+            answers = node.answers
+            node.answers = []
             for one in answers:
                 if receive := self.receivers.get(one.origin):
                     receive(node, one.answer)
@@ -332,7 +337,8 @@ class InMemoryCluster:
     def recover(self) -> None:
         """Start the next recovery epoch, with the leader as the surviving replica."""
         self.identity = self.identity._replace(epoch=self.identity.epoch + 1, epoch_id=b"r" * 16)
-        administrator, survivor = InMemoryClient(self), self.leader()
+        administrator = InMemoryClient(self)
+        survivor = self.leader()
         administrator.command(survivor, RecoverEpoch(self.identity))
         self.run(ELECTION_US)
         administrator.command(survivor, OpenCluster(self.identity))

@@ -35,7 +35,8 @@ WAITS: dict[tuple[Any, str], Callable[..., object]] = {
 def recorded_sleeps() -> Iterator[list[str]]:
     """Yields a list, which gets a line for each sleep of this thread."""
     sleeps: list[str] = []
-    thread, asyncio_sleep = threading.get_ident(), asyncio.sleep
+    thread = threading.get_ident()
+    asyncio_sleep = asyncio.sleep
 
     def recording(wait: Callable[..., Any], has_slept: Callable[..., object]) -> Any:
         def call(*arguments: Any, **options: Any) -> Any:

@@ -83,7 +83,8 @@ class TimedNetwork:
 
     def stop(self, node: Node) -> None:
         """Begin to stop a replica, with the steps that its event loop takes after SIGTERM."""
-        cluster, replica = self.cluster, node.replica
+        cluster = self.cluster
+        replica = node.replica
         shutdown = GracefulShutdown(cluster.now_us, 10**7, leaves=False, peers=cluster.nodes)
 
         def take_step() -> None:
@@ -126,7 +127,8 @@ class TimedNetwork:
         for origin, answer in node.answers:
             if receive := cluster.receivers.get(origin):
                 self.carry((node, origin), answer, receive, node, answer)
-        node.addressed_messages, node.answers = [], []
+        node.addressed_messages = []
+        node.answers = []
         if node in self._timers:
             self._timers[node].cancel()
         due_s = node.replica.next_deadline() / 1e6
@@ -145,7 +147,8 @@ class _Link(InMemoryLink):
 
 class _Client(InMemoryAsyncClient):
     def __init__(self, network: TimedNetwork, servers: Sequence[str]) -> None:
-        self._network, self._given = network, servers
+        self._network = network
+        self._given = servers
         super().__init__(network.cluster, 10)
 
     def new_link(self, wake: Callable[[], None]) -> Link:

@@ -48,7 +48,8 @@ def candidates_of(main: click.Command | None, before: list[str], letters: str) -
     if given.lacks_value:
         return []
     if main is not None and given.words[:1] == ["shell"]:
-        main, given = None, given._replace(words=separate(given.words[1:]).words)
+        main = None
+        given = given._replace(words=separate(given.words[1:]).words)
     if main is not None and given.words and not is_for_shell(given.words[0]):
         return _by_click(main, before, letters)
     found = _of_shell(given, letters)

@@ -31,7 +31,8 @@ def expect_backups(
     """
     if overdue_after is None:
         raise WrongSettings("add --overdue-after, such as --overdue-after 26h for a nightly job")
-    addresses, marker = list(client_addresses(servers)), os.environ.get("RAFTUDP_MARKER")
+    addresses = list(client_addresses(servers))
+    marker = os.environ.get("RAFTUDP_MARKER")
     with (
         explaining("expect-backups", (), as_json=False),
         Client(addresses, key_file=key_file, marker=marker) as client,

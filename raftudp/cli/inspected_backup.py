@@ -157,7 +157,9 @@ def _lease_lines(backup: CheckedBackup) -> list[str]:
 
 
 def _show_facts(backup: CheckedBackup, *, as_json: bool) -> None:
-    facts, warnings, changes = backup.facts, backup.facts.data_warnings, None
+    facts = backup.facts
+    warnings = backup.facts.data_warnings
+    changes = None
     try:
         changes = RestorePlanner(backup, RestoreOptions(), facts.age_ms).plan(b"", None).changes
     except BackupError as error:  # the file is intact, and options can make it restorable

@@ -50,7 +50,8 @@ def inspect_directory(directory: Path, *, with_keys: bool, as_json: bool) -> Non
 
 def _objects(found: Inspection) -> list[dict[str, Any]]:
     """Build the JSON output: an object for the directory, then one per log segment and snapshot."""
-    log, hard_state = found.log, found.hard_state
+    log = found.log
+    hard_state = found.hard_state
     cluster = None if log is None else log.log_state.cluster
     voted_for = None if hard_state is None else hard_state.voted_for
     directory = {

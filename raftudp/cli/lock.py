@@ -146,7 +146,8 @@ def _run_forever(
     quiet: bool,
 ) -> int:
     """Run the command again after each loss of the lock. Returns its last exit status."""
-    status, earlier = FAILED, None
+    status = FAILED
+    earlier = None
     cluster_id: bytes | None = None
     while True:
         supervisor = Supervisor(job)

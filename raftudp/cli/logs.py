@@ -119,7 +119,8 @@ def logs(
     if kubernetes and files:
         raise click.UsageError("FILE and the options for Kubernetes can't be used together")
     with_routine = with_routine or level == "debug"
-    selection, sources = Selection(with_routine, level or LEVELS[0], since), Sources()
+    selection = Selection(with_routine, level or LEVELS[0], since)
+    sources = Sources()
     merger = LogMerger(
         datetime.now(UTC),
         folds=not with_routine,
@@ -142,7 +143,8 @@ def logs(
                 sources.start("the logs", read)
             problems, has_lines = _print(sources, merger, is_live=is_live, stops_early=follow)
     except KubectlError as error:
-        problems, has_lines = [str(error)], False
+        problems = [str(error)]
+        has_lines = False
     except (KeyboardInterrupt, Ended):
         _write(merger, math.inf)
         sys.exit(130)

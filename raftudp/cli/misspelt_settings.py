@@ -72,6 +72,7 @@ def _similarity(name: str, setting: str) -> float:
     from difflib import SequenceMatcher  # noqa: PLC0415 (most commands start without it)
 
     ratio = SequenceMatcher(None, name, setting).ratio()
-    short, whole = name.replace("_", ""), setting.replace("_", "")
+    short = name.replace("_", "")
+    whole = setting.replace("_", "")
     is_part = (len(short) >= 3 and whole.startswith(short)) or name.startswith(f"{setting}_")
     return max(ratio, _SIMILARITY_MINIMUM + ratio / 4) if is_part else ratio

@@ -192,7 +192,8 @@ def restore_command(
         closing(WorkDisplay(output)) as display,
     ):
         backup = source_at(file, lambda: sys.stdin.buffer, timeout)
-        expected, place = parse_named_servers(servers), marker_at(marker)
+        expected = parse_named_servers(servers)
+        place = marker_at(marker)
         key = optional_text(key_file)
         loss = None
         if lost is not None:
@@ -249,7 +250,8 @@ def _ask_nothing(_cluster_id: bytes, _lines: Sequence[str]) -> None:
 
 
 def _result_line(done: Restored, name: str) -> str:
-    cluster_id, keys = done.created.cluster.cluster_id.hex(), done.keys
+    cluster_id = done.created.cluster.cluster_id.hex()
+    keys = done.keys
     missing = sum(one.keys for one in done.left_out)
     rest = f"; left out {counted(missing)}" if missing else ""
     if not done.is_changed:

@@ -343,10 +343,13 @@ def _print_report(report: Report, settings: Settings, real_s: float, as_json: bo
     if len(report.failed) == report.seeds:
         return  # there are figures only of runs without a failure
     simulated_s = total.simulated_us / 1e6
-    crashes, terms = total.crashes_with_pieces, total.terms_with_pieces
+    crashes = total.crashes_with_pieces
+    terms = total.terms_with_pieces
     snapshots = total.snapshots_with_pieces
-    other_terms, other_sizes = total.pieces_of_other_terms, total.pieces_of_other_sizes
-    same, other = total.restores_of_same_cluster, total.restores_of_other_cluster
+    other_terms = total.pieces_of_other_terms
+    other_sizes = total.pieces_of_other_sizes
+    same = total.restores_of_same_cluster
+    other = total.restores_of_other_cluster
     etcd = total.restores_of_etcd
     rows = (
         ("seeds", f"{report.seeds:,} of {settings.servers} servers"),

@@ -328,7 +328,8 @@ class _Supervision:
         """
         if not IS_LINUX:
             raise AssertionError("the command is refused at its start")
-        own, now_us = signal.sigtimedwait([number], 0), boot_us()
+        own = signal.sigtimedwait([number], 0)
+        now_us = boot_us()
         if own is not None:
             self._merged_until_us[number] = now_us + MERGED_US if own.si_code > 0 else 0
         return now_us < self._merged_until_us.get(number, 0)
@@ -342,7 +343,8 @@ class _Supervision:
         kill_us = left_us - int(self._ttl_us * KILL_SHARE)
         if terminate_us > 0:
             return min(terminate_us / 1_000_000, CHECK_S)
-        is_first, self.is_stopping = not self.is_stopping, True
+        is_first = not self.is_stopping
+        self.is_stopping = True
         refused = []
         # Signals come before the message, and a late supervisor skips SIGTERM. After a pause of all
         # processes the lock may be over, and each step here is time that the command runs on.

@@ -45,7 +45,8 @@ def sync_secrets(cluster_key: str, application_key: tuple[str, ...], token: str 
 
     The chart and the manifests run this in a pod. It continues until it is stopped.
     """
-    source, targets = _secret(cluster_key), [_secret(each) for each in application_key]
+    source = _secret(cluster_key)
+    targets = [_secret(each) for each in application_key]
     token_secret = None if token is None else _secret(token)
     api = KubernetesApi.of_this_pod()
     if api is None:

@@ -74,7 +74,8 @@ class WorkDisplay:
 
     def close(self) -> None:
         """Remove the bar, until the next `show`."""
-        bar, self._bar = self._bar, None
+        bar = self._bar
+        self._bar = None
         if bar is not None:
             with suppress(OSError):
                 bar.stop()

@@ -622,7 +622,8 @@ class Client(LowLevelMethods):
 
     @property
     def _keeper(self) -> ThreadKeeper:
-        thread, keeper = self._thread, self._raftudp_keeper
+        thread = self._thread
+        keeper = self._raftudp_keeper
         if keeper is None or keeper.own_locks is not self._own_locks:  # a fork replaces them
             keeper = self._raftudp_keeper = ThreadKeeper(thread, self._own_locks)
         return keeper

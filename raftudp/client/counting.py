@@ -70,7 +70,8 @@ async def increment(
     ttl_ms = 0
     if ttl is not None:
         check_ttl(ttl_ms := calls.in_ms(ttl))
-    began_s, timeout_s = client._raftudp_now_s(), calls.call_timeout(timeout, client._timeout_s)
+    began_s = client._raftudp_now_s()
+    timeout_s = calls.call_timeout(timeout, client._timeout_s)
     if (
         began_s >= client._raftudp_ask_level_s
         and abs(by) <= COUNTER_MAXIMUM

@@ -29,7 +29,8 @@ def warn_of_none(function: Callable[..., object]) -> None:
         function = function.func
     for one in (inspect.unwrap(getattr(function, "__func__", function)), type(function).__call__):
         if inspect.isfunction(one):
-            file, line = one.__code__.co_filename, one.__code__.co_firstlineno
+            file = one.__code__.co_filename
+            line = one.__code__.co_firstlineno
             shown = one.__globals__.setdefault("__warningregistry__", {})
             warnings.warn_explicit(text, FutureWarning, file, line, one.__module__ or file, shown)
             return

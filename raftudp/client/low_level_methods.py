@@ -169,7 +169,8 @@ def _try_all(
     """Execute lease commands concurrently, and return those for which the store reports a
     failure.
     """
-    begun, failed = [(one, timeout_s, client._begin(one, timeout_s)) for one in commands], []
+    begun = [(one, timeout_s, client._begin(one, timeout_s)) for one in commands]
+    failed = []
     for each in begun:
         if isinstance(value := client._thread.wait(*each), ClientError):
             raise value

@@ -39,10 +39,12 @@ def keys_with_ttl(
 
     This is much faster than `lifetimes` if few keys have one.
     """
-    remaining, timeout_s = sorted(keys), calls.call_timeout(timeout, client._timeout_s)
+    remaining = sorted(keys)
+    timeout_s = calls.call_timeout(timeout, client._timeout_s)
     found, at, count = set(), 0, 1  # the first answer is often enough
     while some := remaining[at : at + count]:
-        at, count = at + len(some), LIFETIMES_AT_A_TIME
+        at = at + len(some)
+        count = LIFETIMES_AT_A_TIME
         answers = run_blocking(client._results_of, [*map(calls.lifetime, some)], timeout_s)
         for key, answer in zip(some, answers, strict=True):
             told = calls.value_or_raise(answer, LifetimeAnswer)

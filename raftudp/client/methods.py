@@ -216,7 +216,8 @@ def lifetimes(
     client: ClientBase, keys: Iterable[bytes], *, timeout: float | None
 ) -> Iterator[tuple[bytes, float | None]]:
     """Like `lifetime`, for many keys. Only the blocking client has it."""
-    remaining, timeout_s = iter(keys), calls.call_timeout(timeout, client._timeout_s)
+    remaining = iter(keys)
+    timeout_s = calls.call_timeout(timeout, client._timeout_s)
     while some := [*islice(remaining, LIFETIMES_AT_A_TIME)]:
         answers = run_blocking(client._results_of, [*map(calls.lifetime, some)], timeout_s)
         for key, answer in zip(some, answers, strict=True):

@@ -42,7 +42,8 @@ async def call_override(
     """Call the client's method that has the same name as the function `default`. Fall back to
     `default` if the method does not accept the arguments, or `fits(result)` is false.
     """
-    name, running = default.__name__, _RUNNING.get()
+    name = default.__name__
+    running = _RUNNING.get()
     if (id(client), name) not in running:
         _RUNNING.set((*running, (id(client), name)))
         try:

@@ -50,7 +50,8 @@ def _located(reports: Sequence[ServerReport]) -> list[SeenServer]:
     """Return each server's report with its IP addresses, or with the reason why its name can't be
     resolved. For a server that did not answer, also test whether its port is closed.
     """
-    news, deadline_s = Event(), monotonic_s() + DNS_TIMEOUT_S
+    news = Event()
+    deadline_s = monotonic_s() + DNS_TIMEOUT_S
     addresses = ServerAddresses(look_up_for(socket.AF_INET6), news.set)
     for report in reports:
         addresses.address_of(report.server, 0)

@@ -360,7 +360,8 @@ def check_limits(operation: ClientOperation) -> None:
 def _check_list(wanted: ListKeys) -> None:
     _check_key_length("a prefix", wanted.prefix)
     _check_key_length("`after`", wanted.after or b"")
-    limit, size = wanted.limit, wanted.page_bytes
+    limit = wanted.limit
+    size = wanted.page_bytes
     if limit is not None and (type(limit) is not int or limit < 1):
         raise InvalidRequest(f"a limit is an integer of at least 1, not {limit!r}")
     if type(size) is not int or size < 0:
@@ -431,12 +432,14 @@ def _measure_parts(branches: Txn, depth: int) -> tuple[int, int]:
     """
     if depth > TRANSACTION_DEPTH_MAXIMUM:
         raise InvalidRequest(f"transactions can be nested {TRANSACTION_DEPTH_MAXIMUM} deep at most")
-    count, size_bytes = 1, sum([PART_OVERHEAD_BYTES + len(one) for one in branches.within or ()])
+    count = 1
+    size_bytes = sum([PART_OVERHEAD_BYTES + len(one) for one in branches.within or ()])
     for part in (*branches.compares, *branches.success, *branches.failure):
         count += 1
         if isinstance(part, Txn):
             nested_count, nested_bytes = _measure_parts(part, depth + 1)
-            count, size_bytes = count + nested_count - 1, size_bytes + nested_bytes
+            count = count + nested_count - 1
+            size_bytes = size_bytes + nested_bytes
         elif isinstance(part, PutKey):
             _check_key(part.key)
             _check_value("value", part.value)

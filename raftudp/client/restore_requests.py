@@ -73,7 +73,8 @@ class RestoreRequests:
         """Send several blocks at a time. Yields each with its result, in order. `timeout` is for
         each block.
         """
-        client, unsent = self._client, iter(blocks)
+        client = self._client
+        unsent = iter(blocks)
         under_way: deque[tuple[RestoreBlock, Callable[[], Value | ClientError]]] = deque()
         while True:
             for block in islice(unsent, BLOCKS_AT_A_TIME - len(under_way)):

@@ -45,7 +45,9 @@ class Pause:
         is_needed: Callable[[], bool],
         start_thread: Callable[[Callable[[], None]], None],
     ) -> None:
-        self._loop, self._is_needed, self._start_thread = loop, is_needed, start_thread
+        self._loop = loop
+        self._is_needed = is_needed
+        self._start_thread = start_thread
         self.is_allowed = uwsgi_will_fork()
         self.waiting: Final[list[Callable[[], None]]] = []
         """A list that holds the session's loop function while no thread runs it, and is empty

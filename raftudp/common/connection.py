@@ -119,7 +119,8 @@ def _given_or(given: str | Path | None, variable: str) -> str | None:
 
 
 def _export_command(connection: ConnectionSettings) -> str:
-    servers, key_file = shlex.quote(connection.servers), shlex.quote(connection.key_file or "")
+    servers = shlex.quote(connection.servers)
+    key_file = shlex.quote(connection.key_file or "")
     return f"export RAFTUDP_SERVERS={servers} RAFTUDP_KEY_FILE={key_file}"
 
 

@@ -33,7 +33,9 @@ def parse_duration(text: str) -> float:
 
 def duration_text(seconds: int) -> str:
     """Format a duration in its two largest units, such as `3h12m`."""
-    minutes, hours, days = seconds // 60, seconds // 3600, seconds // 86_400
+    minutes = seconds // 60
+    hours = seconds // 3600
+    days = seconds // 86_400
     if days:
         return f"{days}d{hours % 24}h"
     if hours:

@@ -20,7 +20,8 @@ class RecentMaximum:
 
     def note(self, value: int, now_us: int) -> None:
         if now_us - self._window_us >= WINDOW_US:
-            self._previous, self._highest = self._highest, 0
+            self._previous = self._highest
+            self._highest = 0
             self._window_us = now_us
         self._highest = max(self._highest, value)
 

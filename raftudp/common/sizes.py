@@ -26,7 +26,8 @@ def size_text(size_bytes: int) -> str:
     """
     if size_bytes < 1_024:
         return f"{size_bytes} byte{'' if size_bytes == 1 else 's'}"
-    size, power = float(size_bytes), 0
+    size = float(size_bytes)
+    power = 0
     while size >= 1_023.5 and power < len(_PREFIXES) - 1:
         size /= 1_024
         power += 1

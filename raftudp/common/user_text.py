@@ -74,7 +74,8 @@ def decode_chunks(chunks: Iterable[bytes], encoding: str | None = None) -> Itera
     data = next(chunks, b"")
     characters, encoding = _decoder_for(data, encoding)
     decoder = io.IncrementalNewlineDecoder(characters, translate=True)
-    line, column = 1, 0
+    line = 1
+    column = 0
     while True:
         text = decoder.decode(data, final=not data)
         fault = re.search(_UNDECODABLE, text)

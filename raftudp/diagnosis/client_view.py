@@ -55,7 +55,8 @@ class SeenServer(NamedTuple):
         return set_and_ordinal(self.report.server.rpartition(":")[0].partition(".")[0]) is None
 
     def __str__(self) -> str:
-        address, answer = self.report.server, self.report.answer
+        address = self.report.server
+        answer = self.report.answer
         at = f"{address} ({self.ip})" if self.ip and not is_numeric(address) else address
         if answer is None and self.unresolved:
             return f"{address} can't be resolved: {self.unresolved}"

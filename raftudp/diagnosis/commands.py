@@ -220,7 +220,8 @@ def member_backup(it: Subject) -> CommandLine:
         return command
     # The user's shell creates the file. It has secrets, and an existing one may be the only copy.
     guarded = CommandLine(f"(umask 077; set -C; {command})")
-    guarded.program, guarded.arguments = command.program, command.arguments
+    guarded.program = command.program
+    guarded.arguments = command.arguments
     return guarded
 
 
@@ -241,12 +242,14 @@ def resume_restore(it: Subject, *, saves: bool = False) -> CommandLine:
 def _restore(site: Site, words: Sequence[str], *, saves: bool = False) -> CommandLine:
     """The command line of a restore."""
     # A pod reads and writes the files of the user's machine through its standard streams.
-    places, meaning = site.places, "the file of the backup"
+    places = site.places
+    meaning = "the file of the backup"
     if places.known_in_pod is None:
         return _noted(_command("restore", *site, [*words, UNKNOWN_BACKUP]), UNKNOWN_BACKUP, meaning)
     redirect = f" < {UNKNOWN_BACKUP}"
     if saves:
-        words, redirect = [*words, "--save-current", "-"], f"{redirect} > {UNKNOWN_SAVED}"
+        words = [*words, "--save-current", "-"]
+        redirect = f"{redirect} > {UNKNOWN_SAVED}"
         meaning += f", and {UNKNOWN_SAVED} by a new file for the present data"
     command = _in_pod(["raftudp", "restore", "-"], *site, words, redirect)
     return _noted(command, UNKNOWN_BACKUP, meaning)

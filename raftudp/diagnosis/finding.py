@@ -44,7 +44,8 @@ class Finding(NamedTuple):
         """
         if other is None:
             return self
-        step, command = _joined(self.step, other.text), other.remedy or self.remedy
+        step = _joined(self.step, other.text)
+        command = other.remedy or self.remedy
         return self._replace(cause=other.cause or self.cause, step=step, remedy=command)
 
     @property

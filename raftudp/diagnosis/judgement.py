@@ -306,7 +306,8 @@ def _with_fault(found: Finding, fault: Finding) -> Finding:
 
 
 def _with_data(evidence: Evidence) -> Finding:
-    voters, leader = Voters(evidence), evidence.leader
+    voters = Voters(evidence)
+    leader = evidence.leader
     if evidence.silent_leader and evidence.silent_leader in evidence.unreached:
         return _at_addresses(advice.LEADER_UNREACHED, evidence, [evidence.silent_leader])
     is_reported = "quorum-lost" in evidence.states and not voters.have_majority()
@@ -341,7 +342,8 @@ def _refused_files(evidence: Evidence) -> Iterator[Finding]:
     problem share a finding.
     """
     for (file, error), reports in groupby(evidence.refused_files, lambda each: each[:2]):
-        servers, name = [each.server for each in reports], file.replace("_", " ")
+        servers = [each.server for each in reports]
+        name = file.replace("_", " ")
         yield advice.FILE_REFUSED.found(servers=servers, file=name, error=error)
     for file, case in advice.REPLICA_FILES_REFUSED.items():
         if replicas := evidence.figure(f"refused:{file}"):
@@ -356,14 +358,17 @@ def _interrupted_recovery(evidence: Evidence) -> Finding | None:
     for name, answer in evidence.answers.items():
         is_survivor = marker.membership.is_filled_by(ServerId(name, answer.instance_id))
         if is_survivor or answer.cluster == marker.cluster:
-            survivor, epoch = marker.survivor.name, marker.cluster.epoch
+            survivor = marker.survivor.name
+            epoch = marker.cluster.epoch
             found = advice.RECOVERY_INTERRUPTED.found(evidence.site, survivor=survivor, epoch=epoch)
             return found if evidence.leader else found._replace(cause="quorum-lost")
     return None
 
 
 def _quorum_lost(evidence: Evidence) -> Finding:
-    best, site, silent = evidence.newest[0], evidence.site, _blocking_recovery(evidence)
+    best = evidence.newest[0]
+    site = evidence.site
+    silent = _blocking_recovery(evidence)
     check = advice.other_directory_note(site.places) if best.durability == "disk" else ""
     if silent:
         found = _missing(advice.NEWER_COPY_POSSIBLE, evidence, silent, log=best, check=check)
@@ -381,7 +386,8 @@ def _without_rollout(found: Finding, site: Site) -> Finding:
 
 def _blocking_recovery(evidence: Evidence) -> list[str]:
     """The silent servers that must start, or be declared gone, before a recovery is allowed."""
-    marker, voters = evidence.marker, Voters(evidence)
+    marker = evidence.marker
+    voters = Voters(evidence)
     if marker is not None:
         latest_served = marker.cluster.epoch - (marker.state is MarkerState.RECOVERING)
         if log_position(evidence.newest[0])[0] < latest_served:
@@ -569,7 +575,8 @@ def _by_tolerance(evidence: Evidence, *, none: Case, until_stops: Case, lasting:
 
 def _waiting_writes(evidence: Evidence, leader: str) -> Finding | None:
     """The finding if the leader commits nothing, or if its next commit needs a server that lags."""
-    voters, lagging = Voters(evidence), _lagging(evidence)
+    voters = Voters(evidence)
+    lagging = _lagging(evidence)
     running = [*voters.answering, *(name for name in voters.silent if name in evidence.unreached)]
     heard = _working(evidence)
     wait_us = evidence.figure(COMMIT_WAIT).get(leader, 0)
@@ -605,7 +612,8 @@ def _followers_behind(evidence: Evidence, leader: str) -> Finding | None:
 
 def _absent_members(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding | None]:
     """The findings about servers that this client or the leader does not hear."""
-    answers, members = evidence.answers, Names(evidence.members)
+    answers = evidence.answers
+    members = Names(evidence.members)
     # A member that receives nothing still asks for votes. It works only if it answers the leader.
     unreached = [n for n in members if n in evidence.unreached and _is_heard(evidence, n)]
     if missing := [name for name in evidence.silent if name in members and name not in unreached]:
@@ -634,7 +642,8 @@ def _blocked_join(evidence: Evidence) -> Finding | None:
     """Return a finding if a new server can't join because a member is down. The leader adds a
     server with a new name only while all members run.
     """
-    leader, members = evidence.leader, evidence.members
+    leader = evidence.leader
+    members = evidence.members
     down = [name for name in evidence.silent if name in members and not _is_heard(evidence, name)]
     if leader is None or not down:
         return None
@@ -647,7 +656,8 @@ def _waiting_stop(evidence: Evidence) -> Finding | None:
     """Return a finding if replicas that were told to stop still wait. It names the members that the
     leader does not hear, except those without pods: another finding has the advice for them.
     """
-    left_s, leader = evidence.figure(STOP_LEFT), evidence.leader
+    left_s = evidence.figure(STOP_LEFT)
+    leader = evidence.leader
     if not left_s:
         return None
 
@@ -668,7 +678,8 @@ def _has_just_started(evidence: Evidence, name: str) -> bool:
     """Whether a server's recent start explains why the leader does not hear it."""
     if evidence.processes is not None and evidence.processes.cut_off:
         return False
-    uptime_s, heard_us = evidence.answers[name].uptime_s, evidence.heard_us[name]
+    uptime_s = evidence.answers[name].uptime_s
+    heard_us = evidence.heard_us[name]
     is_unheard = heard_us is None or heard_us > uptime_s * 1_000_000
     return uptime_s < JUST_STARTED_S and (is_unheard or evidence.is_on_kubernetes)
 
@@ -701,7 +712,9 @@ def expiring_certificate(reports: Sequence[CertificateReport]) -> Finding:
 
 
 def _not_open(evidence: Evidence, leader: StatusAnswer) -> Finding:
-    marker, epoch, survivor = evidence.marker, log_position(leader)[0], leader.name
+    marker = evidence.marker
+    epoch = log_position(leader)[0]
+    survivor = leader.name
     is_ours = marker is not None and marker.cluster == leader.cluster
     state = marker.state if marker is not None and is_ours else None
     if epoch == FIRST_EPOCH or state in (MarkerState.CREATING, MarkerState.CREATED):
@@ -813,7 +826,8 @@ def _delay(evidence: Evidence) -> Finding | None:
         return behind
     slow = {name: us for name, us in evidence.figure("disk_write_us").items() if us > SLOW_DISK_US}
     if slow:
-        seconds, pauses = max(slow.values()) / 1e6, evidence.figure("pause_us")
+        seconds = max(slow.values()) / 1e6
+        pauses = evidence.figure("pause_us")
         # Overload also causes pauses that are too short to measure, and 0.11.3 subtracts none.
         if all(pauses.get(name, 0) > LONG_PAUSE_US for name in slow):
             pause_s = max(pauses[name] for name in slow) / 1e6
@@ -875,7 +889,8 @@ def _is_heard(evidence: Evidence, name: str) -> bool:
 
 
 def _without_data(evidence: Evidence) -> Finding:
-    silent, site = evidence.may_have_data, evidence.site
+    silent = evidence.may_have_data
+    site = evidence.site
     if evidence.gone and not silent:
         return advice.LOST_WITH_PROCESSES.found(site, sorted(evidence.gone))
     if not evidence.answers:
@@ -892,7 +907,8 @@ def _without_data(evidence: Evidence) -> Finding:
 
 
 def _all_empty(evidence: Evidence) -> Finding:
-    states, site = evidence.states, evidence.site
+    states = evidence.states
+    site = evidence.site
     if _is_new(evidence):
         if (marker := evidence.marker) is None or evidence.processes is not None:
             return advice.NOT_CREATED.found(site)
@@ -938,9 +954,11 @@ def _total_loss(site: Site, marker: MarkerContent | None, used: bytes | None = N
     if marker and (unlisted := {name: at for name, at in marker.servers if name not in asked}):
         everyone = Site([*site.servers, *unlisted.items()], site.places)
         return advice.DATA_UNLISTED.found(everyone, unlisted)
-    case, other = advice.TOTAL_LOSS, advice.REPLACE_BY_EMPTY
+    case = advice.TOTAL_LOSS
+    other = advice.REPLACE_BY_EMPTY
     if site.places.prompt is Prompt.SHELL_OF_UP:
-        case, other = advice.TOTAL_LOSS_HERE, advice.REPLACE_BY_BACKUP
+        case = advice.TOTAL_LOSS_HERE
+        other = advice.REPLACE_BY_BACKUP
     cluster_id = used if marker is None else marker.cluster.cluster_id
     check = advice.other_directory_note(site.places)
     found = case.found(site, cluster_id=cluster_id, check=check)
@@ -1006,7 +1024,8 @@ def _missing(case: Case, evidence: Evidence, silent: Sequence[str], **facts: obj
 
 def _start(evidence: Evidence, silent: Sequence[str]) -> Finding | None:
     """Return advice on how to start the `silent` servers, or to see why they do not answer."""
-    site, here = evidence.site, evidence.processes
+    site = evidence.site
+    here = evidence.processes
     stopped = [name for name in silent if evidence.runs(name) is False]
     if here is not None:
         return advice.START.found(site, here.stopped) if stopped else None
@@ -1061,7 +1080,8 @@ def _reason_for_silence(evidence: Evidence) -> Finding | None:
 
 
 def _members_without_pods(evidence: Evidence) -> Finding:
-    voters, effect = Voters(evidence), "The cluster does not work now."
+    voters = Voters(evidence)
+    effect = "The cluster does not work now."
     if evidence.leader is not None and voters.have_majority():
         staying = set(voters.answering) - _stopping(evidence)
         has_spare = len(staying) > voters.needed
@@ -1074,7 +1094,8 @@ def _with_pods(found: Finding, evidence: Evidence) -> Finding:
 
     If they explain why servers are silent, they replace the guessed causes.
     """
-    pods, site = evidence.pods, evidence.site
+    pods = evidence.pods
+    site = evidence.site
     if not pods:
         return found
     names = sorted(
@@ -1088,7 +1109,8 @@ def _with_pods(found: Finding, evidence: Evidence) -> Finding:
         logs = kubectl_command(site.places.namespace, "logs", failed[0], "--previous")
         reports.append(advice.POD_LOG.found(command=logs))
     case = advice.POD_NOT_CREATED if pods[names[0]].found is None else advice.POD_EVENTS
-    last, service = case.found(site, names), _service(evidence)
+    last = case.found(site, names)
+    service = _service(evidence)
     # Waiting pods may have data, so no advice that gives it up may remain.
     waiting = [name for name in evidence.silent if name in pods and pods[name].is_waiting]
     if not waiting and not _pods_explain(found, evidence):
@@ -1164,7 +1186,8 @@ def _service(evidence: Evidence) -> Finding:
 
 
 def _init(evidence: Evidence, site: Site) -> Finding | None:
-    marker, answers = evidence.marker, evidence.answers
+    marker = evidence.marker
+    answers = evidence.answers
     if marker is None:  # another member may have the data of a cluster
         knowing = [
             name
@@ -1177,7 +1200,8 @@ def _init(evidence: Evidence, site: Site) -> Finding | None:
     if not evidence.joined and not evidence.silent:
         return _unchanged(_data_elsewhere(evidence)) or _total_loss(site, marker)
     if marker.state is MarkerState.RECOVERING:
-        survivor, cluster_id = marker.survivor.name, marker.cluster.cluster_id
+        survivor = marker.survivor.name
+        cluster_id = marker.cluster.cluster_id
         return advice.INIT_IN_RECOVERY.found(site, survivor=survivor, cluster_id=cluster_id)
     return None
 
@@ -1186,7 +1210,9 @@ def _failed_creation(evidence: Evidence, site: Site, marker: MarkerContent) -> F
     """Return a finding if all members answer, but so many have restarted empty that the creation of
     the cluster can't finish.
     """
-    members, answers, joined = marker.membership.members, evidence.answers, evidence.joined
+    members = marker.membership.members
+    answers = evidence.answers
+    joined = evidence.joined
     if any(member.name not in answers for member in members):
         return None
     empty = [member for member in members if member.name not in joined]
@@ -1236,7 +1262,9 @@ def _recover(evidence: Evidence, survivor: str) -> Finding | None:
     """Return the objection to a recovery from `survivor`, or None. The quorum must be lost, and no
     server that answers may have newer data than `survivor`.
     """
-    site, marker, gone = evidence.site, evidence.marker, sorted(evidence.gone)
+    site = evidence.site
+    marker = evidence.marker
+    gone = sorted(evidence.gone)
     assert marker is not None, "the marker file has the latest recovery epoch"
     if alive := [name for name in gone if name in evidence.joined]:
         return advice.NOT_GONE.found(servers=alive, options=" --gone ".join(alive))
@@ -1246,7 +1274,8 @@ def _recover(evidence: Evidence, survivor: str) -> Finding | None:
                 servers=evidence.silent, names=", ".join(evidence.silent)
             )
         return _data_elsewhere(evidence) or _total_loss(site, marker)
-    voters, best = Voters(evidence), evidence.newest[0]
+    voters = Voters(evidence)
+    best = evidence.newest[0]
     if not voters.is_quorum_lost() and voters.have_majority():
         earlier = marker.survivor.name
         is_recovered = marker.state is MarkerState.RECOVERED and best.cluster == marker.cluster
@@ -1262,7 +1291,8 @@ def _recover(evidence: Evidence, survivor: str) -> Finding | None:
     assert voters.is_quorum_lost(), "otherwise a majority answers, or silent members prevent it"
     if survivor in newest:
         return None
-    mine, what = evidence.answers.get(survivor), "does not answer"
+    mine = evidence.answers.get(survivor)
+    what = "does not answer"
     if mine is not None:
         what = "is empty" if mine.cluster is None else f"has data {log_end(mine)}"
     return advice.NEWER_COPY.found(
@@ -1337,11 +1367,13 @@ def _wipe(evidence: Evidence, names: Collection[str]) -> Finding | None:
     stopped = evidence.processes.stopped if evidence.processes else ()
     holding = {name for name, answer in evidence.answers.items() if has_log(answer)}
     holding |= {*stopped} & {*evidence.may_have_data}
-    voters, members = Voters(evidence), evidence.members or evidence.addresses
+    voters = Voters(evidence)
+    members = evidence.members or evidence.addresses
     voting = (
         {*voters.answering, *holding.intersection(voters.silent)} if evidence.newest else holding
     )
-    needed, others = _majority_of(len(members)), sorted(holding.difference(names))
+    needed = _majority_of(len(members))
+    others = sorted(holding.difference(names))
     if holding.isdisjoint(names) or len(voting.difference(names)) >= needed:
         return None
     if voting.isdisjoint(names) and any(answer.name not in names for answer in evidence.newest):
@@ -1381,7 +1413,8 @@ def _replica(own: OwnState) -> Finding:
 def _own_copy(own: OwnState) -> Finding:
     """The advice to recover from this replica's data."""
     # If another replica has more data than this one, `recover` refuses and names it.
-    status, check = own.status, advice.other_directory_note(own.site.places)
+    status = own.status
+    check = advice.other_directory_note(own.site.places)
     site = own.site._replace(servers=[(s.name, s.address) for s in status.membership.members])
     if not site.servers:
         return advice.OWN_COPY_LOST.found(own.site, check=check)
@@ -1391,7 +1424,8 @@ def _own_copy(own: OwnState) -> Finding:
 
 def _not_ready(own: OwnState) -> Finding:
     status = own.status
-    members, heard = [s.name for s in status.membership.members], {status.identity.name, *own.heard}
+    members = [s.name for s in status.membership.members]
+    heard = {status.identity.name, *own.heard}
     silent = [name for name in members or dict(own.site.servers) if name not in heard]
     if own.state == "no-quorum" and (own.is_new_pod or not own.has_waited):
         case = advice.OWN_NEW_POD if own.is_new_pod else advice.OWN_ELECTION
@@ -1429,7 +1463,9 @@ def _not_ready(own: OwnState) -> Finding:
 
 
 def _request(failed: FailedRequest) -> Finding:
-    condition, holding, asked = failed.condition, failed.holding, failed.asked
+    condition = failed.condition
+    holding = failed.holding
+    asked = failed.asked
     unsent = with_errors(failed.send_errors)
     also_unsent = unsent and f". This machine can't send to {unsent}"
     if condition is Condition.NO_LEADER and (found := _too_few_answers(failed, also_unsent)):
@@ -1456,7 +1492,8 @@ def _request(failed: FailedRequest) -> Finding:
     elif condition is Condition.QUORUM_LOST and not holding and failed.answered == asked:
         case = advice.ERROR_DATA_ELSEWHERE
         servers.append((UNKNOWN_NAME, UNKNOWN_ADDRESS))
-    ours, hosts = failed.cluster and failed.cluster.cluster_id.hex(), failed.unresolved_hosts
+    ours = failed.cluster and failed.cluster.cluster_id.hex()
+    hosts = failed.unresolved_hosts
     resolve = resolve_advice(failed.unresolved, is_in_pod=failed.is_in_pod)
     theirs = None if failed.best is None else failed.best.told_cluster
     return case.found(
@@ -1479,7 +1516,8 @@ def _too_few_answers(failed: FailedRequest, also: str) -> Finding | None:
     """Return a finding if fewer than a majority of the members answered with their data. Without
     the member list, the servers that were asked count as the members. `also` ends the problem.
     """
-    members, answered = failed.members or _names(failed.asked), _names(failed.answered)
+    members = failed.members or _names(failed.asked)
+    answered = _names(failed.answered)
     holding = Names(name for name in _names(failed.holding) if name in members)
     needed = _majority_of(len(members))
     if failed.is_directed or len(holding) >= needed:

@@ -42,8 +42,12 @@ class OwnStateJudge:
         """Start tracking a replica. `heard_us` returns the names of other servers, and when their
         latest message arrived.
         """
-        self._site, self._marker, self._clock, self._heard_us = site, marker, clock, heard_us
-        self._unused_marker, self._disk_write_us = unused_marker, disk_write_us
+        self._site = site
+        self._marker = marker
+        self._clock = clock
+        self._heard_us = heard_us
+        self._unused_marker = unused_marker
+        self._disk_write_us = disk_write_us
         self._started_us = self._leader_seen_us = clock()
         self._is_pod = namespace_of(site.places.marker) is not None
 

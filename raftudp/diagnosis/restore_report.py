@@ -61,7 +61,8 @@ def restore_report(diagnosis: DiagnosisAnswer | None) -> RestoreReport | None:
     name = next((name for name in figures if name.startswith(_FILE)), None)
     if name is None:
         return None
-    file, flags = name.removeprefix(_FILE), figures.get(_FLAGS, 0)
+    file = name.removeprefix(_FILE)
+    flags = figures.get(_FLAGS, 0)
     return RestoreReport(
         file,
         figures[name],

@@ -17,7 +17,8 @@ def with_missing_pods(evidence: Evidence, without_pod: Collection[str]) -> Evide
     A member without a pod is reported as failed, and waiting will not bring it back. A non-member
     without a pod has left the cluster, and appears only in an outdated list of servers.
     """
-    marker, members = evidence.marker, evidence.members
+    marker = evidence.marker
+    members = evidence.members
     is_recorded = marker is not None and marker.state is not MarkerState.RECOVERING
     if not members:
         members = dict(marker.servers) if marker and is_recorded else evidence.addresses

@@ -51,7 +51,8 @@ def hint_of(answer: StatusAnswer, found: Finding, *, has_leader: bool = True) ->
 
 
 def _line(evidence: Evidence, report: ServerReport) -> str:
-    address, name = report.server, evidence.names[report.server]
+    address = report.server
+    name = evidence.names[report.server]
     if evidence.processes and name in evidence.processes.failures:
         return evidence.processes.failures[name]
     if evidence.processes and name in evidence.processes.paused:
@@ -70,7 +71,8 @@ def _line(evidence: Evidence, report: ServerReport) -> str:
 
 
 def _silence(evidence: Evidence, report: ServerReport) -> str:
-    address, name = report.server, evidence.names[report.server]
+    address = report.server
+    name = evidence.names[report.server]
     if report.cause == advice.UNRESOLVED.cause:
         return f"its name can't be resolved: {address}"
     if name in evidence.without_pod:

@@ -28,7 +28,8 @@ def stopped_rollout(answers: Collection[StatusAnswer]) -> Finding | None:
 
 def left_behind(evidence: Evidence) -> list[str]:
     """Return the servers that don't support the feature level of the most recent log."""
-    levels, supported = evidence.figure(LOG_LEVEL), evidence.figure(SUPPORTED_LEVEL)
+    levels = evidence.figure(LOG_LEVEL)
+    supported = evidence.figure(SUPPORTED_LEVEL)
     level = max((levels.get(answer.name, 0) for answer in evidence.newest), default=0)
     return [
         name

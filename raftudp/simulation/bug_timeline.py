@@ -42,7 +42,8 @@ def bug_timeline(bug: PlantedBug, caught: Caught) -> tuple[Timeline, str]:
     with planted(bug):
         if bug.name in BUG_SCENES:
             return _of_scene(BUG_SCENES[bug.name])
-        title, verdict = f"The planted bug {bug.name}", _verdict(caught)
+        title = f"The planted bug {bug.name}"
+        verdict = _verdict(caught)
         if bug.script_name:
             return _of_script(bug.script_name, caught, title), verdict
         world = World(bug.timeline_settings or bug.settings, caught.seed, keep_all_events=True)
@@ -55,7 +56,8 @@ def _of_scene(scene: Scene) -> tuple[Timeline, str]:
     stage = scene.play(checks=0)
     assert stage.breach is not None, "the scene was written for this bug"
     name, _, fact = stage.breach
-    verdict, text = f"{name} is broken.", f"{fact}. {_promise(name)}"
+    verdict = f"{name} is broken."
+    text = f"{fact}. {_promise(name)}"
     stage.explain(text, verdict)
     return stage.timeline(scene.title), f"{verdict} {text}"
 
@@ -64,7 +66,8 @@ def _of_script(name: str, caught: Caught, title: str) -> Timeline:
     """Run the named script up to the failing check, and return its timeline."""
     # Such a script has no explanations, so each command is a step.
     blocks = [block.partition(SEPARATOR)[0] for block in read_script(name).split("\n\n")]
-    stage, lines = SceneStage(caught.seed), "\n".join(blocks).splitlines()
+    stage = SceneStage(caught.seed)
+    lines = "\n".join(blocks).splitlines()
     first, *commands = (line for line in lines if line and line[0] not in "#>")
     comment = " ".join(line[2:] for line in takewhile(lambda line: line.startswith("#"), lines))
     try:

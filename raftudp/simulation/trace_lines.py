@@ -43,7 +43,8 @@ def _tell(what: object) -> str:
     if isinstance(what, Incident):
         return f"!! {what.text}"
     if isinstance(what, EncryptedPacket):
-        is_mail, size = isinstance(what.content, AddressedMessage), f"{len(what.data)} bytes"
+        is_mail = isinstance(what.content, AddressedMessage)
+        size = f"{len(what.data)} bytes"
         held = _tell(what.content) if is_mail else _from(what.source, what.content)
         return f"{held}, {size}"
     assert isinstance(what, RequestPacket), "only the packets for replicas are events"

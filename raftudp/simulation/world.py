@@ -213,7 +213,8 @@ class World:
     """A simulated cluster with its network, clients, faults and checks, for one run of one seed."""
 
     def __init__(self, settings: Settings, seed: int, *, keep_all_events: bool = False) -> None:
-        self.settings, self.seed = settings, seed
+        self.settings = settings
+        self.seed = seed
         random = Random(seed * 1_000 + settings.servers)
         self._random = random
         self.drawn_faults = self._draw_faults(random)
@@ -393,7 +394,8 @@ class World:
             self.schedule.run_until(self.schedule.now_us + wait_us)
         nemesis = self._start_nemesis(random, FAULTS)
         safety_us = self.settings.seconds * MILLION
-        of_upgrade, may_advance = Random(f"upgrade {self.seed}"), self._observations.may_advance
+        of_upgrade = Random(f"upgrade {self.seed}")
+        may_advance = self._observations.may_advance
         upgrade = LateUpgrade(self.schedule, of_upgrade, self.pods, may_advance=may_advance)
         if "late-upgrade" in self.drawn_faults.faults:
             upgrade.start(safety_us // 3)
@@ -413,7 +415,9 @@ class World:
         """Run the cluster with only the `HARMLESS` faults, and check that its leader does not
         change.
         """
-        links, self.network.links, self.network.is_faulty = self.network.links, None, False
+        links = self.network.links
+        self.network.links = None
+        self.network.is_faulty = False
         with self.steady_leader.required():
             if self.crowds:
                 self._run_crowded()
@@ -421,14 +425,16 @@ class World:
                 nemesis = self._start_nemesis(random, HARMLESS)
                 self.schedule.run_until(self.schedule.now_us + STEADY_US)
                 nemesis.stop()
-        self.network.links, self.network.is_faulty = links, True
+        self.network.links = links
+        self.network.is_faulty = True
 
     def _run_crowded(self) -> None:
         """Let all crowds send the same kind of requests, without other faults. A `Bystander` checks
         that small requests are still answered in time. It runs only with `SCALED_PROCESSOR`, and
         not with the faults `late-upgrade` and `slow-storage`, which would delay it.
         """
-        now_us, drawn = self.schedule.now_us, self.drawn_faults
+        now_us = self.schedule.now_us
+        drawn = self.drawn_faults
         is_hindered = "late-upgrade" in drawn.faults or "slow-storage" in drawn.faults
         if drawn.processor == SCALED_PROCESSOR and not is_hindered:
             self.start_bystander(now_us + CROWDED_US)
@@ -615,7 +621,8 @@ class World:
         )
 
     def _is_settled(self) -> bool:
-        newest, running = self.checks.newest, self.pods.running()
+        newest = self.checks.newest
+        running = self.pods.running()
         marker = self.administrators.marker.content
         if newest is None or marker is None or marker.cluster != newest.cluster:
             return False
@@ -731,7 +738,8 @@ class World:
         changes = self.checks.membership_checks.counts
         disks = [disk for disk in self._disks.values() if disk is not None]
         commands = (EntryKind.COMMAND, EntryKind.COMMAND_PART)
-        committed, sizes = self.checks.committed, self.network.path_sizes
+        committed = self.checks.committed
+        sizes = self.network.path_sizes
         counts = Counts(
             leaders=self.checks.leaders,
             commits=sum(entry.kind in commands for entry in committed),

@@ -77,7 +77,8 @@ def _ends(own: Sequence[Event]) -> Iterator[_End]:
         """Describe the end of the process that logged the event just before index `begin` in the
         server's events.
         """
-        last, term = own[begin - 1], max(terms[begin - 1], 0)
+        last = own[begin - 1]
+        term = max(terms[begin - 1], 0)
         if begin == len(own):
             return _End(last, term, _NEVER, NOTHING)
         return _End(last, term, own[begin].at_us, follows[begin])
@@ -100,7 +101,8 @@ def _latest_terms(terms: Iterable[int]) -> list[int]:
     """Return `terms` with each `NOTHING` replaced by the nearest preceding term, if there is
     one.
     """
-    found, latest = [], NOTHING
+    found = []
+    latest = NOTHING
     for term in terms:
         latest = latest if term == NOTHING else term
         found.append(latest)
@@ -133,11 +135,13 @@ def _crash_us(end: _End, between: Sequence[Event], leaders: _Leaders) -> int | N
     """Estimate when a process crashed, from the logs of the other servers. Returns None if it may
     still run. `between` has their events from its last line to the server's next start.
     """
-    server, alive_us = end.last.server, end.last.at_us
+    server = end.last.server
+    alive_us = end.last.at_us
     silent_us: list[int] = []
     for event in between:
         if event.name == "member_answers" and event.other == server:
-            alive_us, silent_us = event.at_us, []
+            alive_us = event.at_us
+            silent_us = []
         elif event.name == "member_silent" and event.other == server:
             silent_us.append(event.at_us - SILENT_US)
         elif (

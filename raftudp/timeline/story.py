@@ -209,7 +209,8 @@ class _Leadership:
         for event in events:
             if event.name == "grant_vote" and event.other != event.server:
                 self._votes[event.other, event.term].append(event)
-        self._leader, self._term = "", 0
+        self._leader = ""
+        self._term = 0
         self._gap: _Gap | None = None
         self._successor = ""
         """The name of the server to which the current leader is transferring leadership; empty if

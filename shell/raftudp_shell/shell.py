@@ -732,7 +732,8 @@ class Shell(cmd.Cmd):
         as failed. If a user types the lines (`is_typed`), Ctrl-C between them is a normal end.
         """
         # If one of these commands calls `run_all`, the lines of that call are a script.
-        has_typed_input, self._has_typed_input = self._has_typed_input, False
+        has_typed_input = self._has_typed_input
+        self._has_typed_input = False
         try:
             self._run_lines(lines, place, is_typed=is_typed or has_typed_input)
         finally:
@@ -741,7 +742,8 @@ class Shell(cmd.Cmd):
     def _run_lines(
         self, lines: Iterable[str | Words | Undecodable], place: str, *, is_typed: bool
     ) -> None:
-        number, rest = 0, iter(lines)
+        number = 0
+        rest = iter(lines)
         try:
             if self._run_queued():
                 return
@@ -770,7 +772,8 @@ class Shell(cmd.Cmd):
             return any(text and name not in ("exit", "quit") for name, _, text in parsed)
 
     def _run_without_editor(self) -> None:
-        runner, is_typed = self._runner, is_terminal(self.stdin)
+        runner = self._runner
+        is_typed = is_terminal(self.stdin)
         before = runner.context.ask
         if is_typed:
             runner.context = runner.context._replace(ask=partial(runner.output.ask, self.stdin))

@@ -16,7 +16,8 @@ from raftudp.gateways.shared.access.management import remove_token
 from raftudp.gateways.shared.access.tokens import record_key
 from tests.command_runner import CommandRunner
 
-ONE, TWO = "http://127.0.0.1:1", "http://127.0.0.1:2"
+ONE = "http://127.0.0.1:1"
+TWO = "http://127.0.0.1:2"
 
 
 def test_the_token_of_up_goes_only_to_its_gateway(

@@ -27,7 +27,8 @@ from tests.timeline.example_logs import line
 
 @pytest.mark.parametrize("log_format", ["json", "text"])
 def test_files_are_merged(tmp_path: Path, log_format: str) -> None:
-    new, old = tmp_path / "new", tmp_path / "old.gz"
+    new = tmp_path / "new"
+    old = tmp_path / "old.gz"
     with new.open("wb") as file:
         new_logger(log_format, "info", file.fileno()).info("a", server="ss-0", message="Now.", b=1)
     old.write_bytes(gzip.compress(line(1, server="ss-1").encode()))
@@ -123,7 +124,8 @@ def test_a_silent_pipe_is_named(
     monkeypatch.setattr(os, "isatty", lambda descriptor: (descriptor, place) == (2, "terminal"))
     (tmp_path / "key").touch()
     with ExitStack() as stack:
-        before, pipe = os.dup(0), os.pipe()
+        before = os.dup(0)
+        pipe = os.pipe()
         for descriptor in (before, *pipe):
             stack.callback(os.close, descriptor)
         stack.callback(os.dup2, before, 0)
@@ -239,8 +241,10 @@ def test_a_terminal_follows_the_logs_of_up_through_rotation_and_truncation(
 
 
 def test_a_terminal_gets_whole_words_and_whole_commands(tmp_path: Path) -> None:
-    sentence, advised = "Planned handover to ss-1. " * 4, "kubectl delete pod " + "ss-0 " * 12
-    log, advice = tmp_path / "ss-0.log", f"{sentence}\n{advised}"
+    sentence = "Planned handover to ss-1. " * 4
+    advised = "kubectl delete pod " + "ss-0 " * 12
+    log = tmp_path / "ss-0.log"
+    advice = f"{sentence}\n{advised}"
     log.write_text(line(1, level="error", message=sentence, what_to_do=advice))
     command = [sys.executable, "-m", "raftudp", "logs", str(log)]
     outer, inner = pty.openpty()

@@ -27,7 +27,8 @@ LINE = {
 
 def test_logs_of_kubectl_and_other_programs(tmp_path: Path) -> None:
     """Text before the JSON object, damaged lines and lines of other programs do no harm."""
-    log, output = tmp_path / "log", tmp_path / "run.html"
+    log = tmp_path / "log"
+    output = tmp_path / "run.html"
     others = ["", "{", "[1]", "{}", '{"event": 1, "server": [], "timestamp": 5}', "{" * 9_000]
     others.append(json.dumps(LINE | {"timestamp": "2026-01-02T03:04:06", "term": 1 << 70}))
     lines = [f"[pod/ss-0/raftudp] {json.dumps(LINE)}", *others]

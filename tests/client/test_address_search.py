@@ -50,7 +50,8 @@ class MemorySocket:
                 self._network[address].arrived.append((data, self.local_address))
 
     def receive_batch(self, _maximum: int) -> list[Datagram]:
-        arrived, self.arrived = self.arrived, []
+        arrived = self.arrived
+        self.arrived = []
         return arrived
 
     receive_segments = receive_batch
@@ -72,7 +73,8 @@ class NamedLeader:
         self.servers = scripted_servers.ScriptedServers()
         self.leader = self.servers.replicas["ss-2"]
         self.reported = self.servers.state.ip_addresses
-        self.reported[LEADER], self.leader.address = self.leader.address, LEADER
+        self.reported[LEADER] = self.leader.address
+        self.leader.address = LEADER
         self.servers.state.leader = "ss-2"
         followers = self.servers.addresses[:2]
         self.link = link.Link(followers, scripted_servers.KEY, NOWHERE, lambda: None, print)

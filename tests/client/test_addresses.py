@@ -93,7 +93,9 @@ def test_an_ip_address_needs_no_look_up() -> None:
     assert not addresses.is_loopback("192.0.2.1:6000")
 
 
-FIRST, SECOND, THIRD = (("10.0.0.1", 6000), ("10.0.0.2", 6000), ("10.0.0.3", 6000))
+FIRST = ("10.0.0.1", 6000)
+SECOND = ("10.0.0.2", 6000)
+THIRD = ("10.0.0.3", 6000)
 
 
 def resolved_to(*found: SocketAddress) -> ScriptedAddresses:
@@ -257,7 +259,8 @@ def test_the_oldest_of_very_many_servers_is_forgotten() -> None:
 
 def test_a_reported_address_replaces_that_of_dns_only_if_it_answers() -> None:
     """DNS keeps giving the old address. That one is tried again when the server falls silent."""
-    old, new = ("10.0.0.1", 6000), ("10.0.0.2", 6000)
+    old = ("10.0.0.1", 6000)
+    new = ("10.0.0.2", 6000)
     addresses = ScriptedAddresses({"one": [old], "10.0.0.1": [old], "10.0.0.2": [new]})
     addresses.address_of("one:6000", 0)
     addresses.end_all()

@@ -78,7 +78,8 @@ def test_only_the_latest_claim_can_end_a_job(jobs: TwoJobs, name: str) -> None:
     assert jobs.run(jobs.queue.is_untouched(jobs.claim, 60))
     latest = jobs.run(jobs.queue.claim(jobs.offer_again()))
     assert latest.attempt == 2 and not jobs.run(jobs.queue.is_untouched(jobs.claim, 60))
-    before, refused = jobs.contents(), (False, (False, None))
+    before = jobs.contents()
+    refused = (False, (False, None))
     for lost in (jobs.claim, jobs.claim._replace(has_expired=True)):
         assert jobs.run(ENDINGS[name](jobs, lost)) in refused
         assert jobs.contents() == before
@@ -160,6 +161,7 @@ def test_only_a_claim_that_cannot_expire_is_dropped(jobs: TwoJobs) -> None:
 
     jobs.run(jobs.client.put("q/claims/delayed", "delay", ttl=60))
     jobs.run(jobs.client.transact(put={"q/claims/endless": "old", "q/claims/taken": "old"}))
-    before, jobs.client.before = jobs.keys(), claim_first
+    before = jobs.keys()
+    jobs.client.before = claim_first
     jobs.run(jobs.queue.drop_endless_claims(0))
     assert before - jobs.keys() == {"claims/endless"}

@@ -14,7 +14,8 @@ from tests.shell.fakes import ADDRESSES, CLUSTER, FakeCluster
 
 SERVERS = list(ADDRESSES.values())
 TIMEOUT_US = 10_000_000
-GOOD, BAD = b"\1" * 32, b"\2" * 32
+GOOD = b"\1" * 32
+BAD = b"\2" * 32
 
 
 def begin(reports: list[ServerReport] | None = None) -> ComparisonProgress:

@@ -89,6 +89,7 @@ def test_contention_names_an_open_upgrade(
 
     if is_level_low:
         del client.get
-    client.before, client._raftudp_now_s = compete, lambda: 0
+    client.before = compete
+    client._raftudp_now_s = lambda: 0
     with pytest.raises(NotDone, match=f"too much contention.*{advice}"):
         run(client.increment("n"))

@@ -9,7 +9,8 @@ from raftudp.core.consensus.vocabulary import Membership
 from raftudp.errors import InvalidRequest, NoAnswer, NotDone
 from tests.shell.fakes import FakeCluster
 
-A, B = "127.0.0.1:6000", "127.0.0.1:6001"
+A = "127.0.0.1:6000"
+B = "127.0.0.1:6001"
 ANSWER = FakeCluster().status()[0].answer
 
 
@@ -51,7 +52,8 @@ def test_a_server_that_was_stopped_is_expected_to_be_silent() -> None:
 
 def test_a_silent_server_is_known_by_the_name_that_was_given() -> None:
     """Members may report a longer or shorter name of the same server. It is asked only once."""
-    short, full = "ss-1.service:6000", "ss-1.service.raft.svc:6000"
+    short = "ss-1.service:6000"
+    full = "ss-1.service.raft.svc:6000"
     for given, told in ((short, full), (full, short)):
         directory = Directory([A, given])
         members = tuple(

@@ -54,7 +54,8 @@ async def follower_down(network: TimedNetwork) -> None:
 
 
 async def slow_consumer(network: TimedNetwork) -> None:
-    following, client = asyncio.create_task(follow(network.client(), "a", 0.03)), network.client()
+    following = asyncio.create_task(follow(network.client(), "a", 0.03))
+    client = network.client()
     for value in ["1"] * 50 + ["last"]:
         await client.put("a", value)
         await asyncio.sleep(0.04)
@@ -71,7 +72,9 @@ async def contended_lock(network: TimedNetwork) -> None:
 
 
 async def many_watches(network: TimedNetwork) -> None:
-    client, writer, keys = network.client(), network.client(), [f"{n:04}" for n in range(10_000)]
+    client = network.client()
+    writer = network.client()
+    keys = [f"{n:04}" for n in range(10_000)]
     following = asyncio.gather(*(follow(client, key) for key in keys))
     await asyncio.sleep(2)
     await asyncio.gather(following, *(writer.put(key, "last") for key in keys))
@@ -123,8 +126,10 @@ def test_a_late_write_is_in_the_log_once(late: str, is_expired: bool) -> None:
         await asyncio.sleep(0.1)
         for node in network.cluster.nodes.values() if is_expired else ():
             node.state._sessions.by_client.clear()
-        replica, network.delay_s = network.cluster.leader().replica, slow(late, 0.02)
-        before, network.sent = replica.log_entries, []
+        replica = network.cluster.leader().replica
+        network.delay_s = slow(late, 0.02)
+        before = replica.log_entries
+        network.sent = []
         if late != "AppendEntriesResponse":
             delay_next(network, late, 0.02)
         await client.put("a", "2")
@@ -169,7 +174,8 @@ def test_a_refused_second_copy_waits_for_the_first(delay_s: float | None, error:
 
 def test_a_repetition_that_crosses_its_turn_takes_no_place() -> None:
     async def run() -> None:
-        first, second = network.client().lock("n"), network.client().lock("n")
+        first = network.client().lock("n")
+        second = network.client().lock("n")
         await first.acquire()
         network.delay_s = slow("LockTurn", 0.02)
         waiting = asyncio.create_task(second.acquire())
@@ -185,7 +191,9 @@ def test_a_repetition_that_crosses_its_turn_takes_no_place() -> None:
 
 def test_a_replica_repeats_answers_only_within_its_budget() -> None:
     async def run() -> None:
-        client, writer, keys = network.client(), network.client(), [f"{n:02}" for n in range(60)]
+        client = network.client()
+        writer = network.client()
+        keys = [f"{n:02}" for n in range(60)]
         following = asyncio.gather(*(follow(client, key) for key in keys))
         await asyncio.sleep(0.1)
         network.sent = []
@@ -205,7 +213,8 @@ def test_the_search_shows_a_new_client_that_the_link_is_long() -> None:
 
 def test_the_attempt_confirms_a_turn() -> None:
     async def run() -> None:
-        first, second = network.client().lock("n"), network.client().lock("n")
+        first = network.client().lock("n")
+        second = network.client().lock("n")
         async with first:
             waiting = asyncio.create_task(second.acquire())
             await asyncio.sleep(0.1)
@@ -229,7 +238,9 @@ def test_an_administrative_request_is_not_repeated_early() -> None:
 
 
 def test_the_budget_limits_an_overload_and_recovers_in_a_quiet_hour() -> None:
-    budget, new_wait_us, taken = RepetitionBudget(), RepetitionBudget().wait_us(None, 0), 0
+    budget = RepetitionBudget()
+    new_wait_us = RepetitionBudget().wait_us(None, 0)
+    taken = 0
     for _ in range(1_000):
         taken += budget.take(10**6)
         budget.note_answer(None, 0, 10**6)
@@ -244,7 +255,8 @@ def test_lists_that_are_always_slow_stop_being_repeated() -> None:
     async def run() -> None:
         await (client := network.client()).put("a", "1")
         await client.list("")
-        network.keeps_order, network.delay_s = False, slow("RangePages", 0.3)
+        network.keeps_order = False
+        network.delay_s = slow("RangePages", 0.3)
         for count in (10, 5):
             network.sent = []
             for _ in range(count):
@@ -257,7 +269,8 @@ def test_lists_that_are_always_slow_stop_being_repeated() -> None:
 def test_a_watch_whose_answers_are_always_late_stops_doubting_its_replica() -> None:
     async def run() -> None:
         following = asyncio.create_task(follow(network.client(), "a"))
-        network.keeps_order, network.delay_s = False, slow("WatchPage", 0.5)
+        network.keeps_order = False
+        network.delay_s = slow("WatchPage", 0.5)
         await asyncio.sleep(10)
         assert "Status" in network.sent
         network.sent = []

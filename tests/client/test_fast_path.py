@@ -26,8 +26,10 @@ from tests.client import (
 )
 from tests.client.world import CLUSTER, RECOVERED, SECOND, expect, opened
 
-PUT, INCREMENT = Put(b"k", b"v"), Increment(b"n", 1)
-OWN, OTHER = b"client-id-000000", bytes(16)
+PUT = Put(b"k", b"v")
+INCREMENT = Increment(b"n", 1)
+OWN = b"client-id-000000"
+OTHER = bytes(16)
 RESULT = WriteResult(2, Outcome.DONE, 9)
 WRITTEN = WriteAnswer(OWN, (RESULT,))
 CALLED = Called(OWN, 2, 9, CallStatus.DONE, encode_result(Receipt(Failure.NONE, 8, 9), ()))
@@ -42,7 +44,8 @@ def sent(operation: ClientOperation) -> tuple[worlds.SessionWorld, Any]:
 
 
 def accepts_only(world: worlds.SessionWorld, right: Answer, *wrong: Answer) -> bool:
-    take, leader = world.session.take_usual_answer, world["ss-0"]
+    take = world.session.take_usual_answer
+    leader = world["ss-0"]
     sender = (leader.identity, leader.process, CLUSTER)
     for answer in wrong:
         assert not take(sender, answer, world.now_us), answer

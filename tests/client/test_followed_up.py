@@ -21,7 +21,8 @@ SERVERS = "127.0.0.1:7000"
 def test_only_a_new_cluster_replaces_one_that_is_gone(
     tmp_path: Path, is_old_kept: bool, created_s: int, is_followed: bool
 ) -> None:
-    old, new = tmp_path / "old", tmp_path / "new"
+    old = tmp_path / "old"
+    new = tmp_path / "new"
     for key_file, time_s in ((old, 100), (new, created_s)):
         key_file.touch()
         os.utime(key_file, (time_s, time_s))

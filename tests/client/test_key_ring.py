@@ -17,7 +17,8 @@ from raftudp.formats.wire.envelope import KeyRing
 from raftudp.server.runtime.configuration import read_keys
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
-OLD_KEY, NEW_KEY = b"o" * 32, b"n" * 32
+OLD_KEY = b"o" * 32
+NEW_KEY = b"n" * 32
 
 
 def test_a_key_file_that_can_not_be_read_is_an_error(tmp_path: Path) -> None:

@@ -28,7 +28,8 @@ class ThinLink(TimedNetwork):
 
     def __init__(self) -> None:
         super().__init__()
-        self.slow, self.is_clogged = self.cluster.follower(), False
+        self.slow = self.cluster.follower()
+        self.is_clogged = False
         self._free_us = 0
 
     def iterate(self, node: Node, messages: Sequence[Any] = (), requests: Any = ()) -> None:
@@ -62,7 +63,8 @@ class ThinLink(TimedNetwork):
 @pytest.mark.parametrize(("clogged_s", "staying"), [(0.8, len(KEYS)), (1.1, 0)])
 def test_watches_move_after_a_second_and_do_not_return(clogged_s: float, staying: int) -> None:
     async def run() -> None:
-        following, writer = await network.watch_at_slow(), network.client()
+        following = await network.watch_at_slow()
+        writer = network.client()
         network.is_clogged = True
         await writer.put("other", "1")
         await asyncio.sleep(clogged_s)
@@ -78,7 +80,8 @@ def test_watches_move_after_a_second_and_do_not_return(clogged_s: float, staying
 
 def test_no_watch_ends_if_the_other_replicas_are_full(monkeypatch: pytest.MonkeyPatch) -> None:
     async def run() -> None:
-        following, writer = await network.watch_at_slow(), network.client()
+        following = await network.watch_at_slow()
+        writer = network.client()
         monkeypatch.setattr(watch_requests, "WATCHES_MAXIMUM", 5)
         for node in network.cluster.nodes.values():
             if node is not network.slow:
@@ -103,7 +106,8 @@ def test_a_follower_that_is_behind_gives_only_changes_that_it_has() -> None:
         await asyncio.sleep(1.2)
 
     (network := ThinLink()).run(run())
-    client, slow = InMemoryClient(network.cluster), network.slow
+    client = InMemoryClient(network.cluster)
+    slow = network.slow
     revision = slow.state.get(b"a").revision
     client.ask(slow, watch_of(1, b"a", Place(revision - 1), 0), WatchPage)
     client.ask(slow, watch_of(2, b"a", Place(revision - 1), 100), RequestRefused)
@@ -139,10 +143,12 @@ def test_a_follower_that_has_caught_up_serves_watches_again() -> None:
 
 def test_no_watch_ends_if_only_the_slow_follower_can_be_reached() -> None:
     async def run() -> None:
-        client, writer = network.client(), network.client()
+        client = network.client()
+        writer = network.client()
         following = asyncio.create_task(follow(client, "a"))
         await asyncio.sleep(0.1)
-        address, deliver = network.slow.address, client._link._deliver_request
+        address = network.slow.address
+        deliver = client._link._deliver_request
         client._link._deliver_request = lambda to, *rest: to == address and deliver(to, *rest)
         network.is_clogged = True
         await writer.put("other", "1")

@@ -69,7 +69,8 @@ def test_no_earlier_answer_completes_an_operation(
     for number in range(OPERATIONS):
         if disturb is not None and world.random.random() < DISTURBED_SHARE:
             disturb(world, number)
-        key, value = b"%d" % world.random.randrange(3), b"%d" % number
+        key = b"%d" % world.random.randrange(3)
+        value = b"%d" % number
         before = world.state.machine.get(key)
         operation = world.random.choice(
             [

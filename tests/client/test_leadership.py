@@ -179,7 +179,8 @@ def test_the_address_that_the_user_gave_is_preferred() -> None:
 def test_an_empty_server_with_the_leaders_name_is_not_the_leader() -> None:
     """It has the leader's old address, and knows the new leader."""
     search = Search()
-    server, request = search.server(0), search.asked[0][1].request
+    server = search.server(0)
+    request = search.asked[0][1].request
     source = AnswerSource("host-0", ServerId("ss-0", bytes(16)), b"blank".ljust(16), None)
     hint = LeaderHint("ss-0", "new place")
     search.roster.admit(source, server, SECOND)
@@ -206,7 +207,8 @@ def test_a_refusal_counts_at_both_addresses_of_a_server() -> None:
 
 def test_a_longer_form_of_a_given_name_is_the_same_server() -> None:
     """The other replicas are asked for its address in their own form."""
-    roster, long = Roster(("ss-0.ss-service:6000",)), "ss-0.ss-service.raft.svc:6000"
+    roster = Roster(("ss-0.ss-service:6000",))
+    long = "ss-0.ss-service.raft.svc:6000"
     server = roster.locate(LeaderHint("ss-0", long))
     assert [*roster.servers.values()] == [server] and server.member_address == long
     roster.resolution_problem = lambda _: "DNS does not know it"

@@ -259,7 +259,9 @@ def test_a_leader_need_not_know_of_an_old_client() -> None:
 
 def test_a_client_alone_rarely_pauses() -> None:
     """So a loop with short locks is fast."""
-    own, now_us, locks = OwnLocks(), 0, 0
+    own = OwnLocks()
+    now_us = 0
+    locks = 0
     while now_us < SECOND:
         now_us += own.pause_us(KEY, now_us) + 2 * MS
         lock = LockProgress(KEY, b"me", 10_000, Random(1))

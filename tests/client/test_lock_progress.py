@@ -116,7 +116,8 @@ def test_a_deleted_key_ends_the_lock() -> None:
 def test_a_client_that_waits_tries_after_the_release_only() -> None:
     """It writes nothing until then. It also notices a release that comes before its watch."""
     world = SessionWorld()
-    first, second = held(world), progress(2)
+    first = held(world)
+    second = progress(2)
     assert isinstance(step(world, second), PutWithTtl)
     assert second.is_waiting
     assert world.ask(expect(first.release(0), Release))
@@ -129,7 +130,8 @@ def test_a_client_that_waits_tries_after_the_release_only() -> None:
 
 def test_a_lock_with_a_longer_name_does_not_hide_a_release() -> None:
     world = SessionWorld()
-    first, second = held(world), progress(2)
+    first = held(world)
+    second = progress(2)
     step(world, second)
     step(world, LockProgress(KEY + b"-1", b"me", TTL_MS, Random(1)))
     world.ask(expect(first.release(0), Release))
@@ -189,7 +191,8 @@ def test_a_revision_can_be_that_of_another_lock() -> None:
     """After a recovery that lost data. A client neither renews nor releases the other's lock, and
     changes nothing under its condition.
     """
-    first, recovered = held(SessionWorld()), SessionWorld()
+    first = held(SessionWorld())
+    recovered = SessionWorld()
     other = LockProgress(KEY, b"other", TTL_MS, Random(2))
     early = progress()
     early.next_request(0, CLUSTER)
@@ -209,7 +212,8 @@ def test_a_revision_of_an_earlier_epoch_means_nothing() -> None:
     """The cluster is recovered between the write and the reading of its token. There, another
     client with the same name has the lock, and its key has the same revision.
     """
-    lock, recovered = progress(), SessionWorld()
+    lock = progress()
+    recovered = SessionWorld()
     lock.next_request(0, CLUSTER)
     other = held(recovered)
     lock.receive(Swapped(True, other.revision, ""), 0, CLUSTER)
@@ -292,7 +296,8 @@ def test_clients_that_wait_spread_their_attempts() -> None:
         (30, SECOND, SPREAD_US_MAXIMUM // 2),
         (40, SECOND * 9, SPREAD_US_MINIMUM),
     ):
-        free, taken = KeyChange(KEY, None, revision), KeyChange(KEY, b"1 it", revision + 1)
+        free = KeyChange(KEY, None, revision)
+        taken = KeyChange(KEY, b"1 it", revision + 1)
         lock.receive(Changes((free,), revision, False), now_us)
         assert isinstance(lock.next_request(now_us, CLUSTER), ReadChanges)
         assert 0 < lock._try_us - now_us <= spread_us
@@ -381,7 +386,8 @@ def test_an_error_counts_the_missed_releases() -> None:
     lock.receive(Swapped(False, 10, ""), 0)
     assert str(attempt.not_free()) == ("not done: another client held the lock 'nightly' for 30 s")
     for revision in (20, 30):
-        free, taken = KeyChange(KEY, None, revision), KeyChange(KEY, b"1 it", revision + 1)
+        free = KeyChange(KEY, None, revision)
+        taken = KeyChange(KEY, b"1 it", revision + 1)
         lock.receive(Changes((free, taken), revision + 1, False), 0)
     assert str(attempt.not_free()) == (
         "not done: other clients held the lock 'nightly' for 30 s. After each release (2) another"

@@ -193,7 +193,8 @@ def test_a_client_goes_on_after_all_given_servers_were_replaced() -> None:
     world = SessionWorld(6, configured=("host-0:6000", "host-1:6000", "host-2:6000"))
     expect(world.ask(Put(b"a", b"1")), Written)
     world.report_members("ss-3")
-    new, report = world["ss-3"], world["ss-3"].script
+    new = world["ss-3"]
+    report = world["ss-3"].script
     # Without the protocol in its answer, the client would ask for the status to see the version.
     hello = for_kind(Hello, lambda one: [new._answer(one)[0]._replace(protocol=PROTOCOL)])
     new.script = lambda one: hello(one) or report(one)

@@ -80,7 +80,8 @@ def test_each_result_counts_as_seen(earlier: ClientOperation) -> None:
     world.change("ss-0", "ss-1", is_up=False)
     expect(world.ask(GET, 3 * SECOND), NoAnswer, "(ss-2) are behind")
     assert len(world.received(Read)) < 20, "it pauses between its rounds"
-    world["ss-1"].is_up, world.state.leader = True, None
+    world["ss-1"].is_up = True
+    world.state.leader = None
     assert expect(world.ask(GET), Found).item is not None
 
 
@@ -110,7 +111,8 @@ def test_no_stale_read_is_older_than_a_write(write: ClientOperation, kind: type)
         client_id = world.state.applied[-1].client_id
         return [Called(client_id, sequence, revision, CallStatus.DONE, receipt)]
 
-    world, receipt = opened(), b"1 me" if kind is results.LockTaken else b""
+    world = opened()
+    receipt = b"1 me" if kind is results.LockTaken else b""
     if kind in (results.LockTaken, results.LockUnwanted):
         world["ss-0"].script = for_kind(Write, with_receipt)
     result = expect(world.ask(write), kind)

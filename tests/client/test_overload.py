@@ -44,7 +44,8 @@ from tests.client.world import CLUSTER, MS, SECOND, expect, for_kind, opened, re
 
 pytestmark = pytest.mark.thorough
 
-PUT, GET = Put(b"a", b"1"), Get(b"a")
+PUT = Put(b"a", b"1")
+GET = Get(b"a")
 WATCH = ReadChanges(b"quiet", CLUSTER, 2, 1_000)
 
 
@@ -332,7 +333,8 @@ def test_watches_fail_if_no_replica_answers() -> None:
 
 def world_with_slow_lists() -> tuple[BusyWorld, list[RangePages]]:
     """2,500 keys, and replicas that answer 100 pages in a second. Also gives the requests."""
-    world, asked = BusyWorld(100), []
+    world = BusyWorld(100)
+    asked = []
     puts = tuple((b"many/%04d" % number, b"") for number in range(2_500))
     assert isinstance(world.ask(Transaction((), puts, ())), Transacted)
     for replica in world.replicas.values():

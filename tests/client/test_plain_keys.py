@@ -18,7 +18,8 @@ from tests.in_memory_cluster import InMemoryCluster, one_replica
 
 
 def recording(store: InMemoryCluster) -> tuple[InMemoryAsyncClient, list[type]]:
-    client, kinds = InMemoryAsyncClient(store, 5), []
+    client = InMemoryAsyncClient(store, 5)
+    kinds = []
 
     async def record(operation: Any) -> None:
         kinds.append(type(operation))

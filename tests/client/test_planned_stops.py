@@ -89,7 +89,8 @@ def test_quiet_watches_and_an_idle_worker_have_moved(name: str, count: int) -> N
 
     async def run() -> None:
         nonlocal queue
-        client, writer = network.client(), network.client()
+        client = network.client()
+        writer = network.client()
         queue = network.client().queue("jobs/", str)
         watches = [follow(client, "a" * (1 + length)) for length in range(count)]
         waiting = asyncio.gather(queue.work(work), *watches)
@@ -120,7 +121,9 @@ def test_a_busy_program_never_pauses(name: str) -> None:
         assert name in network.cluster.cut_off
 
     network = TimedNetwork()
-    writer, reader, end_s = network.client(), network.client(), network.cluster.now_us / 1e6 + 0.5
+    writer = network.client()
+    reader = network.client()
+    end_s = network.cluster.now_us / 1e6 + 0.5
     network.run(run())
 
 
@@ -129,15 +132,14 @@ def test_a_watch_does_not_wait_for_unreachable_servers_in_turn(seed: int) -> Non
     """The client can reach only the leader and one of its four followers."""
 
     async def run() -> None:
-        cluster, old = network.cluster, network.cluster.leader()
+        cluster = network.cluster
+        old = network.cluster.leader()
         await (client := network.client()).get("a")
         client._link.session._random.seed(seed)
         following = asyncio.create_task(follow(client, "a"))
         await asyncio.sleep(2)
-        reachable, deliver = (
-            {old.address, cluster.follower().address},
-            client._link._deliver_request,
-        )
+        reachable = {old.address, cluster.follower().address}
+        deliver = client._link._deliver_request
         client._link._deliver_request = lambda to, *rest: to in reachable and deliver(to, *rest)
         network.stop(old)
         await asyncio.sleep(0.1)
@@ -152,7 +154,8 @@ def test_a_watch_does_not_wait_for_unreachable_servers_in_turn(seed: int) -> Non
 def test_the_search_backs_off_during_a_slow_handover(late: str) -> None:
     async def run() -> None:
         await (client := network.client()).put("a", "1")
-        network.delay_s, network.sent = slow(late, 0.14), []
+        network.delay_s = slow(late, 0.14)
+        network.sent = []
         network.stop(network.cluster.leader())
         assert await time_ms(client.put("a", "2")) > 140
         assert network.sent.count("Hello") <= 6 * 3
@@ -190,7 +193,8 @@ def test_a_client_that_ignores_the_announcement_waits_no_longer_than_after_a_cra
 
 def test_the_next_process_of_a_replica_can_announce_its_end_too() -> None:
     async def run() -> None:
-        client, node = network.client(), network.cluster.leader()
+        client = network.client()
+        node = network.cluster.leader()
         following = asyncio.create_task(follow(client, "a"))
         await asyncio.sleep(0.1)
         roster = client._link.session.roster

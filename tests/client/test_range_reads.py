@@ -44,10 +44,12 @@ class Changing(SessionWorld):
     def __init__(self, level: int = KEYSPACE, history: HistoryLimits | None = None) -> None:
         super().__init__()
         self.machine = ReplicatedState(decode_command, history or HistoryLimits())
-        self.state.machine, self.machine.page_keys = self.machine, 3
+        self.state.machine = self.machine
+        self.machine.page_keys = 3
         apply(self.machine, opening(CLIENT))
         self.machine.apply_level(2, level)
-        self._sequences, self._choices = count(1), Random(1)
+        self._sequences = count(1)
+        self._choices = Random(1)
         self.moments: dict[int, list[Item]] = {}
         """All keys, by revision."""
         self.execute(Transaction((), tuple((key, b"0") for key in KEYS), ()))
@@ -59,7 +61,8 @@ class Changing(SessionWorld):
 
     def shuffle(self) -> None:
         """Write half of the keys, and delete some others, at once."""
-        keys, value = self._choices.sample(KEYS, 14), b"%d" % len(self.moments)
+        keys = self._choices.sample(KEYS, 14)
+        value = b"%d" % len(self.moments)
         self.execute(Transaction((), tuple((key, value) for key in keys[4:]), tuple(keys[:4])))
 
     def before_each_read(self, action: Callable[[], object]) -> None:
@@ -103,7 +106,8 @@ def test_a_list_shows_one_moment(level: int, wanted: ListKeys) -> None:
 
 def test_a_list_continues_at_the_next_leader() -> None:
     """It reads at the same revision."""
-    world, reads = Changing(), count()
+    world = Changing()
+    reads = count()
 
     def change() -> None:
         world.shuffle()
@@ -186,7 +190,8 @@ def test_writes_to_other_keys_do_not_end_a_list() -> None:
 )
 def test_a_list_begins_again_if_its_revision_is_lost(change: Operation) -> None:
     """One of its keys has changed, and the history has forgotten how."""
-    world, reads = Changing(history=SHORT_HISTORY), count()
+    world = Changing(history=SHORT_HISTORY)
+    reads = count()
 
     def forget() -> None:
         if next(reads) == 1:

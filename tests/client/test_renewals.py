@@ -16,7 +16,8 @@ from raftudp.errors import NoAnswer
 from raftudp.formats.wire import client_messages as w
 from tests.ready_tasks import settle
 
-ABSENT, EXPIRING = 404, 405
+ABSENT = 404
+EXPIRING = 405
 
 
 class Leader:
@@ -51,7 +52,8 @@ def test_renewals_that_arrive_together_share_requests() -> None:
     """Each lease is sent once. A renewal never joins a request that was sent before it."""
 
     async def main() -> None:
-        leader, most = Leader(), w.RENEWALS_MAXIMUM
+        leader = Leader()
+        most = w.RENEWALS_MAXIMUM
         leader.is_answering.clear()
         first = asyncio.gather(leader.renew(1, 1, 2), leader.renew(*range(2, most + 2)))
         await settle()
@@ -82,7 +84,8 @@ def test_renewals_of_callers_that_have_gone_are_not_sent() -> None:
     """Those that another caller waits for are. All callers of a request get its error."""
 
     async def main() -> None:
-        leader, count = Leader(), (REQUESTS_MAXIMUM + 5) * w.RENEWALS_MAXIMUM
+        leader = Leader()
+        count = (REQUESTS_MAXIMUM + 5) * w.RENEWALS_MAXIMUM
         leader.is_answering.clear()
         gone = asyncio.create_task(leader.renew(*range(1, count + 1)))
         staying = asyncio.create_task(leader.renew(count))
@@ -103,7 +106,8 @@ def test_a_failure_after_a_cancel_is_not_logged(monkeypatch: pytest.MonkeyPatch)
     """Python 3.14 logs the error of a shielded task, although another caller reads it."""
 
     async def main() -> None:
-        leader, logged = Leader(), []
+        leader = Leader()
+        logged = []
 
         async def fail(*_: object) -> None:
             await leader.is_answering.wait()

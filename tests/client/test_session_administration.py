@@ -29,7 +29,8 @@ from tests.client.world import (
     refusal_of,
 )
 
-ADD, REMOVE = admin_calls.add_member("ss-2"), admin_calls.remove_member("ss-2")
+ADD = admin_calls.add_member("ss-2")
+REMOVE = admin_calls.remove_member("ss-2")
 TRANSFER = admin_calls.transfer("ss-2")
 MEMBERSHIP = Membership((Member("ss-1", "host-1:6000", b"i" * 16),))
 OPEN_ATTEMPT_MS = 20
@@ -276,6 +277,7 @@ def test_a_transfer_that_was_accepted_and_lost_is_unknown() -> None:
 
 def test_no_refusal_proves_that_a_skip_was_done() -> None:
     """Unlike for a change of the members."""
-    world, skip = SessionWorld(), Administer(None, SkipCommand(7))
+    world = SessionWorld()
+    skip = Administer(None, SkipCommand(7))
     handle = ask_two_leaders(world, skip, RefusalReason.PENDING_LOST, RefusalReason.CHANGES_KEYS)
     expect(world.outcome(handle), OutcomeUnknown)

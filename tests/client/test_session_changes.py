@@ -82,7 +82,8 @@ def test_only_a_few_watches_prefer_the_leader(count: int, at_leader: int) -> Non
     world = changed()
     world.ask(read())
     world["ss-0"].received.clear()
-    watched, leader = world.session._watched, world.session._search.leader
+    watched = world.session._watched
+    leader = world.session._search.leader
     assert watched is not None
     assert watched.current is None, "later, many watches would stay with the leader"
     watched.current = next(s for s in world.session.roster.servers.values() if s is not leader)
@@ -131,7 +132,8 @@ def test_the_watches_of_etcd_s_api_ask_the_leader() -> None:
 def test_a_waiter_searches_for_the_leader() -> None:
     """It asks no other replica for its turn."""
     world = changed()
-    world.session._search.leader, world.state.leader = None, "ss-2"
+    world.session._search.leader = None
+    world.state.leader = "ss-2"
     world.ask(read(3)._replace(is_for_lock=True), SECOND // 2)
     wait, repetition = world.received(LockWait)
     assert {wait, repetition} <= {*world["ss-2"].received} and wait.wait_ms
@@ -226,7 +228,8 @@ def test_changes_that_are_not_valid_are_ignored() -> None:
 def test_a_watch_has_each_change_once_in_spite_of_losses() -> None:
     """Datagrams are lost, repeated and reordered, and values are larger than a datagram."""
     world = SessionWorld(loss=0.2, doubling=0.2, delay_us=(200, 50_000))
-    progress, seen = WatchProgress(b"k", None), []
+    progress = WatchProgress(b"k", None)
+    seen = []
     for number in range(12):
         size = VALUE_BYTES_MAXIMUM // 100 if number % 4 == 0 else 1
         world.ask(Put(b"k%d" % (number % 3), b"%d" % number * size), 600 * SECOND)

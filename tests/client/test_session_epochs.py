@@ -284,7 +284,8 @@ def test_servers_without_data_do_not_advise_the_same_question_again() -> None:
 
 def lose_all_data(world: SessionWorld) -> None:
     for replica in world.replicas.values():
-        replica.cluster, replica.is_open = None, False
+        replica.cluster = None
+        replica.is_open = False
         replica.restart()
     refuse_hellos(world, RefusalReason.TOTAL_LOSS, *world.replicas)
 
@@ -304,9 +305,11 @@ REPLACEMENT = Cluster(b"n" * 16, 1, b"m" * 16)
 
 def replace_cluster(world: SessionWorld) -> None:
     """An administrator creates a new, empty cluster of the same servers."""
-    world.state.machine, world.state.leader = ReplicatedState(decode_command), "ss-0"
+    world.state.machine = ReplicatedState(decode_command)
+    world.state.leader = "ss-0"
     for replica in world.replicas.values():
-        replica.cluster, replica.is_open = REPLACEMENT, True
+        replica.cluster = REPLACEMENT
+        replica.is_open = True
         replica.script = lambda _: None
         replica.restart()
 
@@ -385,7 +388,8 @@ def test_a_leader_without_a_quorum_is_ignored_if_another_server_disagrees() -> N
     world = opened()
     world["ss-0"].script = refuses(RefusalReason.QUORUM_LOST, Read, Write, Hello)
     world.state.leader = None
-    read, write = world.submit(Get(b"first")), world.submit(Put(b"k", b"v"))
+    read = world.submit(Get(b"first"))
+    write = world.submit(Put(b"k", b"v"))
     world.run_for(600 * MS)
     world.state.leader = "ss-2"
     assert isinstance(world.outcome(read), Found)

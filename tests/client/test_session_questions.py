@@ -88,7 +88,9 @@ def test_a_list_has_several_pages() -> None:
 def test_a_long_list_can_be_read_page_by_page() -> None:
     """Each answer says whether more keys follow. Together they have each key once."""
     count = LIST_ITEMS_MAXIMUM + 200
-    world, after, found = filled(count), b"k0000", []
+    world = filled(count)
+    after = b"k0000"
+    found = []
     for more in (True, False):
         page = expect(world.ask(ListKeys(b"k", after, is_one_page=True)), Listing)
         assert page.more is more
@@ -99,7 +101,8 @@ def test_a_long_list_can_be_read_page_by_page() -> None:
 
 def test_pages_of_two_series_can_exceed_the_limit_together() -> None:
     """The keys that are cut off count as more."""
-    world, (a, b, c) = SessionWorld(), [Item(key, b"", 1) for key in (b"a", b"b", b"c")]
+    world = SessionWorld()
+    a, b, c = [Item(key, b"", 1) for key in (b"a", b"b", b"c")]
     world["ss-0"].script = for_kind(
         RangePages,
         lambda asked: [

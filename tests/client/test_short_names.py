@@ -52,7 +52,8 @@ def test_the_other_sites_are_asked_after_the_local_leader_fails() -> None:
     world = world_with(SITES, {LOCAL: "ss-1"})
     expect(world.ask(Put(b"a", b"1")), Written)
     world.run_for(SECOND)
-    world["ss-1"].is_up, world.state.leader = False, "ss-2"
+    world["ss-1"].is_up = False
+    world.state.leader = "ss-2"
     expect(world.ask(Put(b"a", b"2")), Written)
 
 
@@ -89,7 +90,8 @@ def test_the_status_includes_the_other_sites() -> None:
 
 def test_the_member_list_corrects_a_match_from_a_hint() -> None:
     """An empty replica names the leader, but no members."""
-    directory, answer = Directory([LOCAL, LON]), world_with(SITES, {})["ss-2"].status(0)
+    directory = Directory([LOCAL, LON])
+    answer = world_with(SITES, {})["ss-2"].status(0)
     directory.learn({LON: answer._replace(membership=Membership(()))})
     directory.learn({LON: answer})
     assert [directory.address_of(f"ss-{number}") for number in range(3)] == [FRA, AMS, LON]
@@ -121,7 +123,8 @@ def test_the_member_list_is_requested_only_once_while_dns_is_outdated() -> None:
 
 def test_the_status_lists_a_replica_once_while_dns_is_outdated() -> None:
     """The short name of ss-1 first leads to ss-0, and is then silent."""
-    directory, world = Directory(SHORT), world_with(FULL, {})
+    directory = Directory(SHORT)
+    world = world_with(FULL, {})
     zero, one, two = (replica.status(0) for replica in world.replicas.values())
     for outcome in (zero, NoAnswer("no", "silent")):
         outcomes = {SHORT[0]: zero, SHORT[1]: outcome, SHORT[2]: two, FULL[1]: one}
@@ -152,7 +155,8 @@ def test_an_error_counts_the_members_that_the_client_was_not_given() -> None:
 
 
 def test_a_member_is_listed_although_another_replica_answers_at_its_address() -> None:
-    directory, world = Directory(FULL), with_outdated_dns()
+    directory = Directory(FULL)
+    world = with_outdated_dns()
     outcomes = {address: world.ask(Question(Status(0), address), SECOND) for address in FULL}
     directory.learn(outcomes)
     zero, one, two = directory.report(outcomes)

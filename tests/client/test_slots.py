@@ -11,7 +11,8 @@ from raftudp.client.slots import OLDEST_EVERY, Slots
 
 async def order_of(count: int, cancelled: int | None, *, has_slot: bool = False) -> list[int]:
     """So many callers wait for one slot. With `has_slot`, one is cancelled as it gets it."""
-    slots, order = Slots(1), []
+    slots = Slots(1)
+    order = []
 
     async def call(number: int) -> None:
         async with slots:

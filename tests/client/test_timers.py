@@ -32,7 +32,8 @@ def test_timers_with_the_same_time_end_in_order() -> None:
 @given(STEPS)
 def test_the_next_deadline_is_the_earliest_one(steps: list[tuple[str, int]]) -> None:
     """Only operations that still wait count."""
-    deadlines, waiting = Deadlines(), dict[int, int]()
+    deadlines = Deadlines()
+    waiting = dict[int, int]()
     for handle, (step, number) in enumerate(steps):
         if step == "add":
             deadlines.add(handle, number)

@@ -30,12 +30,14 @@ class Line:
     count: int = 0
 
 
-A, B = {"name": "a", "count": 0, "new": 1}, {"name": "b", "count": 0, "new": 2}
+A = {"name": "a", "count": 0, "new": 1}
+B = {"name": "b", "count": 0, "new": 2}
 
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_none_after_a_change_in_place_is_refused(kind: str) -> None:
-    cls, stored = record_class(kind, {"tags": dict[str, list[int]]}), {"tags": {"a": []}}
+    cls = record_class(kind, {"tags": dict[str, list[int]]})
+    stored = {"tags": {"a": []}}
     for change in (lambda value: value.tags["a"].append(1), lambda value: value.tags.clear()):
         with pytest.raises(InvalidValue, match="in place"):
             updated(cls, stored, change)
@@ -204,7 +206,8 @@ def test_an_equal_item_with_other_json_is_a_change() -> None:
 
 def test_the_cost_is_linear() -> None:
     def calls(size: int) -> int:
-        stored, events = [A | {"count": count} for count in range(size)], list[None]()
+        stored = [A | {"count": count} for count in range(size)]
+        events = list[None]()
         before = sys.getprofile()
         sys.setprofile(lambda *_: events.append(None))
         try:

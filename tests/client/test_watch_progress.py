@@ -14,7 +14,8 @@ from raftudp.core.store.keys.items import Item
 from raftudp.errors import ChangesLost, FutureRevision, InvalidRequest
 
 CLUSTER = Cluster(b"c" * 16, 3, b"e" * 16)
-A, B = Item(b"a", b"1", 4), Item(b"b", b"2", 6)
+A = Item(b"a", b"1", 4)
+B = Item(b"b", b"2", 6)
 
 
 def started(*items: Item, at: int = 9) -> WatchProgress:
@@ -79,7 +80,8 @@ def test_a_quiet_watch_asks_less_often() -> None:
     progress = started()
     for _ in range(9):
         progress.receive(Changes((), 10, more=False))
-    request, hasty = progress.next_request(10), progress.next_request(0.5)
+    request = progress.next_request(10)
+    hasty = progress.next_request(0.5)
     assert isinstance(request, ReadChanges) and isinstance(hasty, ReadChanges)
     assert (request.wait_ms, hasty.wait_ms) == (WAIT_MS, 250)
 

@@ -28,8 +28,10 @@ class Run:
     """Two clients that have made a call. Datagrams count from `begin` on."""
 
     def __init__(self, directory: Path, lost: int | None) -> None:
-        self.network, self.stack = TimedNetwork(), AsyncExitStack()
-        self._directory, self._lost = directory, lost
+        self.network = TimedNetwork()
+        self.stack = AsyncExitStack()
+        self._directory = directory
+        self._lost = lost
 
     async def measure(self, operation: Callable[[Run], Awaitable[object]]) -> float:
         self.one, self.other = self.network.client(), self.network.client()
@@ -159,7 +161,8 @@ async def mirror(run: Run) -> None:
 
 
 async def lock(run: Run, pause_s: float = SOON_S) -> None:
-    first, second = run.other.lock("n"), run.one.lock("n")
+    first = run.other.lock("n")
+    second = run.one.lock("n")
     await first.acquire()
     await waited(run, second.acquire(), first.release, pause_s)
     await second.release()
@@ -208,7 +211,8 @@ async def etcd_lock(run: Run) -> None:
 
 async def handover(run: Run) -> None:
     """As when the leader is stopped."""
-    cluster, old = run.network.cluster, run.network.cluster.leader()
+    cluster = run.network.cluster
+    old = run.network.cluster.leader()
     run.begin()
     old.replica.transfer_leadership(cluster.now_us)
     run.network.iterate(old)

@@ -369,9 +369,12 @@ class Replica:
         """The changes. If there are none, the request waits for ever, unless it must not wait."""
         if self.version == "0.6.0":
             return []  # this client does not read its answer
-        number, prefix, wait_ms = watch.request, watch.key, watch.wait_ms
+        number = watch.request
+        prefix = watch.key
+        wait_ms = watch.wait_ms
         after = watch.place.after if isinstance(watch, Watch) else watch.after
-        history, applied = self.state.machine.history, self.applied
+        history = self.state.machine.history
+        applied = self.applied
         begins_after = max(history.begins_after, self.knows_after)
         if after < begins_after:
             return [WatchPage(number, Loss.DROPPED, begins_after, Place(after), b"")]

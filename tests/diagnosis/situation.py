@@ -60,7 +60,8 @@ class Situation(FakeCluster):
         )
         for number, kind in enumerate(options.get("certificates", "").split(",")):
             if kind:
-                has_expired, is_authority = "expired" in kind, "authority" in kind
+                has_expired = "expired" in kind
+                is_authority = "authority" in kind
                 expires = "2020-01-01T00:00:00Z" if has_expired else "2040-01-01T00:00:00Z"
                 report = CertificateReport(
                     expires, has_expired, is_authority, "CN=a", "/a.crt", f"etcd-{number}:2379"

@@ -26,7 +26,8 @@ def test_no_advice_gives_up_a_member_that_is_heard(first: str, heard_us: int) ->
 
 
 def test_the_preview_of_a_recovery_says_which_member_still_runs() -> None:
-    it, confirm = Situation("data silent silent,heard_us=200000"), Mock(side_effect=NotDone("no"))
+    it = Situation("data silent silent,heard_us=200000")
+    confirm = Mock(side_effect=NotDone("no"))
     with pytest.raises(NotDone):
         recover(
             [*it.addresses.items()], it, it, survivor="ss-0", gone=["ss-1", "ss-2"], confirm=confirm

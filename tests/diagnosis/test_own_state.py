@@ -37,7 +37,8 @@ def test_a_marker_that_was_not_read_yet_may_record_a_cluster() -> None:
     reads = []
     watch = MarkerWatch(SimpleNamespace(read=lambda: None), int, reads.append)
     watch.check(Telemetry("ss-0"), None)
-    judge, empty = OwnStateJudge(SITE, watch, int, list), ALONE._replace(is_everyone_empty=True)
+    judge = OwnStateJudge(SITE, watch, int, list)
+    empty = ALONE._replace(is_everyone_empty=True)
     assert judge("unformed", empty).command is None
     reads[0]()
     assert judge("unformed", empty).command.startswith("raftudp init ")
@@ -54,7 +55,9 @@ def test_the_log_does_not_repeat_a_loss(state: str) -> None:
 def test_a_new_pod_warns_only_after_dns_had_its_time(lost_s: int, warned_s: int) -> None:
     """In a rollout, the leader sends to the pod's previous address for up to 30 s."""
     site = SITE._replace(places=NOWHERE._replace(marker="configmap:default/marker"))
-    now_s, telemetry, warnings = 0, Telemetry("ss-0"), []
+    now_s = 0
+    telemetry = Telemetry("ss-0")
+    warnings = []
     judge = OwnStateJudge(site, MarkerWatch(None, int), lambda: now_s * 1_000_000, list)
     for now_s in range(60):
         state = "no-quorum" if now_s > lost_s else "returning"

@@ -142,7 +142,8 @@ def test_situation(line: str, monkeypatch: pytest.MonkeyPatch) -> None:
     texts = [f"{reader}: {text}" for reader, text in texts_of(situation) if text]
     for long, short in SHORT.items():
         texts = [text.replace(long, short) for text in texts]
-    told, start = "".join(f"{text}\n" for text in texts), f"\n{line}\n----\n"
+    told = "".join(f"{text}\n" for text in texts)
+    start = f"\n{line}\n----\n"
     if os.environ.get("REWRITE_SCENARIOS"):
         FILE.write_text(FILE.read_text().replace(start + BLOCKS[line], start + told))
     else:

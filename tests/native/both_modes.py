@@ -12,8 +12,10 @@ from raftudp.core.consensus.vocabulary import Cluster, ServerId
 from raftudp.formats.wire import batches, codec
 from raftudp.formats.wire.envelope import DatagramDecryptor, KeyRing
 
-KEY, OTHER_KEY = bytes(range(32)), bytes(range(1, 33))
-SERVER, ANYBODY = ServerId("ss-0", b"s" * 16), ServerId("", bytes(16))
+KEY = bytes(range(32))
+OTHER_KEY = bytes(range(1, 33))
+SERVER = ServerId("ss-0", b"s" * 16)
+ANYBODY = ServerId("", bytes(16))
 CLUSTER = Cluster(b"c" * 16, 1, b"e" * 16)
 ADDRESS = ("127.0.0.1", 9)
 modes = pytest.mark.parametrize("keys", [KeyRing([KEY]), None], ids=["encrypted", "plain"])

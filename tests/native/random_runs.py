@@ -108,7 +108,8 @@ class Comparison:
             sent = self.send(random_run(chance), chance.randrange(2))
             batch += split_segments(sent) if chance.random() < 0.5 else sent
         for _ in range(chance.randrange(4)):
-            here, there = chance.randrange(len(batch)), chance.randrange(len(batch))
+            here = chance.randrange(len(batch))
+            there = chance.randrange(len(batch))
             content, address = batch[here]
             data = content.data if type(content) is Segments else content
             match chance.randrange(5):

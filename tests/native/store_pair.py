@@ -89,7 +89,8 @@ def contents(state: ReplicatedState) -> object:
 
 def random_write(chance: Random, revision: int) -> Operation:
     one, other, third = chance.sample([*KEYS, HIDDEN], 3)
-    value, recent = chance.choice([b"", b"v"]), chance.choice([0, revision, revision + 1])
+    value = chance.choice([b"", b"v"])
+    recent = chance.choice([0, revision, revision + 1])
     steps = [k.PutKey(one, value), k.PutKey(other), k.DeleteRange(one), k.DeleteRange(third)] * 5
     steps += [
         k.GetRange(one),

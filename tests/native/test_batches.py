@@ -50,7 +50,8 @@ def test_batches_are_decrypted_in_the_same_way(keys: KeyRing | None, data: st.Da
     change: the same datagrams are accepted, the others are refused for the same reasons, and the
     senders are in the same order.
     """
-    with_native, without = DatagramDecryptor(keys), DatagramDecryptor(keys)
+    with_native = DatagramDecryptor(keys)
+    without = DatagramDecryptor(keys)
     encryptors = [DatagramEncryptor(keys, bytes([number]) * 16) for number in range(1, 4)]
     valid = [
         encryptor.encrypt(Kind.REQUEST, ServerId("", b"i" * 16), ANYBODY, cluster, body)
@@ -82,10 +83,8 @@ def test_batches_are_decrypted_in_the_same_way(keys: KeyRing | None, data: st.Da
 
 def test_an_old_key_is_refused_after_a_rotation() -> None:
     """A known sender that still uses a removed key is refused."""
-    decryptor, encryptor = (
-        DatagramDecryptor(KeyRing([KEY])),
-        DatagramEncryptor(KeyRing([KEY]), KEY[:16]),
-    )
+    decryptor = DatagramDecryptor(KeyRing([KEY]))
+    encryptor = DatagramEncryptor(KeyRing([KEY]), KEY[:16])
 
     def next_datagram() -> bytes:
         return encryptor.encrypt(Kind.REQUEST, ANYBODY, ANYBODY, None, b"body")
@@ -109,7 +108,8 @@ def test_answers_and_requests_are_encrypted_in_the_same_way(keys: KeyRing | None
             WriteRefused(b"a" * 16, 1, RefusalReason.STORE_FULL, LeaderHint("", ""), (1,)),
         ),
     ]
-    with_native, without = DatagramEncryptor(keys, b"p" * 16), DatagramEncryptor(keys, b"p" * 16)
+    with_native = DatagramEncryptor(keys, b"p" * 16)
+    without = DatagramEncryptor(keys, b"p" * 16)
     for cluster in (None, CLUSTER, CLUSTER._replace(epoch=2)):
         native = batches.encrypt_answers(with_native, SERVER, cluster, answers)
         with pytest.MonkeyPatch.context() as patched:
@@ -152,7 +152,8 @@ def test_a_forked_process_cannot_encrypt_answers(monkeypatch: pytest.MonkeyPatch
 def test_the_replay_windows_are_equal(first: int, moves: list[int]):
     """Both windows accept the same counters, up to the highest one."""
     assert NativeReplayWindow is not None
-    native, plain = NativeReplayWindow(), ReplayWindow()
+    native = NativeReplayWindow()
+    plain = ReplayWindow()
     counter = first
     for move in [0, 0, *moves, -REPLAY_WINDOW_BITS + 1, -REPLAY_WINDOW_BITS]:
         counter = min(max(0, counter + move), 2**64 - 1)

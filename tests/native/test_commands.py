@@ -57,7 +57,8 @@ def damaged() -> Iterator[bytes]:
 
 def at_the_limits() -> Iterator[bytes]:
     for more in range(3):
-        key, value = bytes(KEY_BYTES_MAXIMUM + more), bytes(VALUE_BYTES_MAXIMUM + more)
+        key = bytes(KEY_BYTES_MAXIMUM + more)
+        value = bytes(VALUE_BYTES_MAXIMUM + more)
         steps = (PutKey(key), PutKey(b"k", value), GetRange(key), DeleteRange(b"", key), TXN)
         for txn in (
             *(Txn(success=(step,)) for step in steps),
@@ -86,10 +87,12 @@ def test_both_decoders_accept_the_same_transactions(encodings, monkeypatch):
 
 def test_puts_are_new_only_if_all_are():
     """They are of one session, all differ, and none has a result."""
-    state, first = ReplicatedState(decode_command), Command(bytes(16), 1, 1, 1, Put(b"k", b"v"))
+    state = ReplicatedState(decode_command)
+    first = Command(bytes(16), 1, 1, 1, Put(b"k", b"v"))
     state.apply_command(1, 1, encode_command(Command(bytes(16), 0, 0, 0, OpenSession())))
     state.apply_command(2, 1, encode_command(first))
-    second, third = first._replace(sequence=2), first._replace(sequence=3)
+    second = first._replace(sequence=2)
+    third = first._replace(sequence=3)
     third = third._replace(operation=PlainPut(b"k", b"v"))
     assert state.new_small_writes([*map(encode_command, (second, third))]) == (
         [second[:3], third[:3]],

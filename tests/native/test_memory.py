@@ -54,7 +54,8 @@ def growth_bytes(work: Callable[[], object]) -> int:
 def test_codec(kind: Kind, message: Any) -> None:
     """Valid messages, and messages that are cut at each byte or have an additional one."""
     assert batches.CODEC is not None
-    codec, body = batches.CODEC, FAMILIES[kind][0](message)
+    codec = batches.CODEC
+    body = FAMILIES[kind][0](message)
     cuts = [body[:end] for end in range(0, len(body), max(1, len(body) // 50))]
 
     def work() -> None:
@@ -67,7 +68,8 @@ def test_codec(kind: Kind, message: Any) -> None:
 
 def test_batches() -> None:
     """Accepted, repeated and damaged datagrams, and answers."""
-    encryptor, decryptor = DatagramEncryptor(None, b"p" * 16), DatagramDecryptor(None)
+    encryptor = DatagramEncryptor(None, b"p" * 16)
+    decryptor = DatagramDecryptor(None)
     answers: list[Any] = [((ADDRESS, b"a" * 16), m) for kind, m in COMMON if kind is Kind.ANSWER]
 
     def work() -> None:
@@ -83,8 +85,10 @@ def test_batches() -> None:
 
 def test_runs() -> None:
     """Runs that are joined, repeated, invalid at their end, or can't be encoded."""
-    encryptor, decryptor = DatagramEncryptor(None, b"p" * 16), DatagramDecryptor(None)
-    valid, invalid = parts(3, 1_000, first=23), parts(3, 10, first=998)
+    encryptor = DatagramEncryptor(None, b"p" * 16)
+    decryptor = DatagramDecryptor(None)
+    valid = parts(3, 1_000, first=23)
+    invalid = parts(3, 10, first=998)
 
     def work() -> None:
         sent = encrypt(encryptor, valid) + encrypt(encryptor, invalid)

@@ -74,9 +74,13 @@ def range_page(total: int, keys: list[bytes], records: list[bytes], start: bytes
     return 86, 1, 0, 7, 9, start, (total, (*keys,), (*records,)), False, True
 
 
-KEYS, KEY, VALUE = limits.LIST_ITEMS_MAXIMUM, limits.KEY_BYTES_MAXIMUM, limits.VALUE_BYTES_MAXIMUM
-PIECES, RUNS = limits.ENTRY_PIECES_MAXIMUM, limits.ENTRY_RUNS_MAXIMUM
-BITS_BYTES, TRANSFERS = -(-limits.PARTS_MAXIMUM // 8), limits.TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM
+KEYS = limits.LIST_ITEMS_MAXIMUM
+KEY = limits.KEY_BYTES_MAXIMUM
+VALUE = limits.VALUE_BYTES_MAXIMUM
+PIECES = limits.ENTRY_PIECES_MAXIMUM
+RUNS = limits.ENTRY_RUNS_MAXIMUM
+BITS_BYTES = -(-limits.PARTS_MAXIMUM // 8)
+TRANSFERS = limits.TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM
 
 
 @pytest.mark.parametrize(

@@ -27,7 +27,8 @@ pytestmark = pytest.mark.skipif(batches.CODEC is None, reason="the native module
 @modes
 def test_random_runs_give_the_same_pieces(keys: KeyRing | None) -> None:
     """Valid and invalid runs of each type, also after the network has changed them."""
-    comparison, chance = Comparison(keys), Random(1)
+    comparison = Comparison(keys)
+    chance = Random(1)
     for _ in range(100):
         comparison.receive(comparison.random_batch(chance))
 
@@ -35,7 +36,8 @@ def test_random_runs_give_the_same_pieces(keys: KeyRing | None) -> None:
 @modes
 def test_a_run_arrives_as_it_was_sent(keys: KeyRing | None) -> None:
     """The segments end where the number needs another byte, and the run goes on."""
-    comparison, run = Comparison(keys).introduce(), parts(250, 100, first=20)
+    comparison = Comparison(keys).introduce()
+    run = parts(250, 100, first=20)
     sent = comparison.send(run)
     assert [len(split_segments([one])) for one in sent] == [4, 64, 64, 64, 40, 14]
     assert comparison.messages(sent) == [run]
@@ -52,7 +54,8 @@ def test_a_received_run_has_a_limit(size: int) -> None:
 
 def test_what_ends_a_run() -> None:
     """A short piece, a longer one, a gap, another field, another sender or another address."""
-    comparison, first = Comparison(None).introduce(), parts(2, 10)
+    comparison = Comparison(None).introduce()
+    first = parts(2, 10)
     third = first.message._replace(number=2, data=bytes(10))
     for other in (
         third._replace(data=bytes(11)),
@@ -82,7 +85,8 @@ def test_an_invalid_piece_is_not_hidden_in_a_run() -> None:
 
 def test_each_piece_has_its_own_counter() -> None:
     """A repeated run is refused piece by piece. A late one is accepted within the window."""
-    comparison, run = Comparison(None).introduce(), parts(4, 10)
+    comparison = Comparison(None).introduce()
+    run = parts(4, 10)
     late = comparison.send(run)
     for _ in range(REPLAY_WINDOW_BITS // 64 - 1):
         comparison.send(parts(64, 1))

@@ -46,7 +46,8 @@ def test_comparisons_of_each_kind_of_record(target):
 @pytest.mark.parametrize("level", [0, SERVING_LEVEL - 1, SERVING_LEVEL])
 def test_random_batches_before_and_after_revisions_advance(level):
     """Keys, history, leases and receipts stay equal, also at earlier feature levels."""
-    pair, chance = Pair(level), Random(level)
+    pair = Pair(level)
+    chance = Random(level)
     for step in range(400):
         pair.run(*(random_write(chance, pair.plain.revision) for _ in range(5)))
         if step == 200:
@@ -73,9 +74,11 @@ def damaged(data: bytes) -> Iterator[bytes]:
 @pytest.mark.parametrize("operation", EXAMPLES, ids=lambda one: type(one).__name__)
 def test_a_damaged_command_is_small_only_if_it_is_valid(operation):
     """Otherwise replicas with and without the module would apply different commands."""
-    pair, session_bytes = Pair(), 40
+    pair = Pair()
+    session_bytes = 40
     for rest in damaged(pair.encode(operation)[session_bytes:]):
-        put, data = pair.encode(EXAMPLES[0]), pair.encode(operation)[:session_bytes] + rest
+        put = pair.encode(EXAMPLES[0])
+        data = pair.encode(operation)[:session_bytes] + rest
         if pair.native.new_small_writes([data]):
             decode_command(data)
         pair.apply(put, data)
@@ -91,7 +94,8 @@ def test_the_number_of_parts_is_limited(more):
 
 def test_a_batch_ends_when_its_allowance_is_used_up():
     """Only its last write goes beyond the allowance."""
-    pair, txn = Pair(), k.Txn((), tuple(map(k.PutKey, KEYS)))
+    pair = Pair()
+    txn = k.Txn((), tuple(map(k.PutKey, KEYS)))
     entries = [(1, COMMAND, pair.encode(txn)) for _ in range(100)]
     applied, work = pair.native.apply_small_writes(entries, 0, COMMAND, allowance=100)
     assert work - work / applied <= 100 < work

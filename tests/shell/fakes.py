@@ -74,7 +74,8 @@ class FakeWatch:
 
     def take_all(self) -> list[Change]:
         """The other changes of the same answer."""
-        changes, self.received[0] = self.received[0], []
+        changes = self.received[0]
+        self.received[0] = []
         return changes
 
 

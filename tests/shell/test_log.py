@@ -12,7 +12,9 @@ from raftudp.formats.wire.admin_messages import HistoryAnswer, LogEntry, Summari
 from raftudp_shell.printing.command_results import ExitStatus
 from tests.shell.fakes import Captured, FakeCluster, printed_json, run
 
-NOOP, FIRST, SECOND = LogEntry(2, "noop"), LogEntry(1, "command"), LogEntry(2, "command")
+NOOP = LogEntry(2, "noop")
+FIRST = LogEntry(1, "command")
+SECOND = LogEntry(2, "command")
 
 
 def cluster() -> FakeCluster:

@@ -78,7 +78,8 @@ def test_forget_of_a_majority_shows_the_next_command(
 def test_forget_asks_if_data_would_be_lost(capsys: Captured, empty: set[str]) -> None:
     """For two of three servers, and for a second one while the first is still catching up."""
     line = "forget ss-2" if empty else "forget ss-1 ss-2"
-    cluster, processes = FakeCluster(empty=empty), FakeProcessManager(has_disks=True)
+    cluster = FakeCluster(empty=empty)
+    processes = FakeProcessManager(has_disks=True)
     assert run(cluster, line, processes=processes) is ExitStatus.WRONG_USAGE
     err = capsys.readouterr().err
     assert "in memory and on disk. Then only ss-0 has data, and 2 of 3 members" in err

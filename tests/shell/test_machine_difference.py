@@ -28,7 +28,8 @@ def test_commands_name_all_servers_that_differ(capsys: Captured, command: str) -
 
 def test_the_live_view_tells_it() -> None:
     """Below the leader."""
-    cluster, view = FakeCluster(differing={"ss-1", "ss-2"}), LiveView()
+    cluster = FakeCluster(differing={"ss-1", "ss-2"})
+    view = LiveView()
     reports = cluster.status()
     view.update(reports, cluster.ask_diagnosis(ADDRESSES.values()), {}, 0)
     assert TOLD in view.lines(120, 20)[1].text

@@ -359,7 +359,8 @@ def test_member_and_members_can_both_be_shortened(line: str, words: tuple[str, .
 def test_no_timeout_ends_before_the_leader_refuses(
     monkeypatch: pytest.MonkeyPatch, action: str, options: list[str], is_single: bool
 ) -> None:
-    cluster, line = FakeCluster(), f"member {action} ss-7"
+    cluster = FakeCluster()
+    line = f"member {action} ss-7"
     setattr(cluster, f"{action}_member", change := mock.Mock())
     monkeypatch.setattr(FakeCluster, "__enter__", lambda self: self, raising=False)
     monkeypatch.setattr(FakeCluster, "__exit__", lambda *_: None, raising=False)

@@ -85,7 +85,8 @@ def test_no_other_word_confirms(word: str) -> None:
 
 def test_several_servers_stop_at_once(capsys: Captured) -> None:
     """One question and one advice for all of them, and a JSON object for each."""
-    cluster, processes = FakeCluster(durability="disk"), FakeProcessManager(has_disks=True)
+    cluster = FakeCluster(durability="disk")
+    processes = FakeProcessManager(has_disks=True)
     assert run(cluster, "stop ss-1 ss-2", processes=processes) is ExitStatus.DONE
     assert cluster.stopped == ["127.0.0.1:6001", "127.0.0.1:6002"]
     assert capsys.readouterr().out.splitlines() == [

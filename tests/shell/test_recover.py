@@ -27,7 +27,8 @@ def test_recover_declares_servers_gone(capsys: Captured) -> None:
 
 def test_after_a_total_loss_the_shell_of_up_creates_a_new_cluster(capsys: Captured) -> None:
     """`init` says which data is lost, and asks."""
-    cluster, processes = FakeCluster(lost="total-loss"), FakeProcessManager()
+    cluster = FakeCluster(lost="total-loss")
+    processes = FakeProcessManager()
     places = Places("/dir/marker", "/dir/key", prompt=Prompt.SHELL_OF_UP)
     assert run(cluster, "init", processes=processes, places=places) is ExitStatus.WRONG_USAGE
     err = capsys.readouterr().err

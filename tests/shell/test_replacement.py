@@ -64,7 +64,8 @@ def test_the_epochs_of_the_new_cluster_start_again(capsys: Captured) -> None:
     cluster = FakeCluster(epoch=3)
     shell = Shell.with_context(context_for(cluster), Output())
     shell.onecmd("submit read a")
-    cluster.cluster, cluster.epoch = OTHER, 1
+    cluster.cluster = OTHER
+    cluster.epoch = 1
     shell.onecmd("status")
     shell.onecmd("submit read a")
     assert "recovered" not in capsys.readouterr().err

@@ -209,7 +209,8 @@ def test_silent_servers_are_not_waited_for(capsys: Captured) -> None:
 
 def test_a_process_that_ended_is_shown_as_stopped(capsys: Captured) -> None:
     """Under `raftudp up`, the advice is not to check its address and the key."""
-    cluster, processes = FakeCluster(silent={"ss-1"}), FakeProcessManager(ended={"ss-1"})
+    cluster = FakeCluster(silent={"ss-1"})
+    processes = FakeProcessManager(ended={"ss-1"})
     lines = ("status", "store", "status ss-1", "store ss-1", "stop ss-1", "log ss-1")
     run(cluster, *lines, processes=processes)
     out, err = capsys.readouterr()

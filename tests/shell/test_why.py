@@ -84,7 +84,8 @@ NO_MACHINE = ProcessFailure(2, "this replica has no state machine. Start it with
 def error_for(condition: Condition = Condition.SILENT) -> NoAnswer:
     """The error of a client whose only server is in this condition."""
     roster = Roster(("a:1",))
-    roster.servers["a:1"].condition, roster.servers["a:1"].answered_us = condition, 0
+    roster.servers["a:1"].condition = condition
+    roster.servers["a:1"].answered_us = 0
     return roster.explain(0)
 
 

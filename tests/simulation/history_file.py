@@ -137,7 +137,8 @@ def _to_argument(value: object, operation: OperationKind) -> CallArgument:
         case OperationKind.COMPARE:
             if not isinstance(value, dict) or set(value) != {"expected", "new"}:
                 raise DecodeError("the argument of a compare must have expected and new")
-            expected, new = value["expected"], value["new"]
+            expected = value["expected"]
+            new = value["new"]
             return CompareArgument(
                 None if expected is None else _to_bytes(expected, "expected"),
                 None if new is None else _to_bytes(new, "new"),

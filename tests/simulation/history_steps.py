@@ -7,7 +7,9 @@ from raftudp.simulation.checks.history import KnownEffect, OperationKind, Record
 READ, WRITE, DELETE, COMPARE = OperationKind
 DONE, NOT_DONE, UNKNOWN = KnownEffect
 KEY = b"k"
-A, B, C = b"a", b"b", b"c"
+A = b"a"
+B = b"b"
+C = b"c"
 
 
 def read(result: bytes | None, invoked: int, returned: int) -> Recorded:

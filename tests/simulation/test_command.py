@@ -195,7 +195,8 @@ def test_a_planted_bug_in_json() -> None:
 
 def test_a_missed_bug_is_a_failure(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """No page is written for it."""
-    missed, page = Missed(1, ()), tmp_path / "page.html"
+    missed = Missed(1, ())
+    page = tmp_path / "page.html"
     monkeypatch.setattr(command, "run_planted_bugs", lambda bugs, *_: [(bugs[0], missed)])
     monkeypatch.setattr(command, "catch", lambda *_: missed)
     for options in ((), ("--timeline", str(page))):

@@ -12,7 +12,8 @@ from raftudp.simulation.schedules.world_schedules import ScriptedWorld
 def test_a_learner_stops_naming_a_dead_leader() -> None:
     with ScriptedWorld(3, 1) as world:
         world.create_cluster()
-        leader, latest = world.leader, world.pods.latest
+        leader = world.leader
+        latest = world.pods.latest
         name = next(name for name in world.names if name != leader.name)
         latest[name].wipe()
         world.run_until(lambda: latest[name].state.role is Role.LEARNER, step_us=1_000)

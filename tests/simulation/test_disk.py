@@ -185,7 +185,8 @@ def test_runs_with_disks_restart_and_set_damaged_data_aside() -> None:
 @pytest.mark.thorough
 def test_crashes_while_a_log_is_truncated_or_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
     """Random crashes almost never hit these writes. The disk must still have all durable data."""
-    write, check_recovered = SimulatedDiskStorage.write, Checks.check_recovered
+    write = SimulatedDiskStorage.write
+    check_recovered = Checks.check_recovered
     unfinished: list[Outputs] = []
 
     def write_and_crash(storage: SimulatedDiskStorage, outputs: Outputs) -> bool:

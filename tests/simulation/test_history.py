@@ -40,7 +40,8 @@ def operations(draw: st.DrawFn) -> Recorded:
     argument: bytes | CompareArgument | None = None
     result: bytes | bool | None = None
     if operation is WRITE:
-        argument, result = draw(contents), True
+        argument = draw(contents)
+        result = True
     elif operation is COMPARE:
         argument = CompareArgument(draw(st.none() | contents), draw(contents))
         result = draw(st.booleans())

@@ -24,7 +24,8 @@ def test_a_power_failure_loses_no_cluster_whose_members_are_leaving() -> None:
         world.create_cluster()
         world.start_clients()
         world.run_s(1)
-        cluster, members = world.leader.state.cluster, world.pods.running()
+        cluster = world.leader.state.cluster
+        members = world.pods.running()
         world.pods.add("ss-2")
         for process in members:
             world.pods.scale_away(process.name)

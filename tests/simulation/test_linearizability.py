@@ -339,7 +339,8 @@ def test_a_value_never_written_is_told_at_once() -> None:
 def met(recorded: Recorded, value: bytes | None) -> tuple[bool, bytes | None]:
     """Whether the operation fits a register with this value, and the value after it."""
     is_unknown = recorded.outcome is UNKNOWN
-    result, argument = recorded.result, recorded.argument
+    result = recorded.result
+    argument = recorded.argument
     if recorded.operation is READ:
         return is_unknown or result == value, value
     if recorded.operation is DELETE:

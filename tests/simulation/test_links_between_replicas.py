@@ -33,7 +33,8 @@ def catch_up(
     cluster.fill(megabytes)
     links = cluster.use(link)
     leader = cluster.leader
-    name, index = cluster.wipe_follower(), leader.state.commit_index
+    name = cluster.wipe_follower()
+    index = leader.state.commit_index
     if pause_us:
         cluster.pause_often(pause_us, 10 * pause_us, Random(1))
     before_bytes = links.sent_bytes[leader.name]
@@ -91,7 +92,8 @@ def test_a_catch_up_at_most_doubles_the_time_of_a_small_write(
     caller.repeat(SMALL)
     cluster.wait(0.5)
     quiet_us = median(caller.took_us)
-    name, index = cluster.wipe_follower(), cluster.leader.state.commit_index
+    name = cluster.wipe_follower()
+    index = cluster.leader.state.commit_index
     caller.took_us.clear()
     cluster.wait_until(lambda: cluster.has_applied(name, index))
     assert quantiles(caller.took_us, n=10)[-1] < 2 * quiet_us
@@ -105,7 +107,8 @@ def test_a_datagram_lost_between_replicas_hardly_delays_small_writes(
     """A write takes 60 ms without loss, and a repetition would take 35 ms more."""
     cluster = LinkedCluster()
     cluster.use(Uplink(30_000, 100 * MBIT))
-    send, random = cluster.network.send, Random(1)
+    send = cluster.network.send
+    random = Random(1)
 
     def send_or_lose(source: str, destination: str, packet: object) -> None:
         if not isinstance(packet, AddressedMessage) or random.random() >= loss:
@@ -155,7 +158,8 @@ def test_a_round_trip_that_makes_elections_slow_is_told(rtt_ms: int) -> None:
     cluster = LinkedCluster()
     cluster.use(Uplink(rtt_ms * 1_000, 100 * MBIT))
     cluster.wait(8)
-    leader, expected = cluster.leader, (pytest.approx(rtt_ms * 1_000, 0.02), 300_000)
+    leader = cluster.leader
+    expected = (pytest.approx(rtt_ms * 1_000, 0.02), 300_000)
     assert leader.replica.status(leader.now_us()).long_round_trip == expected
     assert cluster.checks.leaders == 1
     if rtt_ms > 600:

@@ -32,7 +32,8 @@ def tcp_s(link: Uplink, size_bytes: int) -> float:
 
     Its window begins with ten segments, and doubles in each round trip until the link is full.
     """
-    rtt_s, rate = link.rtt_us / 1e6, link.bytes_per_second * 1448 / 1500
+    rtt_s = link.rtt_us / 1e6
+    rate = link.bytes_per_second * 1448 / 1500
     rounds = max(0, math.log2(min(rate * rtt_s, size_bytes) / 14_480))
     return rtt_s * rounds + size_bytes / rate + rtt_s / 2
 
@@ -141,7 +142,8 @@ def test_many_large_writes_reach_what_the_links_allow(
 @pytest.mark.parametrize(("rtt_ms", "mbit"), [(150, 100), (300, 1_000), (1, 5)])
 def test_the_largest_value_takes_about_as_long_as_with_tcp(rtt_ms: int, mbit: int) -> None:
     """A write goes to the leader and then to two followers. A read needs a round trip to one."""
-    cluster, link = LinkedCluster(), Uplink(rtt_ms * 1_000, mbit * MBIT)
+    cluster = LinkedCluster()
+    link = Uplink(rtt_ms * 1_000, mbit * MBIT)
     cluster.use(link)
     caller = cluster.caller()
     put_s = cluster.call(caller, Put(b"a", bytes(MIB)))
@@ -166,7 +168,8 @@ def test_a_backup_fills_the_link(
 def test_a_backup_delays_small_writes_little(four_mb: LinkedCluster, tmp_path: Path) -> None:
     """The queue could hold one second. There is no election."""
     four_mb.use(Uplink(30_000, 10 * MBIT, queue_us=1_000_000))
-    writer, term = four_mb.caller(), four_mb.leader.state.current_term
+    writer = four_mb.caller()
+    term = four_mb.leader.state.current_term
     alone_s = four_mb.call(writer, Put(b"small", b""))
     writer.repeat(Put(b"small", b""))
     Reader(four_mb).back_up(tmp_path / "backup")
@@ -210,8 +213,10 @@ def test_many_clients_get_their_answers_within_the_memory_limit(
     cluster = LinkedCluster()
     cluster.use(Uplink(10_000, 100 * MBIT))
     cluster.call(cluster.caller(), Put(b"a", bytes(10_000)))
-    callers, term = [cluster.caller() for _ in range(200)], cluster.leader.state.current_term
-    messages, sizes = cluster.leader.replica.service.sender.large_messages, []
+    callers = [cluster.caller() for _ in range(200)]
+    term = cluster.leader.state.current_term
+    messages = cluster.leader.replica.service.sender.large_messages
+    sizes = []
     for caller in callers:
         caller.submit(Get(b"a"))
 

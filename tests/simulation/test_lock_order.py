@@ -39,7 +39,9 @@ class Waiter(SimulatedCaller):
 
     def step(self) -> None:
         """Ask for the lock, or release it."""
-        now_us, cluster, lock = self._schedule.now_us, self._session.roster.cluster, self.lock
+        now_us = self._schedule.now_us
+        cluster = self._session.roster.cluster
+        lock = self.lock
         request = lock.release(now_us) if lock.is_held else lock.next_request(now_us, cluster)
         assert request is not None
         self._session.submit(request, now_us, now_us + MINUTE_MS * 1_000)
@@ -71,7 +73,8 @@ class QueueWorld(ScriptedWorld):
         self.run_until(lambda: waiter.lock.is_held or waiter.lock.is_waiting, step_us=20_000)
 
     def hand_over(self) -> None:
-        old, running = self.leader, self.pods.running()
+        old = self.leader
+        running = self.pods.running()
         old.act(old.replica.transfer_leadership)
         self.run_until(lambda: any(p is not old and p.state.role is Role.LEADER for p in running))
 

@@ -110,7 +110,8 @@ def test_random_runs_give_a_page_to_a_bug_with_a_schedule_in_python() -> None:
 
 def test_a_leader_that_removes_an_entry() -> None:
     """No planted bug breaks this property first."""
-    figure_3, entry = Figure3(), Entry(2, EntryKind.NOOP, b"")
+    figure_3 = Figure3()
+    entry = Entry(2, EntryKind.NOOP, b"")
     assert figure_3.breach({"A": ServerView(2, True, [entry], 0)}) is None
     assert figure_3.breach({"A": ServerView(2, True, [], 0)}).name == LEADER_APPEND_ONLY
 

@@ -48,7 +48,8 @@ def draws_all(settings: Settings, seed: int) -> bool:
 
 def test_a_sender_learns_late_that_its_path_has_shrunk() -> None:
     """Meanwhile its datagrams are dropped. The other direction has a size of its own."""
-    schedule, told = EventQueue(), []
+    schedule = EventQueue()
+    told = []
     sizes = PathSizes(schedule, Random(0), len, lambda *path: told.append(path))
     sizes.resize("a", "b", 2_000, 0)
     schedule.run_until(1)

@@ -34,7 +34,8 @@ KINDS = [name for name in Counts._fields if name.startswith("restores_")]
 def kill_at_every_step(seed: int, victim: Victim, source: Source, *, is_in_use: bool) -> Counts:
     """One restore for each step, with a kill at that step. If it fails, it is run again."""
     with RestoreWorld(seed, is_in_use=is_in_use, rate=10) as world:
-        restores, empty = world.restores, empty_backup(Random(seed))
+        restores = world.restores
+        empty = empty_backup(Random(seed))
         file = restores.file_from(source)
         for step in count():
             # Otherwise the cluster may have the data of the file, and there is nothing to do.

@@ -43,10 +43,8 @@ SWAPPED = Membership(
 
 def commit(memberships: Sequence[Membership]) -> None:
     """Check committed memberships that follow on that of a, b and c."""
-    epoch_record, checks = (
-        EpochRecord(CLUSTER),
-        MembershipChecks(lambda _: 0, lambda: 0, rules=True),
-    )
+    epoch_record = EpochRecord(CLUSTER)
+    checks = MembershipChecks(lambda _: 0, lambda: 0, rules=True)
     for present in (membership_of("abc"), *memberships):
         found = epoch_record.commit(Entry(2, EntryKind.MEMBERSHIP, present), 2)
         if found:
@@ -88,11 +86,10 @@ def test_a_missing_last_instance_is_found(before: Membership, after: Membership)
 
 def test_a_change_that_counts_on_dead_members_is_found() -> None:
     """A leader may not know of a death for a short time, but not for longer."""
-    cluster, now_us = opened(), 0
-    state, checks = (
-        cluster.machines["a"].state,
-        MembershipChecks(lambda _: 0, lambda: now_us, rules=True),
-    )
+    cluster = opened()
+    now_us = 0
+    state = cluster.machines["a"].state
+    checks = MembershipChecks(lambda _: 0, lambda: now_us, rules=True)
     checks.died(cluster.machines["b"].identity)
     entry = Entry(
         2,
@@ -110,7 +107,8 @@ def test_a_change_that_counts_on_dead_members_is_found() -> None:
 def test_a_replaced_instance_that_is_appended_again_is_found() -> None:
     """That is found before the entry is committed."""
     cluster = opened()
-    state, old = cluster.machines["a"].state, cluster.machines["c"].identity
+    state = cluster.machines["a"].state
+    old = cluster.machines["c"].identity
     whole = state.membership
     cluster.crash("c")
     cluster.start("c")
@@ -224,7 +222,9 @@ def test_terms_that_decrease_along_a_log_are_found() -> None:
 def test_a_second_vote_in_one_term_is_found() -> None:
     """A vote is final, whether or not the core reports it as an event."""
     cluster = opened()
-    voter, one, other = identity("a"), ServerId("b", b"b" * 16), ServerId("c", b"c" * 16)
+    voter = identity("a")
+    one = ServerId("b", b"b" * 16)
+    other = ServerId("c", b"c" * 16)
     voter = cluster.machines["a"].identity
     cluster.checks.after_write(voter, Outputs(hard_state=HardState(9, one)))
     with pytest.raises(Violation, match="one vote"):
@@ -249,7 +249,8 @@ def test_a_read_of_uncommitted_entries_is_found() -> None:
 def test_a_truncation_of_committed_entries_is_found() -> None:
     """Also in a step that commits nothing. Entries after the committed ones may go."""
     cluster = opened()
-    committed, state = len(committed_log(cluster)), cluster.machines["b"].state
+    committed = len(committed_log(cluster))
+    state = cluster.machines["b"].state
     allowed, wrong = (TraceEvent(Action.TRUNCATE, 2, kept) for kept in (committed, committed - 1))
     cluster.checks.after_step(state, Outputs(trace=(allowed,)))
     with pytest.raises(Violation, match="committed truncated"):
@@ -278,7 +279,8 @@ def test_a_leader_that_is_no_member_is_found() -> None:
     """Its votes don't matter then."""
     cluster = opened()
     state = cluster.machines["b"].state
-    state.role, state.current_term = Role.LEADER, 3
+    state.role = Role.LEADER
+    state.current_term = 3
     state.log.append([Entry(2, EntryKind.MEMBERSHIP, membership_of("ac"))])
     with pytest.raises(Violation, match="leads, but is no member"):
         cluster.checks.after_step(state, Outputs(trace=(TraceEvent(Action.BECOME_LEADER, 3, 3),)))
@@ -329,11 +331,13 @@ def test_a_removal_counts_in_an_epoch_that_is_not_open_yet() -> None:
     cluster.cut_off("a", "c")
     cluster.recover("b")
     cluster.time_out("b")
-    calls, record = MemberCalls(cluster.checks), cluster.checks.epoch_records[-1]
+    calls = MemberCalls(cluster.checks)
+    record = cluster.checks.epoch_records[-1]
     with pytest.raises(Violation, match="but never was"), calls.watching("c", removes=True):
         pass
     with calls.watching("c", removes=True):
-        term, without = record.committed[-1].term, Membership(record.membership.members, ("c",))
+        term = record.committed[-1].term
+        without = Membership(record.membership.members, ("c",))
         record.commit(Entry(term, EntryKind.MEMBERSHIP, without), term)
 
 
@@ -344,7 +348,8 @@ def test_an_epoch_that_never_opened_does_not_count_for_later_calls() -> None:
         cluster.recover("b")
         cluster.time_out("b")
     record = cluster.checks.newest = cluster.checks.epoch_records[-1]
-    term, without = record.committed[-1].term, Membership(record.membership.members, ("c",))
+    term = record.committed[-1].term
+    without = Membership(record.membership.members, ("c",))
     record.commit(Entry(term, EntryKind.OPEN, record.cluster), term)
     record.commit(Entry(term, EntryKind.MEMBERSHIP, without), term)
     readmission = MemberCalls(cluster.checks).watching("c", removes=False)

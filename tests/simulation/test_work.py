@@ -19,11 +19,13 @@ from raftudp.simulation.world import World
 def seen(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
     """How often each situation was there after an iteration, or at a crash."""
     counts: Counter[str] = Counter()
-    spend_time, crash = Process._spend_time, Process.crash
+    spend_time = Process._spend_time
+    crash = Process.crash
     previous: dict[Process, tuple[object, ...]] = {}
 
     def count_iteration(process: Process, datagrams: int) -> None:
-        machine, service = process.state_machine, process.replica.service
+        machine = process.state_machine
+        service = process.replica.service
         snapshots = process.replica._snapshots
         reads = {job for job in service.reading.jobs.values() if job.has_begun}
         now = (machine.store, machine.last_applied, reads, process.state.current_term)

@@ -45,7 +45,8 @@ class CodeBlock(NamedTuple):
 
 def blocks(page: str | Path, language: str | None = None, *, section: str = "") -> list[CodeBlock]:
     """The blocks of a page, in order. A section includes its subsections, and must have a block."""
-    found, path = [], DOCS / page
+    found = []
+    path = DOCS / page
     headings: tuple[str, ...] = ()
     for level, heading, kind, text in _HEADING_OR_BLOCK.findall(path.read_text("utf-8")):
         if level:

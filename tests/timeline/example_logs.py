@@ -17,6 +17,7 @@ def events(script: str) -> list[Event]:
     found = []
     for line in script.split(";"):
         seconds, server, name, *rest = line.split()
-        term, other = int(rest[0]) if rest else -1, "".join(rest[1:])
+        term = int(rest[0]) if rest else -1
+        other = "".join(rest[1:])
         found.append(Event(round(float(seconds) * 1e6), server, name, name, term, other=other))
     return found

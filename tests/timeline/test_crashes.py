@@ -26,7 +26,8 @@ def test_a_killed_process_logs_nothing() -> None:
 
 def test_a_server_without_more_lines() -> None:
     """It has ended only if the leader says that it is silent, and not that it answers again."""
-    started, silent = "0 a started; 0 b started", "5 b member_silent -1 a"
+    started = "0 a started; 0 b started"
+    silent = "5 b member_silent -1 a"
     assert not crashes(started)
     assert crashes(started, silent) == [("a", 3)]
     assert not crashes(started, silent, "6 b member_answers -1 a")

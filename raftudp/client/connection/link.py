@@ -243,7 +243,8 @@ class Link:
         """Send newly submitted operations, and return the operations that have ended. Unlike
         `turn`, this reads the socket only if a timer is due.
         """
-        time_us, due_us = monotonic_us(), self.session.next_deadline()
+        time_us = monotonic_us()
+        due_us = self.session.next_deadline()
         if due_us is not None and due_us <= time_us:
             return self.turn()  # a write whose time is over must not be sent
         self.send(time_us)
@@ -301,7 +302,8 @@ class Link:
             self._addresses.take_report(*reported)
         held: list[Outgoing] = []
         if self._addresses.refresh():
-            held, self._held = self._held, []
+            held = self._held
+            self._held = []
         while self._addresses.moved:
             session.note_moved(self._addresses.moved.pop(), time_us)
         unresolved = self._send(held + session.take_outgoing(time_us), time_us)
@@ -310,7 +312,8 @@ class Link:
 
     def _look_for_addresses(self, unresolved: set[str], time_us: int) -> None:
         """Ask DNS and the other replicas where the silent and the `unresolved` servers are."""
-        session, addresses = self.session, self._addresses
+        session = self.session
+        addresses = self._addresses
         addresses.fell_silent(session.roster.take_newly_silent(), time_us)
         while addresses.spares_to_try:
             _, spares = addresses.spares_to_try.popitem()

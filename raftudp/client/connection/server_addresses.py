@@ -252,10 +252,12 @@ class ServerAddresses:
             if address in place.addresses:
                 # A reported address may still answer. It is preferred, because DNS can be outdated.
                 place.tested = place.from_other_source
-                addresses, is_reported = place.addresses, place.is_reported
+                addresses = place.addresses
+                is_reported = place.is_reported
             elif address in place.from_other_source:
                 place.tested = []
-                addresses, is_reported = place.from_other_source, not place.is_reported
+                addresses = place.from_other_source
+                is_reported = not place.is_reported
             else:
                 continue  # the name has lost this address since the Hello was sent
             self._replace(place, _Found(server, _with_first(address, addresses), "", is_reported))

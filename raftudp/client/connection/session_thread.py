@@ -274,14 +274,17 @@ class SessionThread:
         A thread that runs may take longer: the timeout of a list is for each of its pages.
         """
         end_us = monotonic_us() + int(timeout_s * 1_000_000)
-        wait_s, turns, checks = min(timeout_s, WAIT_S_MAXIMUM), -1, 0
+        wait_s = min(timeout_s, WAIT_S_MAXIMUM)
+        turns = -1
+        checks = 0
         while checks < STANDSTILL_CHECKS:
             try:
                 answer = answers.get(timeout=wait_s)
             except Empty:
                 if monotonic_us() >= end_us:
                     checks = checks + 1 if turns == self._turns else 0
-                    wait_s, turns = STANDSTILL_CHECK_S, self._turns
+                    wait_s = STANDSTILL_CHECK_S
+                    turns = self._turns
                     self.wake()
             else:
                 if self._pause.is_allowed:

@@ -178,7 +178,8 @@ class ComparisonProgress:
         return Comparison(equal, self._index, different, servers)
 
     def _digest_of(self, report: ServerReport) -> ServerDigest:
-        name, error = report.name or report.server, self._errors.get(report.server)
+        name = report.name or report.server
+        error = self._errors.get(report.server)
         if error is not None:
             return ServerDigest(name, report.server, None, None, error)
         answer = self._answers[report.server]

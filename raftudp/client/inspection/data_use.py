@@ -24,7 +24,8 @@ class DataUse(NamedTuple):
     def text(self) -> str:
         """The number of keys, their memory and its limit, as a short text."""
         keys = "1 key uses" if self.keys == 1 else f"{self.keys:,} keys use"
-        used, maximum = size_text(self.data_memory_bytes), size_text(self.data_bytes_maximum)
+        used = size_text(self.data_memory_bytes)
+        maximum = size_text(self.data_bytes_maximum)
         return f"{keys} {used} of {maximum}"
 
     @property

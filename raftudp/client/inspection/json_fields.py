@@ -44,7 +44,8 @@ def bytes_from_json(value: object) -> bytes:
 
 def item_fields(item: Item | Change) -> JsonObject:
     """The JSON fields of a key, with its value and revision."""
-    key, value = text_or_base64(item.key), text_or_base64(item.value)
+    key = text_or_base64(item.key)
+    value = text_or_base64(item.value)
     return {"key": key, "value": value, "revision": item.revision}
 
 

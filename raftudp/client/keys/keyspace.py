@@ -427,7 +427,8 @@ class Keyspace:
         leader has not yet applied its grant, its end, or the renewal of a long time to live. That
         can take seconds, and must not delay the other leases. Renew an omitted lease again at once.
         """
-        timeout_s, size = call_timeout(timeout, self._timeout_s), wire.RENEWALS_MAXIMUM
+        timeout_s = call_timeout(timeout, self._timeout_s)
+        size = wire.RENEWALS_MAXIMUM
         batches = [leases[at : at + size] for at in range(0, len(leases), size)]
         questions = [Question(wire.renewal_of(b"".join(map(lease_name, one)))) for one in batches]
         results: dict[int, LeaseInfo | ClientError] = {}
@@ -485,11 +486,13 @@ class Keyspace:
     async def _lease_page(
         self, request: wire.LeaseRequest | wire.LeaseCheck, timeout: float | None
     ) -> tuple[LeaseInfo, bool]:
-        lease, question = request.lease, Question(request)
+        lease = request.lease
+        question = Question(request)
         answer = await self.call(question, wire.LeaseAnswer, timeout)
         if answer.failure:
             raise error_of(answer.failure)
-        ttl_s, left_s = answer.ttl_ms // 1_000, answer.left_us / 1_000_000
+        ttl_s = answer.ttl_ms // 1_000
+        left_s = answer.left_us / 1_000_000
         return LeaseInfo(lease, ttl_s, left_s, answer.keys, answer.revision), answer.more
 
     async def leases(self, *, timeout: float | None = None) -> LeaseList:
@@ -569,7 +572,8 @@ class RangeWatch:
 
     async def read(self, *, wait: bool = True, timeout: float | None = None) -> Changes:
         """As `PrefixWatch.read`, but it raises Compacted if changes are missing."""
-        keyspace, progress = self._keyspace, self._progress
+        keyspace = self._keyspace
+        progress = self._progress
         timeout_s = call_timeout(timeout, keyspace._timeout_s)
         while True:
             cluster = progress.cluster = keyspace._cluster()

@@ -179,7 +179,8 @@ class _LeaseJob(KeeperJob):
             raise ClientError(CLOSED)
 
     def _obtain(self) -> JobSteps:
-        lease, sent_us = self._lease, boot_us()
+        lease = self._lease
+        sent_us = boot_us()
         self._must_revoke = True
         try:
             _receipt((yield AskCluster(GrantLease(lease.id, lease.ttl * 1_000), self.timeout_s)))
@@ -246,7 +247,8 @@ class _ChosenLeaseJob(_LeaseJob):
     """
 
     def _obtain(self) -> JobSteps:
-        lease, sent_us = self._lease, boot_us()
+        lease = self._lease
+        sent_us = boot_us()
         grant = GrantLease(lease.id, lease.ttl * 1_000)
         _receipt((yield AskCluster(grant, self.timeout_s, is_cancellable=False)))
         self._must_revoke = True
@@ -267,7 +269,8 @@ class _ExistingLeaseJob(_LeaseJob):
         return min(super()._interval_us, EXISTING_INTERVAL_US_MAXIMUM)
 
     def _obtain(self) -> JobSteps:
-        lease, sent_us = self._lease, boot_us()
+        lease = self._lease
+        sent_us = boot_us()
         answer = yield AskCluster(Question(renewal_of(lease_name(lease.id))), self.timeout_s)
         ttl_ms = value_or_raise(answer, RenewalAnswer).ttls_ms[0]
         if ttl_ms is None:  # the leader has not applied its grant or its end yet

@@ -128,7 +128,8 @@ def needs_all(wanted: Range) -> bool:
 
 
 def _passes(item: KeyValue, wanted: Range) -> bool:
-    modified, created = item.mod_revision, item.create_revision
+    modified = item.mod_revision
+    created = item.create_revision
     is_modified_in = wanted.min_mod_revision <= modified <= (wanted.max_mod_revision or modified)
     return is_modified_in and (
         wanted.min_create_revision <= created <= (wanted.max_create_revision or created)

@@ -133,7 +133,8 @@ def result_of(txn: Txn, receipt: Receipt) -> tuple[TxnResult, RangeReads]:
     """Convert a transaction's receipt to its result, and return that with the requests for its
     range reads. The result's read steps contain no keys yet.
     """
-    outcomes, results = iter(receipt.succeeded), list[StepResult]()
+    outcomes = iter(receipt.succeeded)
+    results = list[StepResult]()
     reads: RangeReads = {}
     steps = txn.steps(lambda _: next(outcomes))
     for step, changes, deleted in zip(steps, receipt.changes, receipt.numbers, strict=True):

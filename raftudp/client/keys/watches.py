@@ -146,7 +146,8 @@ class WatchProgress:
         if self._start:
             return self._start
         assert self.cluster is not None, "the first read has told it"
-        watched, wait_ms = self._watched, min(self._wait_ms, int(timeout_s * 500))
+        watched = self._watched
+        wait_ms = min(self._wait_ms, int(timeout_s * 500))
         if isinstance(watched, WatchedRange):
             return ReadChanges(b"", self.cluster, self._read, wait_ms, range=watched)
         return ReadChanges(
@@ -195,7 +196,8 @@ class WatchProgress:
         """Return the next change, or None if more must be read. `revision` advances after the last
         key of the initial contents, and after the last change of each revision.
         """
-        contents, changes = self._contents, self._changes
+        contents = self._contents
+        changes = self._changes
         if contents:
             item = contents.popleft()
             if not contents:
@@ -204,7 +206,8 @@ class WatchProgress:
             return Change(*item, more=bool(contents)).with_numbers(numbers)
         if not changes:
             return None
-        answer, number = changes[0], self._taken
+        answer = changes[0]
+        number = self._taken
         change = answer.converted[number] or answer.convert(number)
         self._taken = (number + 1) % len(answer)
         if not self._taken:

@@ -53,7 +53,8 @@ class _OneUse(Generic[KeeperT, T]):
         alive. `new_job` returns a new job, and the value for the block's `as` target.
         """
         new_job()  # wrong arguments are refused now
-        self._keeper, self._new_job = keeper, new_job
+        self._keeper = keeper
+        self._new_job = new_job
         self._entered: tuple[KeeperT, KeeperJob] | None = None
 
     def _another(self) -> Self:

@@ -256,7 +256,8 @@ class LockJob(KeeperJob, Generic[KeeperT, HeldT]):
         self._wanted.own_locks.begin(self._progress, boot_us())
 
     def keep(self) -> JobSteps:
-        held, progress = self.held, self._progress
+        held = self.held
+        progress = self._progress
         assert held is not None, "the block has begun"
         while (left_s := held.left_s) and self.is_wanted:
             if progress.due_us > (now_us := boot_us()):
@@ -317,7 +318,8 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         parent's entry for its own.
         """
         # The guard must not refer to this object, because a cycle would keep the client alive.
-        jobs, inside = self._jobs, self._inside
+        jobs = self._jobs
+        inside = self._inside
         self._guard = ReleaseGuard(
             running_job=lambda: jobs.get(inside.get(fork_count())),
             user=lambda: inside.get(fork_count()),

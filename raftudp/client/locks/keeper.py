@@ -81,7 +81,8 @@ class Keeper(ABC):
         self._current: dict[KeeperJob, JobStep] = {}
         """The step that each job is waiting for: a request, a renewal or a pause."""
         self._cancels: dict[KeeperJob, Cancel] = {}
-        self._exact, self._with_slack = _Pauses(), _Pauses()
+        self._exact = _Pauses()
+        self._with_slack = _Pauses()
         self._renewals: list[tuple[KeeperJob, Renew]] = []
         """The lease renewals, each with its job, that are sent together at the end of the current
         loop iteration.

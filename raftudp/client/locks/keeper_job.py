@@ -144,7 +144,8 @@ class KeeperJob(ABC):
         """Return `error` and clear the attribute. Otherwise the error's traceback would form a
         reference cycle that keeps a dropped client alive.
         """
-        error, self.error = self.error, None
+        error = self.error
+        self.error = None
         assert error is not None, "the job has failed"
         return error
 

@@ -48,7 +48,8 @@ class LockAttempt:
     """One attempt to get a lock."""
 
     def __init__(self, wanted: LockWanted, progress: LockProgress) -> None:
-        now_us, timeout_us = boot_us(), int(wanted.timeout_s * 1_000_000)
+        now_us = boot_us()
+        timeout_us = int(wanted.timeout_s * 1_000_000)
         self.progress: Final = progress
         self._wanted = wanted
         self._deadline_us = now_us + timeout_us
@@ -72,7 +73,8 @@ class LockAttempt:
         the caller pauses for that time.
         """
         progress = self.progress
-        now_us, left_s = boot_us(), self._left_s()
+        now_us = boot_us()
+        left_s = self._left_s()
         if left_s <= 0:
             raise self.not_free() if progress.has_waited else self.too_late()
         if progress.due_us > now_us:
@@ -138,7 +140,8 @@ class LockAttempt:
 
     def not_free(self) -> LockHeld:
         """The error if the lock did not become free."""
-        progress, wanted = self.progress, self._wanted
+        progress = self.progress
+        wanted = self._wanted
         lock = f"the lock {wanted.name!r}"
         if wanted.own_locks.holds(progress.key, boot_us()):
             return LockHeld(

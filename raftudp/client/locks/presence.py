@@ -69,7 +69,8 @@ class Presence:
     @property
     def last(self) -> Transaction:
         """The request that deletes the key, unless another process has written it since."""
-        key, value = self._renew.key, self._value
+        key = self._renew.key
+        value = self._value
         revision = () if self._revision is None else ((key, self._revision),)
         return Transaction(((key, value), *revision), (), (key,))
 

@@ -110,7 +110,8 @@ class ReleaseGuard:
         new record, and the record of the caller's previous call if that call failed (otherwise
         None).
         """
-        call, previous = AcquireCall(self, self._running_job()), self._failed_call()
+        call = AcquireCall(self, self._running_job())
+        previous = self._failed_call()
         kept: list[AcquireCall] = [
             one for one in _OWN_CALLS.get() if one.lacks_lock and one.guard() not in (self, None)
         ]
@@ -173,7 +174,8 @@ class ReleaseGuard:
         after `pool.submit(lock.release)`.
         """
         is_whole_job = _is_called_by_pool(frame)
-        call, error = self._failed_call(), sys.exception()
+        call = self._failed_call()
+        error = sys.exception()
         if call and call.is_poll and call.was_in_another_job():
             call = None  # a False counts only within the pool's job that got it
         if (
@@ -196,7 +198,8 @@ class ReleaseGuard:
         """Whether this error, or its cause, comes from the caller's failed `acquire`. The cause
         counts because `asyncio.wait_for` raises TimeoutError from the cancellation.
         """
-        own, (_, holder) = self._own_call(), self._user() or (0, None)
+        own = self._own_call()
+        _, holder = self._user() or (0, None)
         for one in (error, error.__cause__) if error else ():
             if (order := getattr(one, _FAILED_LOCK, {}).get(id(self))) is not None:
                 # After an error in a pool thread, the caller may have tried again there.

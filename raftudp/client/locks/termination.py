@@ -129,7 +129,8 @@ class Termination(SigtermHandler):
         return is_own
 
     def _stop(self) -> None:
-        was_requested, self.is_requested = self.is_requested, True
+        was_requested = self.is_requested
+        self.is_requested = True
         if self.held is None:
             raise _StopWaiting
         if was_requested:

@@ -68,7 +68,8 @@ class FailedViewCalls(ViewCalls[T]):
     """
 
     async def _items(self, timeout: float | None) -> list[tuple[str, T]]:
-        keys, fitting = self._keys, []
+        keys = self._keys
+        fitting = []
         items = await awaited(self._client.list(keys.prefix, timeout=timeout))
         for key, data, _ in items:
             with suppress(InvalidValue):

@@ -55,7 +55,8 @@ class JobSearch:
         self._queue = queue
         self._lease = lease
         self._group = group
-        self._now_s, self._random = queue.surroundings.monotonic_s, queue.surroundings.random
+        self._now_s = queue.surroundings.monotonic_s
+        self._random = queue.surroundings.random
         self._survey: QueueSurvey | None = None
         self._surveyed_s = 0.0
         self._survey_due_s = 0.0
@@ -187,7 +188,8 @@ class JobSearch:
         """Return an offer for a job that is stored as running but whose claim has ended. Returns
         None if this worker finds no such job that it may take.
         """
-        queue, unfit = self._queue, self._group.unfit
+        queue = self._queue
+        unfit = self._group.unfit
         while self._unclaimed:
             job_id = self._unclaimed.pop()
             if runs_job(queue.client, queue.prefix, job_id):  # the whole process has stood still
@@ -205,7 +207,8 @@ class JobSearch:
 
     async def _read_batch(self) -> bool:
         """Choose some of the oldest jobs, and read them. Returns whether there were any."""
-        queue, oldest = self._queue, self._oldest
+        queue = self._queue
+        oldest = self._oldest
         window = min(round(self._batch * self._spread), WINDOW_MAXIMUM)
         page = await queue.waiting_page(b"", window + len(self._missed))
         oldest.add_page(b"", page.items, is_last=not page.more)
@@ -231,7 +234,9 @@ class JobSearch:
 
     async def wait(self) -> None:
         """Wait until there may be a job, the lease is lost, or the worker must stop."""
-        queue, survey, self._survey = self._queue, self._survey, None
+        queue = self._queue
+        survey = self._survey
+        self._survey = None
         assert survey is not None, "`find_offer` has found nothing"
         if not self._is_announced:
             await queue.announce_idle(self._lease.id)

@@ -68,7 +68,8 @@ class JobState(NotCopied, Generic[LeaseT, T]):
         self._was_finish_called = True
         if self._group.is_forked or self._queue.client._own_locks.is_closed:
             self.check()
-        queue, own = self._queue, as_txn(changes, 0, "`finish`")
+        queue = self._queue
+        own = as_txn(changes, 0, "`finish`")
 
         async def finish(claim: JobClaim) -> Transacted | None:
             txn = queue.removal(claim, own)

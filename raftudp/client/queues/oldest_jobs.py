@@ -54,7 +54,9 @@ class OldestJobs:
         """Return the keys of the known jobs, oldest first. Jobs of the same revision are sorted by
         key.
         """
-        keys, ages, least = sorted(self._created), self._created.copy(), INTEGER_MAXIMUM
+        keys = sorted(self._created)
+        ages = self._created.copy()
+        least = INTEGER_MAXIMUM
         # A job of `put` that was given back has a new revision, but its ID still tells its place.
         for key in reversed(keys):
             if _ID_OF_PUT.fullmatch(key[-32:]):

@@ -163,7 +163,8 @@ class QueueKeys(Generic[T]):
 
     async def retry(self, job_id: str, timeout: float | None) -> bool:
         name = key_bytes(job_id)
-        failed, waiting = self.failed + name, self.waiting + name
+        failed = self.failed + name
+        waiting = self.waiting + name
         if (item := await methods.get(self.client, failed, timeout=timeout)) is None:
             return False
         unchanged = (matches(failed, item.revision), matches(waiting, 0))
@@ -175,7 +176,8 @@ class QueueKeys(Generic[T]):
         """Delete the failure records whose jobs are no longer in `failed`, because somebody has
         deleted or moved those jobs directly.
         """
-        recorded, failed = await self._ids(self._records), {*await self._ids(self.failed)}
+        recorded = await self._ids(self._records)
+        failed = {*await self._ids(self.failed)}
         steps = [
             Txn((matches(self.failed + job_id, 0),), self._record_removal(job_id))
             for job_id in recorded
@@ -314,7 +316,8 @@ class QueueKeys(Generic[T]):
         Without an offer, it tries to register the worker as idle under `idle_lease`. Returns
         whether the job was removed, and the new claim or None.
         """
-        is_valid, deletions = self._is_valid(claim), self._deletions(claim)
+        is_valid = self._is_valid(claim)
+        deletions = self._deletions(claim)
         with suppress(StoreFull, LeaseNotFound):  # the removal alone needs no room and no lease
             if offer is not None:
                 txn = Txn(is_valid, (*deletions, offer.txn), offer.txn.failure)
@@ -327,7 +330,8 @@ class QueueKeys(Generic[T]):
         return await self._succeeds(Txn(is_valid, deletions)), None
 
     async def put_aside(self, claim: JobClaim, reason: str) -> bool:
-        key, now = self._records + claim.id, self.surroundings.time_ns()
+        key = self._records + claim.id
+        now = self.surroundings.time_ns()
         put = PutKey(self.failed + claim.id, claim.data)
         attempts = min(claim.attempt, self.attempts)
         record = PutKey(key, record_of(reason, now, self.surroundings.owner(), attempts))
@@ -345,7 +349,8 @@ class QueueKeys(Generic[T]):
         """Make the claim expire after the queue's retry delay. Workers then pick the job up as if
         its worker had died. Returns whether the claim was still valid.
         """
-        key, ttl = self._claims + claim.id, self.retry_delay_s
+        key = self._claims + claim.id
+        ttl = self.retry_delay_s
         if not ttl:
             return await self._succeeds(Txn((matches(key, claim.token),), (DeleteRange(key),)))
         return bool(await methods.compare_and_set(self.client, key, claim.token, _DELAY, ttl=ttl))
@@ -406,7 +411,8 @@ def _claim_of(offer: JobOffer, receipt: Receipt) -> JobClaim | None:
 
 
 def _delay_s(delay: object) -> float:
-    least_s, most_s = TTL_MS_MINIMUM // 1_000, TTL_MS_MAXIMUM // 1_000
+    least_s = TTL_MS_MINIMUM // 1_000
+    most_s = TTL_MS_MAXIMUM // 1_000
     delay = calls.in_seconds(delay)
     if calls.is_number(delay) and (delay == 0 or least_s <= delay <= most_s):
         return delay

@@ -183,7 +183,8 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
         self, job: JobState[LeaseT, T], call: Callable[[], Awaitable[None]]
     ) -> str | None:
         """Call the user's function. Returns why the attempt has failed, or None."""
-        claim, lease = job._claim, job._lease
+        claim = job._claim
+        lease = job._lease
         lease._is_relied_on = True
         try:
             try:

@@ -78,7 +78,8 @@ class AddressRequests:
 
     def take_reported(self) -> list[ReportedAddress]:
         """The addresses that were reported since the last call."""
-        reported, self._reported = self._reported, []
+        reported = self._reported
+        self._reported = []
         return reported
 
 

@@ -124,11 +124,13 @@ class PendingAction(PendingRequest):
 
     def send(self, now_us: int) -> None:
         """Send the attempts that are due, and ask for a challenge if one is needed."""
-        transport, expect = self.requests.transport, self.requests.response_timers.expect
+        transport = self.requests.transport
+        expect = self.requests.response_timers.expect
         for attempt in self._open_attempts.values():
             if attempt.is_due and attempt.can_answer:
                 delivery = transport.send(attempt.server.address, attempt.message, now_us)
-                repeat, tries = partial(self._repeat, attempt), attempt.times_sent
+                repeat = partial(self._repeat, attempt)
+                tries = attempt.times_sent
                 attempt.response_timer = expect(attempt.server, delivery, tries, repeat, now_us)
                 attempt.is_due, attempt.times_sent = False, tries + 1
         if self._is_challenge_due and (server := self.choose_server(self.requests.search.leader)):
@@ -202,7 +204,8 @@ class PendingAction(PendingRequest):
 
     def receive(self, source: AnswerSource, answer: Answer, _now_us: int) -> None:
         """Process a challenge, or the answer that the request was executed."""
-        requests, challenger = self.requests, self._challenger
+        requests = self.requests
+        challenger = self._challenger
         if isinstance(answer, AdminAnswer) and answer.request in self._open_attempts:
             server = requests.roster.server_of(source)
             self.finish(Administered(server.address if server else source.server))

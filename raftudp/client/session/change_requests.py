@@ -156,7 +156,8 @@ class WatchedServers:
 
     def flush(self, now_us: int) -> None:
         """Queue the requests that may be sent now."""
-        window, self.leaving = self.window, {}
+        window = self.window
+        self.leaving = {}
         if not window.has_work:
             return
         if now_us >= self._burst_end_us:
@@ -331,7 +332,8 @@ class PendingChanges(PendingRequest):
         return True
 
     def finish(self, value: Value | ClientError) -> None:
-        equals, self._equals = self._equals, []
+        equals = self._equals
+        self._equals = []
         super().finish(value)
         for equal in equals:
             if not equal.is_ended:  # each caller raises its own error
@@ -346,7 +348,8 @@ class PendingChanges(PendingRequest):
         """Make the requests that share this request's result send their own messages. They ask for
         an immediate answer, because their deadlines may be near.
         """
-        equals, self._equals = self._equals, []
+        equals = self._equals
+        self._equals = []
         for equal in equals:
             equal._first, equal.wanted = None, equal.wanted._replace(wait_ms=0)
             equal.enqueue()
@@ -355,7 +358,9 @@ class PendingChanges(PendingRequest):
         """Ask the next server that may have the changes."""
         if self._may_share and self._join_equal():
             return
-        wanted, ours, watched = self.wanted, self.requests.roster.cluster, self._watched
+        wanted = self.wanted
+        ours = self.requests.roster.cluster
+        watched = self._watched
         if ours is not None and ours != wanted.cluster and not is_later(wanted.cluster, ours):
             self._lose(ours)
             return
@@ -389,7 +394,9 @@ class PendingChanges(PendingRequest):
         )
 
     def _message(self, wait_ms: int) -> Watch:
-        number, wanted, place = self.number, self.wanted, self._place
+        number = self.number
+        wanted = self.wanted
+        place = self._place
         if wanted.range is not None:
             key, end, with_previous, is_new = wanted.range
             is_new = is_new and not self._held
@@ -434,8 +441,10 @@ class PendingChanges(PendingRequest):
         last, else a random server. Returns None if all have failed this request in the current
         round.
         """
-        roster, current = self.requests.roster, self._watched.current
-        useless, leader = self.avoided | self.without_changes, self._preferred_leader()
+        roster = self.requests.roster
+        current = self._watched.current
+        useless = self.avoided | self.without_changes
+        leader = self._preferred_leader()
         if leader is not None and leader.address not in useless:
             self._leader = leader
             return leader
@@ -451,7 +460,9 @@ class PendingChanges(PendingRequest):
         return self._watched.random.choice(confirmed or answering or possible) if possible else None
 
     def _preferred_leader(self) -> KnownServer | None:
-        wanted, watched, search = self.wanted, self._watched, self.requests.search
+        wanted = self.wanted
+        watched = self._watched
+        search = self.requests.search
         # Not `serving`: a session that only watches never ends the doubt after a lost datagram.
         leader = search.open_leader
         if leader is None or leader.unanswered_count:
@@ -512,7 +523,8 @@ class PendingChanges(PendingRequest):
         """Process a replica's answer to the watch request. Raises DecodeError if its changes are
         malformed.
         """
-        server, after = self.requests.roster.server_of(source), self.wanted.after
+        server = self.requests.roster.server_of(source)
+        after = self.wanted.after
         self._watched.answered_us = now_us
         # An answer with changes comes before it is due, and counts as prompt. Otherwise a busy
         # watch would measure only its lost answers, and its timeout would grow towards a second.
@@ -556,7 +568,8 @@ class PendingChanges(PendingRequest):
             while held and held[-1].revision > place.after:
                 held.pop()
             # A watch that starts in the future must not report that revision as progress.
-            revision, seen = min(place.after, current), self.requests.seen_keys
+            revision = min(place.after, current)
+            seen = self.requests.seen_keys
             seen.highest = max(seen.highest, revision)
             self.finish(Changes(SharedChanges(held), revision, place.after < current))
             return
@@ -579,7 +592,8 @@ class PendingChanges(PendingRequest):
         """Handle a refusal, normally by asking another server. The request fails if the refusal is
         permanent, a restore is in progress, or the cluster was recovered since the watch began.
         """
-        server, theirs = self.requests.roster.server_of(source), source.cluster
+        server = self.requests.roster.server_of(source)
+        theirs = source.cluster
         if server is None:
             return
         is_other_epoch = answer.reason is RefusalReason.OTHER_EPOCH
@@ -661,7 +675,9 @@ def is_later(one: Cluster, other: Cluster) -> bool:
 
 
 def _changes_lost(pending: PendingChanges) -> ChangesLost:
-    after, mine, theirs = pending.wanted.after, pending.wanted.cluster, pending.other_cluster
+    after = pending.wanted.after
+    mine = pending.wanted.cluster
+    theirs = pending.other_cluster
     begins_after, loss = min(pending.beginnings, default=(None, Loss.NONE))
     if theirs is None:
         why = f"the changes after revision {after} are lost: {CAUSES[loss]}"

@@ -160,7 +160,8 @@ class Session:
         self._read_ahead = ReadAhead(self._timers, self.submit, self._drop_own)
 
     def _send_hello(self, address: str, hello: Hello, now_us: int) -> None:
-        server, early = self.roster.servers.get(address), self._response_timers.early
+        server = self.roster.servers.get(address)
+        early = self._response_timers.early
         delivery = self._transport.send(address, hello, now_us)
         if server is None or server.process is not None:
             return  # only a new client repeats it: during an election, a crowd must not ask more
@@ -515,12 +516,14 @@ class Session:
 
     def take_completions(self) -> list[Completion]:
         """The operations that have ended since the last call."""
-        completions, self._completions = self._completions, []
+        completions = self._completions
+        self._completions = []
         return completions
 
     def next_deadline(self) -> int | None:
         """When `handle_timer` must be called, or None."""
-        timer_us, deadline_us = self._timers.next_us(), self._deadlines.next_us()
+        timer_us = self._timers.next_us()
+        deadline_us = self._deadlines.next_us()
         if timer_us is None or deadline_us is None:
             return deadline_us if timer_us is None else timer_us
         return min(timer_us, deadline_us)

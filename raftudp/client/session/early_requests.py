@@ -100,7 +100,8 @@ class EarlyRequests:
         """Resend a request before its timeout, if a copy can help and the repetition budget allows
         it. A write is resent as a probe, which is never executed.
         """
-        request, sent_us = delivery.request, delivery.progress_us
+        request = delivery.request
+        sent_us = delivery.progress_us
         # A request that was cancelled before it left may have ended as "not done".
         if request is None or delivery.is_under_way or not delivery.may_have_arrived:
             return
@@ -134,7 +135,9 @@ class EarlyRequests:
         """Record the response time of a request that has ended, if the server has answered since it
         was sent. Watches and lock waits whose answer the replica may delay are not measured.
         """
-        request, sent_us, now_us = delivery.request, delivery.progress_us, server.answered_us
+        request = delivery.request
+        sent_us = delivery.progress_us
+        now_us = server.answered_us
         if request is None or now_us is None or now_us < sent_us:
             return
         if not _is_held(request):

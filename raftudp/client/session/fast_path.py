@@ -170,7 +170,9 @@ class FastPathSession(Session):
         """Enable the fast path and return its route, if the latest answer came from the leader and
         the write session is idle. Otherwise return None. No request may be pending.
         """
-        source, leader, writes = self._source, self._search.serving, self._writes.idle_session()
+        source = self._source
+        leader = self._search.serving
+        writes = self._writes.idle_session()
         if (
             source is None
             or leader is None
@@ -198,7 +200,8 @@ class FastPathSession(Session):
         """Mark the fast path's request as sent, and return the leader's address, the cluster to
         name, and the message. Returns None if there is no unsent request.
         """
-        path, request = self._path, self._request
+        path = self._path
+        request = self._request
         if path is None or request is None or request.asked_us is not None:
             return None
         operation = request.operation
@@ -236,7 +239,8 @@ class FastPathSession(Session):
 
         Otherwise change nothing and return False. The caller must then call `receive_answer`.
         """
-        path, request = self._path, self._request
+        path = self._path
+        request = self._request
         if path is None or request is None or request.asked_us is None or sender != path.sender:
             return False
         operation = request.operation
@@ -258,7 +262,8 @@ class FastPathSession(Session):
                 value = found(operation.key, answer.results[0], revision)
         if value is None:
             return False
-        seen, leader = self._requests.seen_keys, path.leader
+        seen = self._requests.seen_keys
+        leader = path.leader
         seen.highest = max(seen.highest, revision)
         leader.answered_us, leader.unanswered_count = now_us, 0
         self._response_timers.answered(leader, request.asked_us)
@@ -297,12 +302,15 @@ class FastPathSession(Session):
         """Leave the fast path. A pending request passes to the ordinary `Session`, which continues
         as if it had started that request itself.
         """
-        path, request = self._path, self._request
+        path = self._path
+        request = self._request
         self._path = self._request = None
         self.is_quiet = False
         if path is None or request is None:
             return
-        handle, operation, submitted_us = request.handle, request.operation, request.submitted_us
+        handle = request.handle
+        operation = request.operation
+        submitted_us = request.submitted_us
         self._deadlines.add(handle, request.deadline_us)
         if request.asked_us is None:
             self._start(handle, operation, submitted_us)

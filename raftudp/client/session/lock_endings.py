@@ -63,7 +63,8 @@ class LockEndings:
         """Remove and return the queued transactions that release locks, for the session to
         submit.
         """
-        transactions, self._next = self._next, []
+        transactions = self._next
+        self._next = []
         return transactions
 
     def take_answer(self, handle: int, value: Value | ClientError) -> None:

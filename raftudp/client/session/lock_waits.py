@@ -58,7 +58,8 @@ class PendingLockWait(PendingRequest):
 
     def send(self, now_us: int) -> None:
         """Ask the leader, or wait for one."""
-        requests, wanted = self.requests, self._wanted
+        requests = self.requests
+        wanted = self._wanted
         ours = requests.roster.cluster
         if ours is not None and ours != wanted.cluster and not is_later(wanted.cluster, ours):
             self.epoch_changed()
@@ -92,7 +93,8 @@ class PendingLockWait(PendingRequest):
         """Process the answer to the `LockWait`, or to the Hello that checks whether its server
         leads. Raises DecodeError if a page of changes is malformed.
         """
-        server, after = self._server, self._wanted.after
+        server = self._server
+        after = self._wanted.after
         match answer:
             case LockTurn():
                 self.finish(Changes((), after, False, is_turn=True))
@@ -118,7 +120,8 @@ class PendingLockWait(PendingRequest):
         """Handle a refusal: retry the request, or fail it if the refusal is permanent or a restore
         is in progress.
         """
-        server, reason = self._server, answer.reason
+        server = self._server
+        reason = answer.reason
         if server is None or self.response_timer is None:  # an early repetition is refused too
             return
         self.note_refusal(server, reason)

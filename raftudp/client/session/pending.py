@@ -140,7 +140,8 @@ class PendingRequests:
         if self.leaderless and self.search.leader is not None:
             self.queue, self.leaderless = self.leaderless | self.queue, {}
         if self.queue:
-            queue, self.queue = self.queue, {}
+            queue = self.queue
+            self.queue = {}
             for request in queue:
                 request.send(now_us)
         if self.leaderless:
@@ -217,7 +218,8 @@ class PendingRequest(PendingOperation):
         window: RequestWindow[PendingRequest] | None = None,
     ) -> None:
         requests = self.requests = submission.requests
-        self.handle, self.submitted_us = submission.handle, submission.time_us
+        self.handle = submission.handle
+        self.submitted_us = submission.time_us
         self.kind = kind
         self.directed_to = server
         """The address of the only server that is asked, if the caller named one."""
@@ -344,7 +346,8 @@ class PendingRequest(PendingOperation):
 
     def stop_waiting(self) -> None:
         """Cancel the timer, unless other requests in the same message still wait."""
-        timer, self.response_timer = self.response_timer, None
+        timer = self.response_timer
+        self.response_timer = None
         if timer is not None:
             timer.unanswered -= 1
             if timer.unanswered == 0:
@@ -352,7 +355,8 @@ class PendingRequest(PendingOperation):
 
     def why_unanswered(self) -> NoAnswer:
         """Why there is no answer, as far as is known."""
-        window, server = self.window, self.overloaded_server
+        window = self.window
+        server = self.overloaded_server
         if server is not None and not server.unanswered_count:
             return overloaded(server)
         if window is not None and window.holds_back(self) and self.requests.search.serving:

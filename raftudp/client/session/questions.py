@@ -100,7 +100,8 @@ class PendingQuestion(PendingRequest):
     def __init__(self, submission: Submission, question: Question) -> None:
         message, server = question
         stale = getattr(message, "stale", False)
-        kind, window = REQUESTS[type(message)], None
+        kind = REQUESTS[type(message)]
+        window = None
         if kind.scope is Scope.STORE and server is None:
             # Renewals and their checks have their own windows, so they never wait for others.
             name = (type(message), stale)
@@ -164,14 +165,16 @@ class PendingQuestion(PendingRequest):
             self._take(source, answer, now_us)
 
     def _note_answer(self, source: AnswerSource, now_us: int) -> None:
-        server, timer = self.requests.roster.server_of(source), self.response_timer
+        server = self.requests.roster.server_of(source)
+        timer = self.response_timer
         if self.is_for_leader:
             self.requests.search.confirm(server)
         if self.window is not None and timer is not None and timer.server is server:
             self.window.round_trips.note_unless_lost(now_us - self.asked_us)
 
     def _take(self, source: AnswerSource, answer: Answer, _now_us: int) -> None:
-        roster, address = self.requests.roster, self.directed_to
+        roster = self.requests.roster
+        address = self.directed_to
         if isinstance(answer, StatusAnswer) and address is not None and not self.replica_name:
             if _is_from_wrong_replica(answer, address):
                 roster.went_unanswered(roster.server_at(address))
@@ -197,13 +200,16 @@ class PendingQuestion(PendingRequest):
         self, source: AnswerSource, answer: RequestRefused, _number: int, now_us: int
     ) -> None:
         """Handle a refusal: retry the request if that can help, or else end it with an error."""
-        roster, timer, reason = self.requests.roster, self.response_timer, answer.reason
+        roster = self.requests.roster
+        timer = self.response_timer
+        reason = answer.reason
         if timer is None or roster.server_of(source) not in (None, timer.server):
             return  # another server was asked since
         if self.is_pausing and reason in RETRY_LATER:
             return  # an early repetition is refused too
         timer.delivery.request = None
-        server, is_on_store = timer.server, self.kind.scope is Scope.STORE
+        server = timer.server
+        is_on_store = self.kind.scope is Scope.STORE
         self.note_refusal(server, reason)
         # The refusal named the new recovery epoch, so the next message names it too.
         is_old_epoch = is_on_store and reason is RefusalReason.OTHER_EPOCH
@@ -274,7 +280,8 @@ def expect_answers(
                 question.repeat()
 
     tries = max([question.tries for question in questions])
-    expect, window = questions[0].requests.response_timers.expect, questions[0].window
+    expect = questions[0].requests.response_timers.expect
+    window = questions[0].window
     of_kind = None if window is None else window.round_trips
     timer = expect(server, delivery, tries, ask_again, now_us, of_kind=of_kind)
     timer.unanswered = len(questions)
@@ -360,7 +367,8 @@ class GetBatches:
                 size = GET_OVERHEAD_BYTES + len(get.key)
                 if batch_bytes + size > budget or len(batch) == COMMANDS_PER_REQUEST_MAXIMUM:
                     self._send(server, stale, batch, now_us)
-                    batch, batch_bytes = [], 0
+                    batch = []
+                    batch_bytes = 0
                 batch.append(get)
                 batch_bytes += size
             self._send(server, stale, batch, now_us)

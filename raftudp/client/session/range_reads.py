@@ -72,10 +72,13 @@ class PendingRange(PendingQuestion):
     _for_etcd = True
 
     def __init__(self, submission: Submission, wanted: ReadRange, deadlines: Deadlines) -> None:
-        self.requests, self.wanted, self._deadlines = submission.requests, wanted, deadlines
+        self.requests = submission.requests
+        self.wanted = wanted
+        self._deadlines = deadlines
         self._is_probing = False
         """Whether the read asks only for a few keys, to find out whether the range is short."""
-        fetch, window = wanted.fetch, None
+        fetch = wanted.fetch
+        window = None
         if wanted.server is None:
             window = self._window("short", QUESTIONS_AT_A_TIME)
             if fetch.end and (fetch.limit is None or fetch.limit > SHORT_READ_KEYS):
@@ -157,7 +160,8 @@ class PendingRange(PendingQuestion):
         if self._first is not None:
             entries = entries or 0
         if self._is_probing:
-            limit, size_bytes = SHORT_READ_KEYS + 1, 0
+            limit = SHORT_READ_KEYS + 1
+            size_bytes = 0
         elif size_bytes is None:
             size_bytes = 0 if self._first is None else LIST_PAGES_BYTES_MAXIMUM
         else:
@@ -202,7 +206,8 @@ class PendingRange(PendingQuestion):
 
     def _keep(self, answer: wire.RangePage) -> None:
         """Add the keys of a non-empty page to the result, or pass them to `wanted.sink`."""
-        (_, keys, records), sink = answer.page, self.wanted.sink
+        _, keys, records = answer.page
+        sink = self.wanted.sink
         self._start = keys[-1] + b"\0"
         if self.wanted.size_bytes:
             self._size_bytes += page_bytes(keys, records)
@@ -226,7 +231,8 @@ class PendingRange(PendingQuestion):
             else:
                 self.finish(self._failure(page))
             return
-        is_first, self._first = self._first is None, self._first or page
+        is_first = self._first is None
+        self._first = self._first or page
         total, keys, _ = page.page
         self._revision, self._more = page.revision, 0 < len(keys) < total
         if keys:
@@ -243,7 +249,9 @@ class PendingRange(PendingQuestion):
 
     @property
     def _needs_more(self) -> bool:
-        limit, size_bytes, count = self.wanted.fetch.limit, self.wanted.size_bytes, self._count
+        limit = self.wanted.fetch.limit
+        size_bytes = self.wanted.size_bytes
+        count = self._count
         has_room = size_bytes is None or self._size_bytes < size_bytes or not count
         return self._more and has_room and not self._is_stopped and (limit is None or count < limit)
 
@@ -257,8 +265,10 @@ class PendingRange(PendingQuestion):
 
     def _complete(self) -> None:
         assert self._first is not None
-        items, first = self._items[: self.wanted.fetch.limit], self._first
-        total, cluster = first.page.total, self.requests.roster.cluster
+        items = self._items[: self.wanted.fetch.limit]
+        first = self._first
+        total = first.page.total
+        cluster = self.requests.roster.cluster
         current = first.current
         if self.wanted.fetch == NO_KEYS:  # it shows no data, so a replica that is behind will do
             current = max(current, self.requests.seen_keys.highest)
@@ -304,7 +314,8 @@ class PendingRange(PendingQuestion):
         """Extend the expired deadline of the current page, if this is a long read that was only
         delayed by other reads that make progress. Returns whether the deadline was extended.
         """
-        window, limit = self.window, self.wanted.fetch.limit
+        window = self.window
+        limit = self.wanted.fetch.limit
         is_short = self._is_probing or (limit is not None and limit <= SHORT_READ_KEYS)
         if window is None or is_short or not self._may_wait_long:
             return False
@@ -371,7 +382,8 @@ class PendingList(PendingRange):
         )
 
     def _complete(self) -> None:
-        items, cluster = tuple(self._items[: self._list.limit]), self.requests.roster.cluster
+        items = tuple(self._items[: self._list.limit])
+        cluster = self.requests.roster.cluster
         # Pages of two series can have more keys together than each series would have sent.
         more = (self._more or len(items) < len(self._items)) and self._list.is_one_page
         self.finish(Listing(items, self._revision, self._revision, cluster, more))

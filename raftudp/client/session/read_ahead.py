@@ -132,7 +132,8 @@ class ReadAhead:
     def flush(self, now_us: int) -> None:
         """Start the requests that are due."""
         if self._due:
-            due, self._due = self._due, []
+            due = self._due
+            self._due = []
             for paused in due:
                 has_room = paused.size_bytes < LITTLE_BYTES or self._size_bytes < BYTES_MAXIMUM
                 if has_room and paused.handle is None and not paused.is_stopped:

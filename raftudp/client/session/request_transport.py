@@ -170,7 +170,8 @@ class RequestTransport:
 
     def take_outgoing(self, now_us: int) -> list[Outgoing]:
         """The messages to send now: small requests, acknowledgements, and then parts."""
-        out, self._out = self._out, []
+        out = self._out
+        self._out = []
         if now_us >= self._unacknowledged.due_us:
             for (server, process), transfers in self._unacknowledged.take().items():
                 for message in self._receiver.acknowledgements(process, transfers):
@@ -231,7 +232,8 @@ class RequestTransport:
         """Append the request parts that may be sent now to `out`. Returns the time at which this
         method must be called again.
         """
-        clusters, due_us = self._clusters, NEVER
+        clusters = self._clusters
+        due_us = NEVER
         for server, sender in self._senders.items():
             if sender:
                 self._resize(sender, self.body_bytes(server), now_us)
@@ -267,7 +269,8 @@ class RequestTransport:
 
         Raises DecodeError if they contradict earlier ones.
         """
-        body, part = self._receiver.receive(process, parts, now_us), first_part(parts)
+        body = self._receiver.receive(process, parts, now_us)
+        part = first_part(parts)
         is_paced = part.transfer >= FIRST_TRANSFER
         self._latest_parts[server] = (now_us, is_paced)
         if is_paced:

@@ -85,7 +85,9 @@ class ResponseTimer:
             self.wait_until(now_us + self._wait_us)
 
     def _repeat_early(self, now_us: int) -> None:
-        server, search, sent_us = self.server, self._shared.search, self.delivery.progress_us
+        server = self.server
+        search = self._shared.search
+        sent_us = self.delivery.progress_us
         if now_us < sent_us + self._wait_us:
             self._shared.early.repeat(server, self.delivery, now_us)
             was_idle = sent_us - (server.answered_us or 0) > IDLE_US
@@ -100,7 +102,9 @@ class ResponseTimer:
         self._timer = self._shared.timers.schedule(when_us, self._check)
 
     def _check(self, now_us: int) -> None:
-        delivery, server, wait_us = self.delivery, self.server, self._wait_us
+        delivery = self.delivery
+        server = self.server
+        wait_us = self._wait_us
         due_us = delivery.progress_us + wait_us
         if due_us > now_us:
             self.wait_until(due_us)
@@ -116,7 +120,8 @@ class ResponseTimer:
         if delivery.is_under_way or now_us < due_us + 2 * delivery.duration_us:
             self.wait_until(now_us + wait_us)
         else:
-            on_timeout, self.checked_us = self._on_timeout, now_us
+            on_timeout = self._on_timeout
+            self.checked_us = now_us
             delivery.request = None
             self._end()
             on_timeout()
@@ -129,7 +134,8 @@ class ResponseTimer:
         But a watch would move to another replica, and a replica up to version 0.4 would send all
         parts again.
         """
-        transport, address = self._shared.transport, self.server.address
+        transport = self._shared.transport
+        address = self.server.address
         if not transport.is_receiving_from(address, now_us - self._wait_us):
             return False
         if transport.is_pacing(address, now_us):

@@ -443,7 +443,8 @@ class Roster:
         """Addresses that did not answer since the last call. Their names may resolve to new
         addresses.
         """
-        newly_silent, self._newly_silent = self._newly_silent, set()
+        newly_silent = self._newly_silent
+        self._newly_silent = set()
         return newly_silent
 
     def take_turns(self, count: int) -> list[KnownServer]:

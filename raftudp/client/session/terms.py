@@ -64,7 +64,8 @@ class Terms:
         if not self.is_followed or status.cluster is None:
             return
         led = status.term if status.leader.name else status.last_log_term
-        term, cluster_id = rising_term(status.cluster, led), status.cluster.cluster_id
+        term = rising_term(status.cluster, led)
+        cluster_id = status.cluster.cluster_id
         if term >= self.latest.get(cluster_id, 0):
             self.latest[cluster_id], self._latest_us = term, now_us
         if server is not None:
@@ -74,7 +75,8 @@ class Terms:
         """Whether the last term that `server` reported is lower than the highest known term, and
         another server has reported that highest term recently (see `REACHABLE_US`).
         """
-        cluster, told = self._roster.cluster, self._told.get(server.address)
+        cluster = self._roster.cluster
+        told = self._told.get(server.address)
         if cluster is None or told is None or told >= self.latest.get(cluster.cluster_id, 0):
             return False
         return (server.answered_us or 0) < self._latest_us + REACHABLE_US

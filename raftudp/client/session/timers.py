@@ -64,7 +64,8 @@ class RoundTrips:
         the next repetition. Consecutive late answers must count, or the timeout would never adapt
         to a slow server.
         """
-        was_late, self._was_late = self._was_late, round_trip_us > self.timeout_us
+        was_late = self._was_late
+        self._was_late = round_trip_us > self.timeout_us
         if was_late or not self._was_late:
             self.note(round_trip_us)
 
@@ -143,7 +144,8 @@ class Deadlines:
         removed.
         """
         due: dict[int, None] = {}
-        times, places = self._times, [0]
+        times = self._times
+        places = [0]
         for place in places:  # visits only the top of the heap
             if place < len(times) and times[place] <= now_us:
                 due[times[place]] = None
@@ -195,6 +197,7 @@ class Timers:
         heap = self._heap
         while heap and heap[0][0] <= now_us:
             timer = heapq.heappop(heap)[2]
-            action, timer.action = timer.action, None
+            action = timer.action
+            timer.action = None
             if action is not None:
                 action(now_us)

@@ -214,7 +214,8 @@ class RequestWindow(Generic[T]):
         While there is a backlog, the newest and the oldest request alternate. Thus new calls need
         not wait for the whole backlog, and old requests don't starve.
         """
-        waiting, passed_over = self._waiting, self._passed_over
+        waiting = self._waiting
+        passed_over = self._passed_over
         is_overloaded = self._is_overloaded
         if is_overloaded:
             while waiting and now_us - next(iter(waiting.values())) > self._wait_us_maximum:

@@ -300,7 +300,9 @@ class WriteSession:
 
     def first_incomplete(self) -> int:
         """The lowest sequence number without an outcome."""
-        first, pending, end = self._first_incomplete, self.pending, self.next_sequence
+        first = self._first_incomplete
+        pending = self.pending
+        end = self.next_sequence
         while first < end and first not in pending:
             first += 1
         self._first_incomplete = first
@@ -351,7 +353,8 @@ class Writes:
         self._current = WriteSession(client_id)
         self._sessions = {client_id: self._current}
         """The current session, and earlier ones that still have pending writes, by client ID."""
-        timers, size = self._response_timers.timers, SESSION_OUTSTANDING_MAXIMUM
+        timers = self._response_timers.timers
+        size = SESSION_OUTSTANDING_MAXIMUM
         self.renewals: RequestWindow[PendingWrite] = RequestWindow(timers, size, size)
         self.others: RequestWindow[PendingWrite] = RequestWindow(timers, size, size)
         self.long: RequestWindow[PendingWrite] = RequestWindow(
@@ -468,7 +471,8 @@ class Writes:
 
     def _send_renewals(self, leader: KnownServer, now_us: int) -> None:
         """Send the renewals before the other writes, and not in the same message."""
-        ready, window = self._ready, self.renewals
+        ready = self._ready
+        window = self.renewals
         renewals = [write for write in ready if write.window is window]
         if not renewals:
             return
@@ -507,7 +511,8 @@ class Writes:
                 or len(batch) == COMMANDS_PER_REQUEST_MAXIMUM
             ):
                 self._send(leader, batch, now_us)
-                batch, batch_bytes = [], 0
+                batch = []
+                batch_bytes = 0
             if not batch:
                 is_paced = size > budget or len(self._attempts) >= UNPACED_ATTEMPTS_MAXIMUM
                 room = in_parts if is_paced else budget
@@ -605,7 +610,8 @@ class Writes:
 
     def _start_timer(self, leader: KnownServer, attempt: Attempt, now_us: int) -> None:
         """Wait for the answer to an attempt that was sent."""
-        number, writes = attempt.number, attempt.writes
+        number = attempt.number
+        writes = attempt.writes
         self._attempts[number] = attempt
         tries = 1
         for write in writes.values():

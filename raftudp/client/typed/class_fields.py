@@ -162,7 +162,8 @@ def _class_fields(kind: Any) -> dict[str, RecordField] | None:
         declared = getattr(kind, "__pydantic_fields__", None) or getattr(kind, "model_fields", {})
         fields = [_model_field(name, info) for name, info in declared.items()]
     elif issubclass(kind, msgspec.Struct):
-        names, defaults = kind.__struct_fields__, kind.__struct_defaults__
+        names = kind.__struct_fields__
+        defaults = kind.__struct_defaults__
         defaults = (ABSENT,) * (len(names) - len(defaults)) + defaults
         described = zip(names, kind.__struct_encode_fields__, defaults, strict=True)
         fields = [RecordField(name, (key,), default) for name, key, default in described]

@@ -57,7 +57,9 @@ def _part(hint: Any, step: PathStep) -> list[Any]:
     """Return the type that `hint` declares for the field or item that `step` selects, in a list.
     The list is empty if `hint` can't be the type of `step.owner`.
     """
-    origin, arguments, owner = get_origin(hint) or hint, get_args(hint), step.owner
+    origin = get_origin(hint) or hint
+    arguments = get_args(hint)
+    owner = step.owner
     if hint is Any:
         return [Any]
     if not isinstance(origin, type):

@@ -48,7 +48,8 @@ def differences(value: Any, copy: Any, *, as_base_class: bool = False) -> list[V
             return [ValueDifference((), value, copy)]
         found: list[ValueDifference] = []
         for name, field in fields.items():
-            written, read = getattr(value, name, ABSENT), getattr(copy, name, ABSENT)
+            written = getattr(value, name, ABSENT)
+            read = getattr(copy, name, ABSENT)
             if type(written) is type(read) and type(read) in SCALARS and written == read:
                 continue  # the usual case needs no call
             if field.is_stored and not (field.exclude_if and field.exclude_if(written)):

@@ -166,7 +166,8 @@ class UnknownFields:
         else:
             places = places_in_json(value, parsed) if nested else {}
             if old and isinstance(value, dict if isinstance(old.value, dict) else type(old.value)):
-                inner, is_array = old.inner, isinstance(parsed, list)
+                inner = old.inner
+                is_array = isinstance(parsed, list)
                 for key, unknown in old.unknown.items():
                     if (
                         isinstance(key, int) and key >= len(parsed)
@@ -199,7 +200,8 @@ class UnknownFields:
         """
         assert old.items is not None
         identities = {index: id(_without_root(item)) for index, item in nested}
-        present, gone = {*identities.values()}, defaultdict(list)
+        present = {*identities.values()}
+        gone = defaultdict(list)
         for index, one in reversed(old.inner.items()):
             if id(one.value) not in present:
                 gone[old.items[index]].append(one)
@@ -226,7 +228,8 @@ def _nested_parts(value: Any, parsed: Any) -> list[tuple[Any, Any]] | None:
 def _unknown(value: Any, parsed: Any) -> dict[Any, Any]:
     if isinstance(parsed, dict) and fields_of(value) is not None:
         kind: type = type(value)
-        known, extras = known_keys(kind), extras_of(value)
+        known = known_keys(kind)
+        extras = extras_of(value)
         return {key: one for key, one in parsed.items() if key not in known and key not in extras}
     places = {*places_in_json(value, parsed).values()}
     if isinstance(value, msgspec.Struct):

@@ -92,7 +92,8 @@ class ValueFormat:
             if changes and (shorter := _without_defaults(value, data, changes)):
                 remaining = self.changes(value, shorter)
                 if len(remaining) < len(changes) and not any(map(_may_have_moved, remaining)):
-                    data, changes = shorter, remaining
+                    data = shorter
+                    changes = remaining
             if not changes:
                 return data
             losses = [one for one in changes if not _is_set_by_class(one)]
@@ -229,10 +230,12 @@ def _without_defaults(value: Any, data: bytes, changes: list[ValueDifference]) -
     """
     if not any(change.path for change in changes):
         return None
-    whole, is_shorter = parse_exactly(data), False
+    whole = parse_exactly(data)
+    is_shorter = False
     known: dict[int, tuple[Any, dict[Any, Any], dict[Any, Any]]] = {}
     for change in changes:
-        part, parsed = value, whole
+        part = value
+        parsed = whole
         for step in change.path:
             if is_root_model(part):
                 part = part.root
@@ -273,7 +276,8 @@ def _explanation(difference: ValueDifference) -> str:
     secret.
     """
     path, written, read = difference
-    place, kind = f"`{path_text(path)}`", type(written).__name__
+    place = f"`{path_text(path)}`"
+    kind = type(written).__name__
     if path and hasattr(path[-1].owner, "__attrs_attrs__") and path[-1].name.startswith("_"):
         return (
             f"{place} is a private attribute, which is not stored. Rename it, or declare it with"

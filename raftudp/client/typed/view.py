@@ -56,7 +56,8 @@ class ViewCalls(Generic[T]):
         keep_lease: bool,
         timeout: float | None,
     ) -> T | None:
-        keys, full = self._keys, self._keys.full(key)
+        keys = self._keys
+        full = self._keys.full(key)
 
         def change(data: bytes | None) -> bytes | Deletion:
             new = keys.updated(full, data, function)

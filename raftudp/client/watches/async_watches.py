@@ -156,7 +156,9 @@ class TaskMirror(MirrorState[AsyncWatch, K, V]):
 
     async def close(self) -> None:
         """Stop the updates. The contents can still be read."""
-        is_abandoned, task, self._task = self._is_abandoned, self._task, None
+        is_abandoned = self._is_abandoned
+        task = self._task
+        self._task = None
         if is_abandoned:
             self._close_copy()
         elif task is not None:

@@ -435,7 +435,8 @@ class ThreadMirror(MirrorState[Watch, K, V]):
         self._next_load_s = math.inf  # `on_change` may read the mirror
         try:
             self._watch = self._start_watch()
-            usual_s, self._watch._timeout_s = self._watch._timeout_s, timeout_s
+            usual_s = self._watch._timeout_s
+            self._watch._timeout_s = timeout_s
             try:
                 run_blocking(self._read_contents)
             finally:

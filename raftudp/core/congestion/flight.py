@@ -32,7 +32,8 @@ class _Run:
     __slots__ = ("end", "first", "is_repeated", "sent", "serial")
 
     def __init__(self, first: int, end: int, serial: int, is_repeated: bool, sent: Sent) -> None:
-        self.first, self.end = first, end
+        self.first = first
+        self.end = end
         self.serial = serial
         """The serial number of the run's first datagram. All datagrams of a flight are counted in
         the order of sending.
@@ -93,7 +94,8 @@ class Flight:
         """Record a run of datagrams with a total of `size_bytes`. None of their keys may be in
         flight. `is_repeated` marks a retransmission.
         """
-        sent, by_key = self.path.sent(size_bytes, now_us), self._by_key
+        sent = self.path.sent(size_bytes, now_us)
+        by_key = self._by_key
         run = _Run(keys.start, keys.stop, self._serial + 1, is_repeated, sent)
         if not by_key or by_key[-1].end <= run.first:
             by_key.append(run)
@@ -111,9 +113,12 @@ class Flight:
         `ranges` must not be an iterator over this flight.
         """
         count = size_bytes = latest_serial = latest_repeated = 0
-        timed, measures_base, first_repeated = None, False, NEVER
+        timed = None
+        measures_base = False
+        first_repeated = NEVER
         for run in [run for keys in ranges for run in self._take(keys)]:
-            sent, last_serial = run.sent, run.serial + run.end - run.first - 1
+            sent = run.sent
+            last_serial = run.serial + run.end - run.first - 1
             count += run.end - run.first
             size_bytes += sent.size_bytes
             if run.first <= self._probe_key < run.end:
@@ -123,7 +128,8 @@ class Flight:
             if not run.is_repeated:
                 measures_base |= sent.measures_base
                 if last_serial > latest_serial:
-                    latest_serial, timed = last_serial, sent
+                    latest_serial = last_serial
+                    timed = sent
             elif 2 * (now_us - sent.sent_us) >= self.path.rtt_us:  # otherwise it was the first copy
                 first_repeated = min(first_repeated, run.serial)
                 latest_repeated = max(latest_repeated, last_serial)
@@ -133,7 +139,8 @@ class Flight:
             # Taking a first copy for the second one would make all that was sent between them count
             # as lost. So only one repetition counts, and only if nothing else explains the answer.
             # An older datagram is not timed, because its own acknowledgement may have been lost.
-            latest_serial, timed = latest_serial or first_repeated, None
+            latest_serial = latest_serial or first_repeated
+            timed = None
         elif timed is not None:
             timed.measures_base = measures_base  # they arrived together, so it met no queue either
         self._arrived_serial = max(self._arrived_serial, latest_serial)
@@ -206,8 +213,10 @@ class Flight:
         """Remove and return the runs with `keys`. A run that also has other keys is split."""
         if not keys:
             return []
-        begin, end = self._divide_at(keys.start), self._divide_at(keys.stop)
-        runs, in_order = self._by_key[begin:end], self._in_order
+        begin = self._divide_at(keys.start)
+        end = self._divide_at(keys.stop)
+        runs = self._by_key[begin:end]
+        in_order = self._in_order
         del self._by_key[begin:end]
         if runs == in_order[: len(runs)]:
             del in_order[: len(runs)]

@@ -349,7 +349,8 @@ class Path:
             self._silent_since_us = now_us
         # A heartbeat does not wait for the window, so it may leave before the queue is drained.
         if self._measures_base and self.in_flight_bytes < self.window_bytes:
-            measures_base, self._measures_base = True, False
+            measures_base = True
+            self._measures_base = False
         self.may_probe = False
         in_flight_bytes = self.in_flight_bytes = self.in_flight_bytes + size_bytes
         if in_flight_bytes >= self.window_bytes:
@@ -365,7 +366,8 @@ class Path:
         round-trip time. It is None if that datagram was sent more than once, because then it is
         unknown which copy arrived.
         """
-        silent_us, self._silent_since_us = now_us - self._silent_since_us, now_us
+        silent_us = now_us - self._silent_since_us
+        self._silent_since_us = now_us
         was_silent = (
             silent_us > TIMEOUT_US_MINIMUM and silent_us > SILENT_TIMEOUTS * self._first_timeout_us
         )
@@ -376,7 +378,8 @@ class Path:
         cycle = self._cycle
         cycle.arrived += count
         if now_us != self._batch_us:
-            self._batch_us, self._batch_bytes = now_us, 0
+            self._batch_us = now_us
+            self._batch_bytes = 0
         self._batch_bytes += size_bytes
         cycle.batch_bytes = max(cycle.batch_bytes, self._batch_bytes)
         if timed is not None:
@@ -413,7 +416,8 @@ class Path:
         # After persistent congestion nothing is known about the rate.
         self._regained_bytes = max(self._unanswered_bytes // 2, 1)
         self._unanswered_bytes = self._ceiling_bytes = 0
-        self._pipe_bytes, self._is_starting = self._datagram_bytes, True
+        self._pipe_bytes = self._datagram_bytes
+        self._is_starting = True
         self._previous = _Cycle(0, self._pipe_bytes)
         self._begin_cycle(self._silent_since_us)
 
@@ -467,7 +471,9 @@ class Path:
                 self._is_starting = False
                 self._set_window()
         if now_us >= self._drain_us:
-            self._drain_us, self._is_draining, self._measures_base = NEVER, True, True
+            self._drain_us = NEVER
+            self._is_draining = True
+            self._measures_base = True
             self._begin_cycle(now_us)
         elif sent_us >= cycle.began_us and now_us >= cycle.began_us + CYCLE_US_MINIMUM:
             self._end_cycle(now_us)
@@ -476,7 +482,8 @@ class Path:
         """End a measurement cycle and begin the next. The window is adapted only if it was full in
         the previous cycle, in which the measured datagrams were sent.
         """
-        cycle, previous = self._cycle, self._previous
+        cycle = self._cycle
+        previous = self._previous
         if self._is_draining:
             # A window that was reduced on purpose says nothing about the path.
             self._is_draining = cycle.was_full = False
@@ -500,7 +507,8 @@ class Path:
         # The window was the limit, so the measurements show what the path can deliver.
         self._pipe_bytes = max(cycle.pipe_bytes, previous.pipe_bytes)
         has_grown = 20 * cycle.pipe_bytes > 21 * cycle.first_pipe_bytes
-        queue_us, wanted_us = cycle.rtt_us - self._base_rtt_us, self._queue_us
+        queue_us = cycle.rtt_us - self._base_rtt_us
+        wanted_us = self._queue_us
         self._is_starting = has_grown and queue_us < wanted_us // 4
         self._ceiling_cycles += 1
         if cycle.lost and not has_grown:
@@ -536,7 +544,8 @@ class Path:
             self._excused_cycles = max(0, self._excused_cycles - 1)
         if self._ceiling_cycles > 1 or not self._ceiling_bytes:  # else the old window caused them
             self._ceiling_bytes = max(int(CEILING_FACTOR * self.window_bytes), least_bytes)
-            self._ceiling_us, self._ceiling_cycles = now_us, 0
+            self._ceiling_us = now_us
+            self._ceiling_cycles = 0
 
     def _set_window(self) -> None:
         pipe_us = self._base_rtt_us + QUEUE_US_MINIMUM

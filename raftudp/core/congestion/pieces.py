@@ -91,9 +91,11 @@ class Joiner:
         that had not arrived before.
         """
         assert self.fits(numbers, len(data))
-        added, size = self.arrived.add(numbers), self.piece_bytes
+        added = self.arrived.add(numbers)
+        size = self.piece_bytes
         for new in added:
-            begin, end = new.start - numbers.start, new.stop - numbers.start
+            begin = new.start - numbers.start
+            end = new.stop - numbers.start
             self._data[new.start] = data[begin * size : end * size]
         return added
 

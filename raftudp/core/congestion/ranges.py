@@ -57,7 +57,8 @@ class Ranges:
         if not numbers:
             return []
         bounds = self._bounds
-        begin, end = bisect_left(bounds, numbers.start), bisect_right(bounds, numbers.stop)
+        begin = bisect_left(bounds, numbers.start)
+        end = bisect_right(bounds, numbers.stop)
         # A position in `bounds` is odd if the integers just before it are members.
         start = [numbers.start] if begin % 2 != is_member else []
         stop = [numbers.stop] if end % 2 != is_member else []

@@ -87,11 +87,13 @@ class RepetitionBudget:
         is the time of the message's first transmission.
         """
         self._credits += CREDITS_PER_ANSWER
-        self._answered_us, took_us = now_us, now_us - sent_us
+        self._answered_us = now_us
+        took_us = now_us - sent_us
         usual_us = self._usual_us.get(kind) or min(took_us, self._first_us)
         limit_us = ROUND_TRIPS * usual_us + SLACK_US
         if sent_us < self._taken_us and usual_us // 4 <= now_us - self._taken_us <= limit_us:
-            self._credits, self._taken_us = self._credits + REFUND, 0
+            self._credits = self._credits + REFUND
+            self._taken_us = 0
         if took_us <= limit_us:
             self._usual_us[kind] = usual_us + (took_us - usual_us) // 8
             self._late_us[kind] = 0
@@ -107,10 +109,12 @@ class RepetitionBudget:
     def take(self, now_us: int) -> bool:
         """Take a credit for one retransmission. Returns False if no credit is left."""
         if has_credit := self._count(now_us) >= 1:
-            self._credits, self._taken_us = self._credits - 1, now_us
+            self._credits = self._credits - 1
+            self._taken_us = now_us
         return has_credit
 
     def _count(self, now_us: int) -> float:
         earned = (now_us - self._counted_us) / CREDIT_US
-        self._credits, self._counted_us = min(self._credits + earned, CREDITS_MAXIMUM), now_us
+        self._credits = min(self._credits + earned, CREDITS_MAXIMUM)
+        self._counted_us = now_us
         return self._credits

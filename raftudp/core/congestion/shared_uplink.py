@@ -33,7 +33,8 @@ class SharedUplink:
         """Whether this path may use its whole window now."""
         if path in self._started:
             return True
-        starting, rtt_us = self._starting, path.rtt_us
+        starting = self._starting
+        rtt_us = path.rtt_us
         least_us = self._least_rtt_us[path] = min(self._least_rtt_us.get(path) or rtt_us, rtt_us)
         if path in starting:
             is_measured = rtt_us and now_us - starting[path] > 3 * rtt_us // 2

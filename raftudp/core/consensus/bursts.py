@@ -32,12 +32,16 @@ def joined(state: State, inputs: Sequence[Input]) -> Iterator[Input]:
 
 def _burst_at(state: State, inputs: Sequence[Input], start: int) -> tuple[Input, int]:
     """Join the burst that begins at `start`. Returns one input, and how many inputs it replaces."""
-    log, leader = state.log, state.leader
+    log = state.log
+    leader = state.leader
     if leader is None or state.replication.reorder_buffer.size_bytes:
         return inputs[start], 1
     route = (leader, state.identity, state.cluster)
     entries: list[Entry] = []
-    count, last_term, round_, commit = 0, log.last_term, 0, 0
+    count = 0
+    last_term = log.last_term
+    round_ = 0
+    commit = 0
     while start + count < len(inputs):
         event = inputs[start + count]
         if not isinstance(event, AddressedMessage) or event[:3] != route:
@@ -46,13 +50,15 @@ def _burst_at(state: State, inputs: Sequence[Input], start: int) -> tuple[Input,
         if not more:
             break
         if not count:
-            round_, commit = message.round, message.leader_commit
+            round_ = message.round
+            commit = message.leader_commit
         # AppendEntries and EntryPiece begin with the same five fields.
         expected = (state.current_term, round_, log.last_index + len(entries), last_term, commit)
         if message[:5] != expected:
             break
         entries += more
-        count, last_term = count + 1, more[-1].term
+        count = count + 1
+        last_term = more[-1].term
     if not count:
         return inputs[start], 1
     whole = AppendEntries(

@@ -32,7 +32,9 @@ class EarlyHeartbeat:
         """Start waiting for the answer to `round_`. `has_entries` says whether entries are
         unacknowledged, in which case the answer waits for the follower's disk.
         """
-        self.round, self._has_entries, self._sent_us = round_, has_entries, now_us
+        self.round = round_
+        self._has_entries = has_entries
+        self._sent_us = now_us
         self.due_us = now_us + self._budget.wait_us(has_entries, now_us)
 
     def take(self, answered_round: int, has_entries: bool, now_us: int) -> bool:
@@ -41,7 +43,8 @@ class EarlyHeartbeat:
         """
         if answered_round >= self.round and not has_entries:
             self._budget.note_answer(self._has_entries, self._sent_us, now_us)
-            self.round, self.due_us = 0, NEVER
+            self.round = 0
+            self.due_us = NEVER
         if now_us < self.due_us:
             return False
         self.due_us = NEVER

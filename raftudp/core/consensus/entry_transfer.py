@@ -57,7 +57,9 @@ class SentMessage:
     )
 
     def __init__(self, previous: Index, last: Index, size_bytes: int, piece_bytes: int = 0) -> None:
-        self.previous, self.last, self.size_bytes = previous, last, size_bytes
+        self.previous = previous
+        self.last = last
+        self.size_bytes = size_bytes
         self.piece_bytes = piece_bytes
         """The size of each piece; 0 if the message travels in one datagram."""
         self.count = -(-size_bytes // piece_bytes) if piece_bytes else 1
@@ -157,17 +159,22 @@ class EntryTransfer:
             self._record_lone()
         elif not self._messages and message.size_bytes <= DATAGRAM_BYTES_MINIMUM:
             if not message.piece_bytes:
-                self._lone, self._lone_us, message.round = message, now_us, round_
+                self._lone = message
+                self._lone_us = now_us
+                message.round = round_
                 return range(1)
         return self._send(message, round_, now_us)
 
     def _record_lone(self) -> None:
-        message, self._lone = self._lone, None
+        message = self._lone
+        self._lone = None
         assert message is not None
         self._send(message, message.round, self._lone_us)
 
     def _send(self, message: SentMessage, round_: int, now_us: int) -> range:
-        first_key, piece_bytes, count = key_of(message.previous), message.piece_bytes, 1
+        first_key = key_of(message.previous)
+        piece_bytes = message.piece_bytes
+        count = 1
         if piece_bytes:
             count = -(
                 -self.flight.path.room_bytes(now_us) // (piece_bytes + ENVELOPE_BYTES_MAXIMUM)
@@ -178,7 +185,8 @@ class EntryTransfer:
         if is_repeated:
             keys = self.lost.first[:count]
             self.lost.remove(keys)
-            begin, end = keys.start - first_key, keys.stop - first_key
+            begin = keys.start - first_key
+            end = keys.stop - first_key
         else:
             begin = message.sent_below
             end = message.sent_below = min(begin + count, message.count)
@@ -230,7 +238,8 @@ class EntryTransfer:
                 self._lone = None
                 self.flight.path.note_outcome(1, 0)
             return
-        messages, arrived = self._messages, []
+        messages = self._messages
+        arrived = []
         for previous, message in messages.items():
             if message.last > index:
                 break
@@ -293,7 +302,8 @@ class EntryTransfer:
     def clear(self) -> None:
         """Forget the messages with entries, because the leader continues elsewhere in its log."""
         if messages := self._messages:
-            first, last = next(iter(messages)), next(reversed(messages))
+            first = next(iter(messages))
+            last = next(reversed(messages))
             self.flight.forget(range(key_of(first), key_of(last + 1)))
         messages.clear()
         self.lost.clear()

@@ -48,7 +48,8 @@ def before_step(state: State) -> BeforeStep:
 
 def check_state(state: State) -> None:
     """Check the invariants that hold between steps."""
-    log, role = state.log, state.role
+    log = state.log
+    role = state.role
     assert (role is Role.EMPTY) == (state.cluster is None), (
         "only an empty server belongs to no cluster"
     )
@@ -79,7 +80,8 @@ def _check_candidate(state: State) -> None:
 
 
 def _check_leader(state: State, leadership: Leadership) -> None:
-    log, identity = state.log, state.identity
+    log = state.log
+    identity = state.identity
     assert state.leader == identity and state.voted_for == identity
     assert log.last_term == state.current_term, "a leader has appended its NOOP"
     others = state.others()
@@ -91,7 +93,8 @@ def _check_leader(state: State, leadership: Leadership) -> None:
         known = leadership.newcomers.get(learner.name)
         assert known is not None and known.identity == learner, "all other followers are newcomers"
     assert len(leadership.newcomers) <= LEARNERS_MAXIMUM
-    last_index, latest_round = log.last_index, state.replication.round
+    last_index = log.last_index
+    latest_round = state.replication.round
     assert leadership.persisted_index <= last_index
     for progress in leadership.progress.values():
         assert 0 <= progress.match_index < progress.next_index <= last_index + 1

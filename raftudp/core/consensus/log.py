@@ -173,7 +173,8 @@ class Log:
         `index`.
         """
         index = min(index, self.last_index)
-        base_index, entries = self.base.index, self._entries
+        base_index = self.base.index
+        entries = self._entries
         while index > base_index and entries[index - base_index - 1].term > term:
             index -= 1
         return index
@@ -197,7 +198,8 @@ class Log:
 
         The log must have `first`. That entry counts even if it does not fit.
         """
-        base_index, ends = self.base.index, self._ends
+        base_index = self.base.index
+        ends = self._ends
         begin = first - base_index - 1
         assert 0 <= begin < len(self._entries)
         stop = min(len(self._entries), begin + entries_maximum)
@@ -206,7 +208,8 @@ class Log:
 
     def append(self, entries: Sequence[Entry]) -> None:
         """Add entries after the last one, and note their sizes and any membership among them."""
-        ends, end_bytes = self._ends, self._ends[-1]
+        ends = self._ends
+        end_bytes = self._ends[-1]
         for index, entry in enumerate(entries, self.last_index + 1):
             term, _, data = entry
             if isinstance(data, bytes):
@@ -286,7 +289,8 @@ class Log:
             self._levels.clear()
             self.skips.clear()
         self._set_base(head)
-        self._written, self._cut = head.index, None
+        self._written = head.index
+        self._cut = None
 
     def _set_base(self, head: SnapshotHead) -> None:
         self.base = head
@@ -304,8 +308,11 @@ class Log:
         """
         place = self._written - self.base.index
         assert place >= 0, "only what was written is compacted"
-        cut, first, entries = self._cut, self._written + 1, self._entries[place:]
-        self._cut, self._written = None, self.last_index
+        cut = self._cut
+        first = self._written + 1
+        entries = self._entries[place:]
+        self._cut = None
+        self._written = self.last_index
         return cut, first, entries
 
     # ---- the entries that are no commands

@@ -268,7 +268,8 @@ def _readdress(state: State) -> NextMembership | None:
 
 def _change_for(state: State, newcomer: Newcomer, now_us: int) -> NextMembership | None:
     """Return VACATE, FILL or ADD for a newcomer, or None if it must still wait."""
-    identity, present = newcomer.identity, state.membership
+    identity = newcomer.identity
+    present = state.membership
     horizon_us = now_us - state.configuration.election_timeout_us_maximum
     leadership = state.as_leader
     if newcomer.proved_us < horizon_us - newcomer.delay_us and identity not in leadership.progress:

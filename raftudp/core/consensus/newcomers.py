@@ -32,7 +32,8 @@ def handle_discovery_message(
     leadership = state.as_leader
     known = leadership.newcomers.get(name)
     if known is not None and known.identity == sender:
-        known.address, known.discovered_us = discovery_message.address, now_us
+        known.address = discovery_message.address
+        known.discovered_us = now_us
     elif known is not None and _has_answered_recently(state, known, now_us):
         # Keep the one that answers. Two processes with one name would otherwise replace each other
         # at each discovery message, and neither would catch up.
@@ -63,7 +64,8 @@ def handle_challenge_response(
     # delayed for long.
     known.proved_us = known.challenged_us
     took_us = now_us - known.challenged_us
-    known.delay_us, known.answered_after_us = min(took_us, known.answered_after_us), took_us
+    known.delay_us = min(took_us, known.answered_after_us)
+    known.answered_after_us = took_us
     known.first_proved_us = min(known.first_proved_us, known.proved_us)
 
 

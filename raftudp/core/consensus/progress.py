@@ -237,7 +237,9 @@ class Progress:
         """Switch to `mode`, continue sending at `next_index`, and forget the entries and snapshot
         in flight.
         """
-        self.mode, self.next_index, self.probe_sent = mode, next_index, False
+        self.mode = mode
+        self.next_index = next_index
+        self.probe_sent = False
         self.entries.clear()
         self.end_snapshot()
 

@@ -83,7 +83,8 @@ def append_from_leader(state: State, message: AppendEntries) -> AppendEntriesRes
             _truncate_after(state, previous + known)
         log.append(entries[known:])
     state.commit_index = max(state.commit_index, min(message.leader_commit, last))
-    machine, level = state.configuration.machine, state.configuration.level
+    machine = state.configuration.machine
+    level = state.configuration.level
     return acceptance(state.current_term, message.round, last, machine, level)
 
 
@@ -93,7 +94,8 @@ def handle_append_entries(state: State, message: AppendEntries) -> AppendEntries
     The response names the round of `message`. It tells how far the log is verified, including
     messages that were buffered.
     """
-    buffer, last_index = state.replication.reorder_buffer, state.log.last_index
+    buffer = state.replication.reorder_buffer
+    last_index = state.log.last_index
     answer = append_from_leader(state, message)
     if not answer.success:
         # Buffer only after a gap. Otherwise the logs conflict, and waiting would not help.
@@ -117,7 +119,8 @@ def join_pieces(
     Returns an equivalent AppendEntries to process, or a report for the leader if the entry is still
     incomplete.
     """
-    log, previous = state.log, piece.previous_log_index
+    log = state.log
+    previous = piece.previous_log_index
     if log.matches(previous + 1, piece.entry_term):  # the log has the entry
         return _heartbeat_for(piece, previous + 1, piece.entry_term)
     if previous > log.last_index:
@@ -204,7 +207,8 @@ def append_commands(state: State, commands: Sequence[bytes]) -> Index:
     The LEVEL entry that permits these commands need not be committed yet, because any log that has
     the commands also has that earlier entry.
     """
-    term, kind = state.current_term, EntryKind.COMMAND
+    term = state.current_term
+    kind = EntryKind.COMMAND
     return append(state, [Entry(term, kind, command) for command in commands])
 
 
@@ -246,7 +250,8 @@ def handle_response(
     log = state.log
     progress.entries.answered(message.round, now_us)
     if message.success:
-        progress.level, progress.machine = message.level, message.machine
+        progress.level = message.level
+        progress.machine = message.machine
         if (index := message.match_index) <= log.last_index:
             leadership.may_commit |= progress.matched(index, state.replication.round, now_us)
     else:
@@ -368,13 +373,15 @@ def flush(
     A follower gets entries only after it has reported that it supports the log's feature level.
     """
     round_ = state.replication.round + 1
-    level, last_index = state.log.level, state.log.last_index
+    level = state.log.level
+    last_index = state.log.last_index
     commit_index = _commit_index_to_send(state)
     built: _Built = {}
     sent: list[tuple[ServerId, ToFollower]] = []
     leadership.send_deadline_us = NEVER
     for follower, progress in leadership.progress.items():
-        transfer, early = progress.entries, progress.early
+        transfer = progress.entries
+        early = progress.early
         is_late = early.round > 0 and early.take(
             progress.acknowledged_round, progress.has_unacknowledged, now_us
         )
@@ -408,7 +415,8 @@ def flush(
             transfer.watch(round_, 2, now_us)
         for message in messages:
             sent.append((follower, message))
-            progress.sent_commit_index, progress.notice_us = commit_index, None
+            progress.sent_commit_index = commit_index
+            progress.notice_us = None
         if is_awaited and not is_late and state.configuration.has_early_heartbeats:
             early.expect(round_, progress.has_unacknowledged, now_us)
         leadership.send_deadline_us = min(leadership.send_deadline_us, early.due_us)
@@ -428,7 +436,8 @@ def _without_entries(
     empty AppendEntries. A member that does not support the feature level gets `LeftBehind` or
     nothing.
     """
-    round_, previous = state.replication.round + 1, progress.next_index - 1
+    round_ = state.replication.round + 1
+    previous = progress.next_index - 1
     if not progress.can_read(state.log.level) and _is_member_left_behind(state, follower):
         # A follower that is too old has said no level, and gets nothing. If it supports this level,
         # it would take the message for a heartbeat, and be ready.
@@ -490,7 +499,9 @@ def _entries_for(
     """
     if progress.mode is not Mode.REPLICATE:
         return _probe_for(state, progress)
-    transfer, path, round_ = progress.entries, progress.path, state.replication.round + 1
+    transfer = progress.entries
+    path = progress.path
+    round_ = state.replication.round + 1
     messages: list[ToFollower] = []
     while transfer.lost.count or progress.next_index <= state.log.last_index:
         if not path.may_send(now_us):
@@ -531,7 +542,8 @@ def _next_new(state: State, progress: Progress) -> SentMessage | None:
     """Plan the message whose entries begin at the follower's `next_index`. None if the log has no
     such entry, or the follower's reorder buffer could overflow.
     """
-    log, first = state.log, progress.next_index
+    log = state.log
+    first = progress.next_index
     if first > log.last_index:
         return None
     room_bytes = progress.body_bytes - APPEND_ENTRIES_OVERHEAD_BYTES
@@ -592,5 +604,6 @@ def _build_pieces(state: State, message: SentMessage, numbers: range) -> EntryPi
 
 def _first_fields(state: State, previous: Index) -> tuple[int, int, int, int, int]:
     """The fields that AppendEntries and EntryPiece share."""
-    previous_term, commit_index = state.log.term_at(previous), _commit_index_to_send(state)
+    previous_term = state.log.term_at(previous)
+    commit_index = _commit_index_to_send(state)
     return state.current_term, state.replication.round + 1, previous, previous_term, commit_index

@@ -203,7 +203,8 @@ class Server:
                 transitions.end(state, "it executed a command that an administrator skipped")
         if state.instance_ended:
             return Outputs(instance_ended=True, trace=state.trace)
-        outputs.trace, state.trace = state.trace, []
+        outputs.trace = state.trace
+        state.trace = []
         invariants.check_step(before, state)
         invariants.check_state(state)
         return outputs
@@ -497,7 +498,8 @@ class Server:
         message: MembershipMessage,
         now_us: int,
     ) -> None:
-        state, sender = self._state, addressed.sender
+        state = self._state
+        sender = addressed.sender
         match message:
             case DiscoveryMessage():
                 self._on_discovery_message(addressed, message, now_us)
@@ -554,7 +556,8 @@ class Server:
     ) -> None:
         """Follow the sender, append its entries and answer (figure 2, "AppendEntries RPC")."""
         # Pieces pass the same checks as a whole message, and reach the log only as one.
-        state, leader = self._state, addressed.sender
+        state = self._state
+        leader = addressed.sender
         if state.cluster is None:
             self._join(addressed, now_us)
         if not self._check_term(leader, message.term, now_us):
@@ -581,7 +584,8 @@ class Server:
             transitions.refresh_role(state)
 
     def _on_left_behind(self, leader: ServerId, message: LeftBehind, now_us: int) -> None:
-        state, supported = self._state, self._state.configuration.level
+        state = self._state
+        supported = self._state.configuration.level
         # The message may be meant for an earlier process, so this one compares the levels.
         if message.level > supported and state.levels.left_behind_in != state.cluster:
             state.levels.left_behind_in = state.cluster
@@ -617,7 +621,8 @@ class Server:
     def _on_install_snapshot(
         self, addressed: AddressedMessage, message: InstallSnapshot, now_us: int
     ) -> None:
-        state, leader = self._state, addressed.sender
+        state = self._state
+        leader = addressed.sender
         if state.cluster is None:
             self._join(addressed, now_us)
         if not self._check_term(leader, message.term, now_us):
@@ -658,7 +663,8 @@ class Server:
     def _on_discovery_message(
         self, addressed: AddressedMessage, message: DiscoveryMessage, now_us: int
     ) -> None:
-        state, sender = self._state, addressed.sender
+        state = self._state
+        sender = addressed.sender
         if addressed.cluster is None and state.membership.is_filled_by(sender):
             found = first_membership.message_to_forward(state)
             if found is not None:
@@ -998,7 +1004,8 @@ class Server:
         sends the request that early.
         """
         state = self._state
-        refusal, member = self._commands_refusal([b""]), ""
+        refusal = self._commands_refusal([b""])
+        member = ""
         find_obstacle = levels.obstacle_for_quorum if is_forced else levels.obstacle
         if refusal is Refusal.NOT_OPEN and state.cluster and state.cluster.epoch > FIRST_EPOCH:
             refusal = None if state.as_leader.transfer is None else Refusal.TRANSFERRING
@@ -1017,7 +1024,8 @@ class Server:
         machine.
         """
         state = self._state
-        refusal, member = self._commands_refusal([command]), ""
+        refusal = self._commands_refusal([command])
+        member = ""
         if refusal is None:
             refusal = Refusal.NOT_READY
             obstacle = levels.machine_obstacle(state, now_us)
@@ -1217,7 +1225,8 @@ class Server:
             elif entry.kind is EntryKind.OPEN and entry.data == state.cluster:
                 # After a recovery the log also has the OPEN of earlier epochs, which must not open
                 # this one. So the entry is compared with the cluster and its epoch.
-                state.is_open, state.opened_at = True, index
+                state.is_open = True
+                state.opened_at = index
                 state.note(Action.OPEN, index=index)
             elif type(entry.data) is Skip:
                 state.note(Action.SKIP, detail=str(entry.data.skipped), index=index)
@@ -1260,7 +1269,8 @@ class Server:
         index = replication.append(state, [entry])
         transitions.refresh_role(state)
         state.note(change.action, change.about, index=index)
-        known, leadership.progress = leadership.progress, {}
+        known = leadership.progress
+        leadership.progress = {}
         wanted = [*state.others(), *(n.identity for n in leadership.newcomers.values())]
         for identity in dict.fromkeys(wanted):
             if identity in known or state.membership.is_filled_by(identity):

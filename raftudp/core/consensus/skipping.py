@@ -48,11 +48,13 @@ def advance_decided_index(state: State) -> None:
     # A follower that lags may have a command and not yet its SKIP entry. So it waits until it has
     # reached an index that a leader reported. It keeps one such index as its goal, because it may
     # never reach the latest one under load.
-    skipping, reported = state.skipping, state.replication.reported_commit_index
+    skipping = state.skipping
+    reported = state.replication.reported_commit_index
     if state.commit_index >= reported:
         skipping.decided_index = skipping.awaited_index = reported
     elif state.commit_index >= skipping.awaited_index:
-        skipping.decided_index, skipping.awaited_index = skipping.awaited_index, reported
+        skipping.decided_index = skipping.awaited_index
+        skipping.awaited_index = reported
 
 
 def is_undecided(state: State) -> bool:

@@ -97,7 +97,9 @@ def _cut_for(state: State, progress: Progress, own: OwnSnapshot) -> Cut:
     # Pieces have the size of the follower's path. With a new size the transfer begins again: a lost
     # piece may not fit any more, and its number can't get other bytes.
     piece_bytes = min(progress.body_bytes - SNAPSHOT_PIECE_OVERHEAD_BYTES, own.piece_bytes_maximum)
-    cut, transfer, may_grow = progress.snapshot_cut, progress.snapshot, True
+    cut = progress.snapshot_cut
+    transfer = progress.snapshot
+    may_grow = True
     if cut is not None and cut.source == own.snapshot:
         if piece_bytes == cut.piece_bytes:
             return cut
@@ -115,7 +117,8 @@ def _runs_for(
     """Return the ranges of piece numbers to send to one follower now. `ready` is the number of
     pieces that were produced so far.
     """
-    transfer, path = progress.snapshot, progress.path
+    transfer = progress.snapshot
+    path = progress.path
     assert transfer is not None
     ahead = pieces_ahead(piece_bytes)
     must_yield = _is_quorum_waiting(state)
@@ -223,7 +226,8 @@ def respond(state: State) -> tuple[ServerId, PiecesReceived] | None:
     None if no snapshot is arriving from the current leader. Call this if
     `state.snapshots.has_new_pieces` is true.
     """
-    incoming, state.snapshots.has_new_pieces = state.snapshots.incoming, False
+    incoming = state.snapshots.incoming
+    state.snapshots.has_new_pieces = False
     if incoming is None or incoming.leader != state.leader:
         return None
     fields = state.current_term, incoming.round, incoming.snapshot, incoming.received_below
@@ -238,7 +242,8 @@ def install(
     The snapshot's content is committed, whichever server leads now. Returns its head and the answer
     to the leader that sent it.
     """
-    incoming, head = state.snapshots.incoming, arrived.head
+    incoming = state.snapshots.incoming
+    head = arrived.head
     if incoming is None or (incoming.leader, incoming.snapshot) != (
         arrived.leader,
         arrived.snapshot,
@@ -257,7 +262,8 @@ def install(
 
 def _accepted(state: State, round_: int, index: Index) -> AppendEntriesResponse:
     """The answer that the log matches up to `index`, as to an AppendEntries."""
-    machine, level = state.configuration.machine, state.configuration.level
+    machine = state.configuration.machine
+    level = state.configuration.level
     return acceptance(state.current_term, round_, index, machine, level)
 
 

@@ -20,7 +20,8 @@ from raftudp.core.consensus.vocabulary import Role, ServerId
 def begin(state: State, now_us: int) -> None:
     """Start to ask for permission to stop. A repeated call changes nothing."""
     if not state.shutdown.is_stopping:
-        state.shutdown.is_stopping, state.shutdown.stop_deadline_us = True, now_us
+        state.shutdown.is_stopping = True
+        state.shutdown.stop_deadline_us = now_us
 
 
 def withdraw(state: State) -> None:

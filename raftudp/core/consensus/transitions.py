@@ -45,7 +45,8 @@ def join_cluster(state: State, cluster: Cluster, membership: Membership, now_us:
     assert state.role is Role.EMPTY and state.cluster is None, "an instance joins only one cluster"
     assert membership.is_filled_by(state.identity)
     state.cluster = cluster
-    state.current_term, state.voted_for = FIRST_TERM, None
+    state.current_term = FIRST_TERM
+    state.voted_for = None
     state.timeouts.first_term = FIRST_TERM
     state.log.append([Entry(FIRST_TERM, EntryKind.MEMBERSHIP, membership)])
     state.role = Role.FOLLOWER
@@ -98,10 +99,12 @@ def adopt_epoch(state: State, cluster: Cluster, member: Member, now_us: int) -> 
     assert (member.name, member.instance_id) == state.identity
     become_follower(state, now_us)
     state.cluster = cluster
-    state.current_term, state.voted_for = state.current_term + 1, None
+    state.current_term = state.current_term + 1
+    state.voted_for = None
     _renew_stop_request(state, now_us)
     state.leader = None
-    state.is_open, state.opened_at = False, 0
+    state.is_open = False
+    state.opened_at = 0
     state.snapshots.incoming = None
     state.replication.drop_buffered()
     state.joined_members.clear()
@@ -140,7 +143,8 @@ def update_term(state: State, sender: ServerId, term: Term, now_us: int) -> None
     """Adopt the higher term of `sender` and follow ("Rules for Servers", all servers)."""
     assert state.role is not Role.EMPTY and term > state.current_term
     become_follower(state, now_us)
-    state.current_term, state.voted_for = term, None
+    state.current_term = term
+    state.voted_for = None
     state.leader = None
     _renew_stop_request(state, now_us)
     state.note(Action.UPDATE_TERM, sender)
@@ -244,7 +248,8 @@ def resume_election(state: State, now_us: int) -> None:
     assert state.role is Role.PRE_CANDIDATE and state.voted_for == state.identity
     state.role = Role.CANDIDATE
     candidacy = state.as_candidate
-    candidacy.votes_granted, candidacy.votes_of_term = candidacy.votes_of_term, set()
+    candidacy.votes_granted = candidacy.votes_of_term
+    candidacy.votes_of_term = set()
     candidacy.votes_answered = set(candidacy.votes_granted)
     _reset_election_timer(state, now_us)
 
@@ -304,7 +309,8 @@ def grant_vote(state: State, candidate: ServerId, now_us: int, detail: str = "")
 def _renew_stop_request(state: State, now_us: int) -> None:
     """Ask the leader of the new term again for permission to stop."""
     if state.shutdown.may_stop:
-        state.shutdown.may_stop, state.shutdown.stop_deadline_us = False, now_us
+        state.shutdown.may_stop = False
+        state.shutdown.stop_deadline_us = now_us
 
 
 def _begin_ballot(state: State, now_us: int) -> None:

@@ -136,7 +136,8 @@ class Membership:
     """
 
     def __init__(self, members: tuple[Member, ...], dismissed: tuple[str, ...] = ()) -> None:
-        self.members, self.dismissed = members, dismissed
+        self.members = members
+        self.dismissed = dismissed
         filled = (s for s in members if s.instance_id is not None)
         self._identities = tuple(ServerId(s.name, s.instance_id or b"") for s in filled)
         self._others: dict[ServerId, tuple[ServerId, ...]] = {}

@@ -192,7 +192,8 @@ class Sessions:
 
     def release(self) -> None:
         """End the freeze."""
-        self._frozen, self.is_frozen = None, False
+        self._frozen = None
+        self.is_frozen = False
 
     def load(self, loaded: SessionsSlice) -> None:
         """Append loaded sessions. They must have been used later than all existing ones."""

@@ -41,7 +41,8 @@ class SkipCheck(ReplicatedState):
         self.level = LEVEL_SUPPORTED  # each later command counts, also a large one
         self.load(store._parts_slice())
         self.last_applied = store.last_applied
-        self._smallest, self._largest = store.copy_sessions(), store.copy_sessions()
+        self._smallest = store.copy_sessions()
+        self._largest = store.copy_sessions()
         self._copies_agree = True
         self._restores_machine = store.restore is not None and bool(store.restore.begin.machine)
         self.is_safe = True
@@ -55,7 +56,8 @@ class SkipCheck(ReplicatedState):
 
     def _use_session(self, command: Command, index: int) -> None:
         client_id, _, sequence, _, operation = command
-        smallest, largest = self._smallest, self._largest
+        smallest = self._smallest
+        largest = self._largest
         if (client_id in smallest.by_client) != (client_id in largest.by_client):
             self._copies_agree = False
         if type(operation) is BeginRestore and operation.machine:

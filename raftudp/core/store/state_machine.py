@@ -223,7 +223,8 @@ class ReplicatedState:
         again.
         """
         assert index == self.last_applied + 1, "entries are applied in order, each once"
-        command, size_bytes = None, len(data)
+        command = None
+        size_bytes = len(data)
         try:
             if self.level < SERVING_LEVEL or self._parts.term:
                 command, size_bytes = self._parts.command(term, data, self.level, self._decode)
@@ -249,7 +250,8 @@ class ReplicatedState:
             raise
         if self._parts.term:
             self._parts = CommandParts()
-        self.last_applied, self.is_applying = index, False
+        self.last_applied = index
+        self.is_applying = False
         return command, result
 
     @property
@@ -512,7 +514,8 @@ class ReplicatedState:
         self.store.finish_loading(self.store.changed_at if has_versions else index)
         self.store.has_windows = level >= LASTING_TIMES
         self.own_machine.finish_loading()
-        self.last_applied, self.level = index, level
+        self.last_applied = index
+        self.level = level
 
     def swap(self, other: ReplicatedState) -> None:
         """Swap the complete state with `other`, in constant time. Neither may be frozen."""
@@ -651,7 +654,8 @@ class ReplicatedState:
         # All that can fail comes first. Readers see only the last step.
         if not (yield from restore.is_complete(switch.blocks)):
             return Outcome.DIFFERENT
-        begin, machine = restore.begin, None
+        begin = restore.begin
+        machine = None
         if begin.machine:
             pieces = [one.data for one in (yield from restore.slices_of(MachineSlice))]
             saved_by = UseMachine(begin.machine, begin.machine_version)
@@ -664,7 +668,8 @@ class ReplicatedState:
         self.kept_changes = KeptChanges(self.store, prefixes, index) if prefixes else None
         self.dropped.parts.append(self.store)
         self.store = self.keyspace.store = store
-        self.restore, self.switched_at = None, index
+        self.restore = None
+        self.switched_at = index
         return Outcome.DONE
 
     def _drop_restore(self) -> None:
@@ -682,7 +687,8 @@ def _call_results_slices(results: dict[int, bytes]) -> Iterator[CallResultsSlice
         size_bytes += len(result) + REVISION_BYTES
         if size_bytes >= SNAPSHOT_SLICE_BYTES:
             yield CallResultsSlice(revisions, [results[each] for each in revisions])
-            revisions, size_bytes = [], 0
+            revisions = []
+            size_bytes = 0
     if revisions:
         yield CallResultsSlice(revisions, [results[each] for each in revisions])
 

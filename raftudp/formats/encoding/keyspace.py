@@ -325,7 +325,8 @@ def page_from(value: object) -> Page:
     """Check a decoded page, or raise `DecodeError`."""
     total, keys, records = array(value, 3)
     most = LIST_ITEMS_MAXIMUM
-    keys, records = array_up_to(keys, most), array_up_to(records, most)
+    keys = array_up_to(keys, most)
+    records = array_up_to(records, most)
     page = Page(integer(total), keys, records)
     if len(keys) > 1 and set(map(type, keys + records)) == {bytes}:
         # It is enough to check the keys and records with extreme sizes.

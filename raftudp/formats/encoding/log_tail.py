@@ -29,7 +29,8 @@ def encode_tail(entries: Sequence[Entry], base_index: Index) -> Iterator[bytes]:
         size_bytes += entry_bytes(entry)
         if size_bytes >= SNAPSHOT_SLICE_BYTES or end in (first + RECORD_ENTRIES, len(entries)):
             yield _record(tuple(entries[first:end]))
-            first, size_bytes = end, 0
+            first = end
+            size_bytes = 0
     yield _record(base_index)
 
 

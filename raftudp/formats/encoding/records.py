@@ -162,11 +162,13 @@ assert KEY_BYTES_MAXIMUM < 2**16 and VALUE_BYTES_MAXIMUM < 2**32 - 1
 def encode_command(command: Command) -> bytes:
     """Encode a command. The module's docstring describes the format."""
     client_id, opened_at, sequence, first_incomplete, operation = command
-    key, rest = b"", b""
+    key = b""
+    rest = b""
     if isinstance(operation, Put | keyspace.PlainPut):
         key, rest = operation
     elif type(operation) is keyspace.Increment:
-        key, rest = operation.key, _INCREMENT_NUMBERS.pack(*operation[1:])
+        key = operation.key
+        rest = _INCREMENT_NUMBERS.pack(*operation[1:])
     elif keyspace.is_keyspace_operation(operation):
         rest = encode_operation(operation)
     elif isinstance(operation, Delete):
@@ -180,15 +182,18 @@ def encode_command(command: Command) -> bytes:
     elif isinstance(operation, Call):
         rest = operation.command
     elif isinstance(operation, UseMachine):
-        key, rest = operation.name.encode(), operation.version.to_bytes(_MACHINE_VERSION_BYTES)
+        key = operation.name.encode()
+        rest = operation.version.to_bytes(_MACHINE_VERSION_BYTES)
     elif isinstance(operation, CompareMachines):
         rest = _COMPARISON.pack(operation.compared_at, operation.with_state) + operation.digest
     elif isinstance(operation, TTL_OPERATIONS):
-        key, rest = operation.key, cbor.encode(operation[1:])
+        key = operation.key
+        rest = cbor.encode(operation[1:])
     elif isinstance(operation, RestoreMachine):
         name_, number, version, expected, data = operation
         numbers = _RESTORE.pack(number, version, len(expected))
-        key, rest = name_.encode(), b"".join((numbers, expected, data))
+        key = name_.encode()
+        rest = b"".join((numbers, expected, data))
     elif isinstance(operation, RESTORE_OPERATIONS):
         rest = cbor.encode(restores.fields_of(operation))
     assert len(client_id) == IDENTIFIER_BYTES, "struct would truncate or pad it"
@@ -257,7 +262,8 @@ def decode_command(data: bytes) -> Command:
         or key_end > len(data)
     ):
         raise DecodeError("not a command")
-    key, rest = data[_COMMAND_HEAD_BYTES:key_end], data[key_end:]
+    key = data[_COMMAND_HEAD_BYTES:key_end]
+    rest = data[key_end:]
     if code == _PUT and len(rest) <= VALUE_BYTES_MAXIMUM:
         operation: Operation = Put(key, rest)
     elif code == _INCREMENT:

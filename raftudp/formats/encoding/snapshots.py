@@ -113,7 +113,8 @@ _PLAIN_KINDS: Final[dict[type, int]] = {
 _LENGTH_BYTES = 4
 _TTLS_START = bytes((0x84, _TTLS))
 """The first bytes of a `ttls` record: CBOR's head of an array of four elements, and the kind."""
-_KEYS_START, _LEASES_START = bytes((0x83, _KEYS)), bytes((0x83, _LEASES))
+_KEYS_START = bytes((0x83, _KEYS))
+_LEASES_START = bytes((0x83, _LEASES))
 _OUTCOMES_COUNT = len(Outcome)
 _FIRST_REVISION = (1).to_bytes(REVISION_BYTES)
 _FIRST_LONG = long_start(1)
@@ -347,7 +348,8 @@ class SnapshotDecoder:
         array_up_to(records, len(array_up_to(keys, SNAPSHOT_RECORD_BYTES_MAXIMUM)))
         if len(keys) != len(records):
             raise DecodeError("the numbers of keys and records differ")
-        last, end = self._last_key, self._revisions_end
+        last = self._last_key
+        end = self._revisions_end
         # A record begins with its log index, so a comparison of bytes checks that.
         last_long = long_start(head.index) if self._format.has_versions else b""
         key_bytes_maximum = self._format.key_bytes_maximum

@@ -316,7 +316,8 @@ class DatagramDecryptor:
         """
         if len(datagram) < _PREFIX_BYTES_MINIMUM:
             raise EnvelopeError("short")
-        version, prefix_bytes = datagram[0], datagram[1]
+        version = datagram[0]
+        prefix_bytes = datagram[1]
         if version != _VERSION:
             raise EnvelopeError("version")
         header_bytes = prefix_bytes + _COUNTER_BYTES

@@ -40,7 +40,8 @@ def record(kind: type[RecordT], /, **checks: Check[object]) -> Check[RecordT]:
 
 def complete(kind: type[RecordT], /, **checks: Check[object]) -> Check[RecordT]:
     """Build a check like `record`, but one that also requires the fields that have a default."""
-    decode, count = record(kind, **checks), len(vars(kind)["_fields"])
+    decode = record(kind, **checks)
+    count = len(vars(kind)["_fields"])
     return lambda value: decode(array(value[:count], count))
 
 

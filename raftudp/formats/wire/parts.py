@@ -160,7 +160,8 @@ class PartReceiver:
 
     def drop(self, key: TransferKey) -> None:
         """Forget an incomplete message."""
-        incoming, process = self._incoming.pop(key, None), key[0]
+        incoming = self._incoming.pop(key, None)
+        process = key[0]
         if incoming is not None:
             self.size_bytes -= incoming.size_bytes
             self._bytes_of[process] -= incoming.size_bytes
@@ -196,7 +197,8 @@ class PartReceiver:
                 or len(group) == TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM
             ):
                 messages.append(PartsArrived(tuple(group)))
-                group, group_bytes = [], 0
+                group = []
+                group_bytes = 0
             group.append(ArrivedParts(transfer, bits))
             group_bytes += size
         if group:
@@ -223,8 +225,10 @@ class Unacknowledged(Generic[PeerT]):
 
     def take(self) -> dict[PeerT, dict[int, None]]:
         """Return the unacknowledged transfers by sender, and forget them."""
-        transfers, self._transfers = self._transfers, {}
-        self._size_bytes, self.due_us = 0, NEVER
+        transfers = self._transfers
+        self._transfers = {}
+        self._size_bytes = 0
+        self.due_us = NEVER
         return transfers
 
 
@@ -247,7 +251,8 @@ def ranges_in(bits: int) -> Iterator[range]:
 
 def _part_bytes(part: Part, data_bytes: int) -> int:
     """The size of all parts except the last, calculated from one part with `data_bytes`."""
-    count, total_bytes = part.count, part.total_bytes
+    count = part.count
+    total_bytes = part.total_bytes
     if part.number < count - 1:
         part_bytes = data_bytes
     else:

@@ -75,7 +75,8 @@ class EtcdApi(Application):
     def begin_grpc(self, call: GrpcCall) -> None:
         """Start to answer a call. Raises EtcdError."""
         method = grpc_method(call.headers[b":path"])
-        call.route, call.request_class = method.path, method.request
+        call.route = method.path
+        call.request_class = method.request
         caller = EtcdCaller(self.gateway, self.shared, call.origin)
         caller.require_certificate()
         if method.is_lasting:
@@ -98,7 +99,8 @@ class EtcdApi(Application):
 
     async def answer_json(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Answer a request to one of the paths below `/v3/`."""
-        request, method = Request(scope, receive), BY_JSON_PATH[scope["path"]]
+        request = Request(scope, receive)
+        method = BY_JSON_PATH[scope["path"]]
         stream = scope[CONNECTION] if isinstance(scope[CONNECTION], Http2Request) else None
         origin = CallOrigin(
             address_of(request),

@@ -117,7 +117,8 @@ class _EtcdConnection(Connection):
         return GrpcCall(self._http2, stream, self._api, self._latest[1], self._body_memory)
 
     def _origin_of(self, head: Head, http2: Http2Socket) -> CallOrigin:
-        headers, scope = head.by_name, self.common_scope
+        headers = head.by_name
+        scope = self.common_scope
         address: str = (scope["client"] or ("",))[0]
         if trusted := self._api.gateway.settings.trusted_proxies:
             address = caller_address(Request({**scope, "headers": head.fields}), trusted)

@@ -131,7 +131,8 @@ class Caller(KnownCaller):
         return "token", "for a token that has it"
 
     def _refusal(self, right: str, key: bytes | None) -> HttpError:
-        name, reserved = self.identity.name, self._rights.read.excluded
+        name = self.identity.name
+        reserved = self._rights.read.excluded
         kind, remedy = self._kind_and_remedy()
         target = "" if key is None else f" for {quoted(key)}"
         advice = f"Ask the administrator {remedy}"
@@ -282,7 +283,8 @@ class Caller(KnownCaller):
 
     async def renew_lease(self, lease: int) -> LeaseInfo:
         """Start the time to live of a lease again. This has no audit line."""
-        within, keys = await self._permit_leases(), self._gateway.keyspace
+        within = await self._permit_leases()
+        keys = self._gateway.keyspace
         if b"" not in within:
             await keys.check_lease(lease, within, is_urgent=True)
         return await keys.keep_alive(lease)
@@ -306,7 +308,8 @@ class Caller(KnownCaller):
         """Return a lease with one page of its keys after `keys_after`, and whether more keys
         follow. If `keys_after` is None, no keys are listed.
         """
-        keys, readable = self._gateway.keyspace, self._rights.read
+        keys = self._gateway.keyspace
+        readable = self._rights.read
         if keys_after is None:
             return await keys.lease_page(lease, None)
         _check_length(keys_after)
@@ -343,7 +346,8 @@ class Caller(KnownCaller):
     def _lease_refusal(self, right: str) -> HttpError:
         """The error for a lease that the token may not use."""
         # The error names no key, because the token may not see the lease's keys.
-        name, (kind, remedy) = self.identity.name, self._kind_and_remedy()
+        name = self.identity.name
+        kind, remedy = self._kind_and_remedy()
         return HttpError(
             403,
             f"the {kind} {name!r} does not have the right '{right}' for all keys of the lease. Use"
@@ -360,7 +364,8 @@ class Caller(KnownCaller):
         write.
         """
         prefix, after, limit, revision = wanted
-        read, write = self._rights.read, self._rights.write
+        read = self._rights.read
+        write = self._rights.write
         names = self._visible(KeySet(read.prefixes + write.prefixes, read.excluded), prefix)
         keys = KeySet(
             tuple(LOCK_PREFIX + each for each in names.prefixes), LOCK_PREFIX + names.excluded
@@ -406,7 +411,8 @@ class Caller(KnownCaller):
                     raise
             else:
                 return held.token, held.left_s
-            has_waited, timeout_s = timeout_s > 0, (end_us - boot_us()) / 1_000_000
+            has_waited = timeout_s > 0
+            timeout_s = (end_us - boot_us()) / 1_000_000
             if has_waited or timeout_s <= 0:
                 raise HttpError(
                     409, f"the lock {quoted(name)} is taken: try again, or wait with ?wait=SECONDS"

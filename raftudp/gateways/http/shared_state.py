@@ -31,7 +31,8 @@ class HttpState:
     """What the requests of one HTTP gateway share. Routes reach the cluster through a `Caller`."""
 
     def __init__(self, gateway: Gateway, waiting_locks_per_token: TokenLimits) -> None:
-        client, settings = gateway.client, gateway.settings
+        client = gateway.client
+        settings = gateway.settings
         self.gateway = gateway
         self.request_records = RequestRecords(client, settings.timeout_s, gateway.start_task)
         self.sign_in = SignIn(client, gateway.authenticator)

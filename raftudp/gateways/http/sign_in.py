@@ -136,7 +136,8 @@ class SignIn:
         cookie with a separate ID field.
         """
         identity = await self._authenticator.for_login(identity)
-        name, end_s = identity.name, int(time.time()) + SESSION_S
+        name = identity.name
+        end_s = int(time.time()) + SESSION_S
         self._latest_session = {
             other: latest for other, latest in self._latest_session.items() if latest >= end_s
         }
@@ -203,7 +204,8 @@ class SignIn:
         match = _SIGNED.fullmatch(signed)
         if match is None or int(match[2]) <= time.time():
             raise HttpError(401, refusal)
-        name, expires_s = unquote(match[1]), int(match[2])
+        name = unquote(match[1])
+        expires_s = int(match[2])
 
         if not (NAME.fullmatch(name) or name in self._authenticator.users.by_name):
             raise HttpError(401, refusal)

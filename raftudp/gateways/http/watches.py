@@ -246,7 +246,8 @@ class SharedWatches:
     async def _encode_contents(self, keys: KeySet) -> tuple[bytes, Position]:
         contents, position = await read_with_restarts(partial(self._read_contents, keys))
         events: list[bytes] = []
-        share, count = Share(self._turns), len(contents)
+        share = Share(self._turns)
+        count = len(contents)
         for piece, work in pieces(map(contents.pop, sorted(contents)), _work_of_change):
             await share.take(work)
             for change in piece:

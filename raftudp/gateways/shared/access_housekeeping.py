@@ -30,7 +30,8 @@ def start_housekeeping(gateway: Gateway, *, is_etcd: bool) -> None:
 
 
 async def _keep_logins(gateway: Gateway) -> None:
-    authenticator, cluster = gateway.authenticator, gateway.cluster
+    authenticator = gateway.authenticator
+    cluster = gateway.cluster
     while True:
         if cluster != gateway.cluster:
             cluster = gateway.cluster
@@ -45,7 +46,9 @@ async def _keep_logins(gateway: Gateway) -> None:
 
 
 async def _keep_marks(gateway: Gateway, *, is_etcd: bool) -> None:
-    authenticator, cluster, checked = gateway.authenticator, gateway.cluster, None
+    authenticator = gateway.authenticator
+    cluster = gateway.cluster
+    checked = None
     needs_tokens = authenticator.has_users_file or authenticator.takes_certificates
     revision = 0
     while True:

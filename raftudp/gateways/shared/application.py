@@ -62,7 +62,8 @@ class Application:
             "body_memory": None,
         }
         scope["state"] = state
-        request, began_s = Request(scope, receive), time.monotonic()
+        request = Request(scope, receive)
+        began_s = time.monotonic()
         try:
             refuse_foreign_pages(request, self.gateway.settings.allowed_hosts)
             found = self._routes.find(scope)
@@ -119,7 +120,8 @@ class Application:
         """Record an answer in the metrics and the debug log. `state` has the `route` and the
         `token_name` of its request.
         """
-        route, duration_s = state["route"], time.monotonic() - began_s
+        route = state["route"]
+        duration_s = time.monotonic() - began_s
         method = method if method in _METHODS else "other"
         self._health.answers.count(route, method, status_code, duration_s)
         if self.gateway.log.has_debug:

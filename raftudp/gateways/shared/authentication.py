@@ -213,7 +213,8 @@ class Authenticator:
                     raise
         else:
             refusal.log_fields = {"user": name}
-        declared, checks = None if user is None else user.password, self.users.checks
+        declared = None if user is None else user.password
+        checks = self.users.checks
         text = password.encode(errors="surrogatepass")
         if self.has_users_file and await checks.is_right(declared, text, source):
             found = await self.users.fingerprint(name)
@@ -225,7 +226,8 @@ class Authenticator:
         """Return the identity for which to sign a new login or cookie. The login record is
         refreshed first, to learn which logins other gateways have ended. Raises HttpError.
         """
-        name, before = identity.name, self.users.by_name.get(identity.name)
+        name = identity.name
+        before = self.users.by_name.get(identity.name)
         await self.login_records.refresh(name)
         if before is None:
             return identity
@@ -405,7 +407,8 @@ class Authenticator:
                 if result.asked_us >= since_us:
                     return result
             elif task is earlier:
-                deadline_s, failure = end_s, result
+                deadline_s = end_s
+                failure = result
             else:
                 text = str(result) if isinstance(result, RestoreInProgress) else _UNCHECKED
                 raise HttpError(503, text) from result

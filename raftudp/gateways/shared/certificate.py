@@ -117,7 +117,8 @@ class Certificate:
             return None
         if connection.session_reused and ssl.cert_time_to_seconds(peer["notAfter"]) < now_s:
             return TlsRefusal(TlsReason.EXPIRED, "the certificate of its session has expired")
-        names, allowed = peer.get("subjectAltName", ()), self._settings.client_hostnames
+        names = peer.get("subjectAltName", ())
+        allowed = self._settings.client_hostnames
         if allowed and not has_allowed_name(names, allowed):
             text = "its certificate has no name of --client-cert-allowed-hostname"
             return TlsRefusal(TlsReason.NAME_NOT_ALLOWED, text)
@@ -127,7 +128,8 @@ class Certificate:
         """Recheck the client certificate of an open connection. Returns the reason to refuse it if
         it may be revoked or its authority may have been removed, otherwise None.
         """
-        context, authorities = connection.context, self.context.authorities
+        context = connection.context
+        authorities = self.context.authorities
         assert isinstance(context, _Context), "only those are used"
         if (certificate := connection.getpeercert(binary_form=True)) is None:
             return None

@@ -295,7 +295,8 @@ class ChangeFeed:
                 reader.fall_behind()
 
     async def _follow(self) -> None:
-        source, late_batches = self._open_source(self.revision), 0
+        source = self._open_source(self.revision)
+        late_batches = 0
         while self._task is asyncio.current_task():
             read = await source.read()
             late_batches = late_batches + 1 if read.more and self._pause_s is None else 0
@@ -310,7 +311,8 @@ class ChangeFeed:
 
     async def _give_out(self, read: Changes) -> None:
         batches: dict[KeyRange, Batch] = {}
-        reading, work = Reading(read.more), 0
+        reading = Reading(read.more)
+        work = 0
         for change in read.changes:
             key_ranges, tests = self._index.find(change.key)
             if key_ranges:

@@ -63,7 +63,8 @@ def first_revoked(
     """
     with warnings.catch_warnings(action="ignore"):  # ignore warnings about serial numbers below 1
         found = [one for one in sent if any(one.serial_number in each for each in revoked.values())]
-        issuers, seen = [each.issuer for each in sent], set()
+        issuers = [each.issuer for each in sent]
+        seen = set()
         while issuers and not found:
             seen.add(name := issuers.pop())
             named = [each for each in authorities if each.subject == name]

@@ -92,7 +92,8 @@ class Connections:
 
     async def close_untrusted(self, certificate: Certificate) -> None:
         """Close the connections whose client certificate was revoked or lost its authority."""
-        gateway, count = self.application.gateway, 0
+        gateway = self.application.gateway
+        count = 0
         share = Share(gateway.urgent_turns)
         for connection in [*self.open]:
             await share.take(CALL_WORK)  # each may need the check of a signature
@@ -251,7 +252,8 @@ class Connection(asyncio.Protocol):
         """Parse the bytes that have arrived. The parser gets heads and bodies separately, and calls
         the methods named `on_`.
         """
-        arrived, waiting = self._arrived, self._receiving
+        arrived = self._arrived
+        waiting = self._receiving
         while arrived and self._parser is not None and self._running is self._receiving:
             size = self._body_bytes_left or through_empty_line(arrived)
             part = arrived[:size]
@@ -281,7 +283,8 @@ class Connection(asyncio.Protocol):
             version = parser.get_http_version().encode()
             lines = [b"%b %b HTTP/%b" % (parser.get_method(), self._url, version)]
             lines += [b": ".join(each) for each in self._headers if each[0] != b"upgrade"]
-            self._url, self._headers = b"", []
+            self._url = b""
+            self._headers = []
             self._parser = self._new_parser()
             self._parser.feed_data(b"\r\n".join((*lines, b"", b"")))
 
@@ -296,11 +299,13 @@ class Connection(asyncio.Protocol):
 
     def on_headers_complete(self) -> None:
         """Validate the request's head, and start the task that answers the request."""
-        parser, headers = self._parser, self._headers
+        parser = self._parser
+        headers = self._headers
         assert parser is not None, "it has called this method"
         if self._framing_bytes > _FRAMING_BYTES_MAXIMUM:
             raise head_too_large(self._url)
-        method, version = parser.get_method().decode(), version_of(parser.get_http_version())
+        method = parser.get_method().decode()
+        version = version_of(parser.get_http_version())
         url, body_bytes = check_head(method, self._url, version, headers)
         if parser.should_upgrade():
             return  # see `_parse`
@@ -316,8 +321,10 @@ class Connection(asyncio.Protocol):
             "headers": headers,
             CONNECTION: self,
         }
-        self._url, self._headers = b"", []
-        self._framing_bytes, self._body_bytes_left = 0, body_bytes
+        self._url = b""
+        self._headers = []
+        self._framing_bytes = 0
+        self._body_bytes_left = body_bytes
         exchange = _Exchange(self, scope, keep_alive=parser.should_keep_alive())
         self._running = self._receiving = exchange
         exchange.task = self._loop.create_task(self._run(exchange))
@@ -339,7 +346,8 @@ class Connection(asyncio.Protocol):
             exchange.has_whole_body = True
             if not exchange.is_body_begun and len(exchange.body) <= HTTP_SMALL_BYTES:
                 exchange.scope[BODY] = bytes(exchange.body)
-            self._receiving, self._framing_bytes = None, 0
+            self._receiving = None
+            self._framing_bytes = 0
 
     # -- state ------------------------------------------------------------------------------------
 
@@ -392,7 +400,8 @@ class Connection(asyncio.Protocol):
         try:
             if not self.writable.is_set():
                 await self.writable.wait()
-            scope, application = exchange.scope, self._connections.application
+            scope = exchange.scope
+            application = self._connections.application
             share = self.urgent_share if application.is_urgent(scope) else self.share
             await share.take(CALL_WORK)
             if self.closed.done():
@@ -424,7 +433,8 @@ class Connection(asyncio.Protocol):
         connection.
         """
         self.report_end("connections" if error.status == 429 else "protocol", str(error))
-        parser, self._parser = self._parser, None
+        parser = self._parser
+        self._parser = None
         if self._receiving is not None:  # its body is not valid
             self._receiving.error = error
             self._receiving.wake()
@@ -444,7 +454,8 @@ class Connection(asyncio.Protocol):
         """
         self._parser = self._receiving = None
         self._arrived.clear()
-        self.idle_since_s, self._idle_timeout_s = self._loop.time(), HTTP_TRANSFER_TIMEOUT_S
+        self.idle_since_s = self._loop.time()
+        self._idle_timeout_s = HTTP_TRANSFER_TIMEOUT_S
         self.control_reading()
         if self.transport.can_write_eof() and not self.transport.is_closing():
             try:
@@ -501,7 +512,8 @@ class Connection(asyncio.Protocol):
             self.last_read_s = min(self.last_read_s + paused_s, now_s)
         read_bytes, unsent_bytes = _progress_of(self._socket)
         if read_bytes != self._read_bytes:
-            self._read_bytes, self.last_read_s = read_bytes, now_s
+            self._read_bytes = read_bytes
+            self.last_read_s = now_s
             if unsent_bytes:
                 self.idle_since_s = now_s
         may_expire = self._running is None and (not self._is_kept or self.transport.is_closing())
@@ -557,7 +569,8 @@ class _Exchange:
             if self.error is not None:
                 raise self.error
             if self.body or (self.has_whole_body and not self._is_body_read):
-                part, self._is_body_read = bytes(self.body), self.has_whole_body
+                part = bytes(self.body)
+                self._is_body_read = self.has_whole_body
                 self.is_body_begun = True
                 self.body.clear()
                 connection.control_reading()
@@ -581,7 +594,8 @@ class _Exchange:
         if message["type"] == "http.response.start":
             self._start = message
             return
-        body, more = message.get("body", b""), message.get("more_body", False)
+        body = message.get("body", b"")
+        more = message.get("more_body", False)
         head = b"" if self._start is None else self._head_of(self._start)
         self._start = None
         if self.scope["method"] == "HEAD":
@@ -603,7 +617,8 @@ class _Exchange:
         self.is_answered = True
 
     def _head_of(self, start: Message) -> bytes:
-        status, headers = start["status"], [*start["headers"]]
+        status = start["status"]
+        headers = [*start["headers"]]
         has_length = status in (204, 304) or b"content-length" in dict(headers)
         if not has_length and self.scope["http_version"] == "1.1":
             self._is_chunked = True

@@ -16,7 +16,8 @@ _PORT: Final = re.compile(r":[0-9]*\Z")
 
 def refuse_foreign_pages(request: Request, allowed_hosts: frozenset[str]) -> None:
     """Raise HttpError if `Host`, `Origin` or `Sec-Fetch-Site` show another site."""
-    scope, headers = request.scope, request.scope["state"]["headers"]
+    scope = request.scope
+    headers = request.scope["state"]["headers"]
     sent = headers.get(b"host"), headers.get(b"origin"), headers.get(b"sec-fetch-site")
     _check(sent, scope.get("server"), scope["path"] == "/", allowed_hosts)
 

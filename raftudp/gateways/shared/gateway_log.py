@@ -43,11 +43,15 @@ class GatewayLog:
         """Log to `descriptor`, or by default to standard output."""
         descriptor = standard_output() if descriptor is None else descriptor
         self._backlog = backlog = LogBacklog(descriptor)
-        self.drain, self.finish = backlog.drain, backlog.finish
+        self.drain = backlog.drain
+        self.finish = backlog.finish
         self._audit_log = new_logger(log_format, log_level, descriptor, backlog)
         log = new_logger(log_format, log_level, descriptor, _OtherLines(backlog))
-        self.debug, self.info, self.warning = log.debug, log.info, log.warning
-        self.error, self.exception = log.error, log.exception
+        self.debug = log.debug
+        self.info = log.info
+        self.warning = log.warning
+        self.error = log.error
+        self.exception = log.exception
         self.has_debug = log_level.lower() == "debug"
         """Whether lines of the level `debug` are written."""
         self._has_info = self.has_debug or log_level.lower() == "info"

@@ -54,7 +54,8 @@ class RangeIndex:
 
     def find(self, key: bytes) -> tuple[list[KeyRange], int]:
         """Return the ranges that contain `key`, and the number of lookups and comparisons made."""
-        found, tests = [(key, b"")] if key in self._keys else [], len(self._lengths)
+        found = [(key, b"")] if key in self._keys else []
+        tests = len(self._lengths)
         for length in self._lengths:
             if length <= len(key) and (candidates := self._by_prefix.get(key[:length])):
                 found += [one for one in candidates if in_range(key, *one)]

@@ -118,12 +118,15 @@ class KnownCaller:
         """Write the audit line of a finished write, and count its bytes if it succeeded. `error` is
         the exception that ended the write, or None.
         """
-        gateway, name = self._gateway, self.identity.name
-        executed, self._executed = self._executed, None
+        gateway = self._gateway
+        name = self.identity.name
+        executed = self._executed
+        self._executed = None
         if executed is None:
             outcome = DONE if error is None else _outcome_after(error)
         elif executed[0]:
-            outcome, (keys, size_bytes) = DONE, executed
+            outcome = DONE
+            keys, size_bytes = executed
         else:
             outcome = NOT_DONE
         self.may_have_changed |= outcome != NOT_DONE

@@ -69,7 +69,8 @@ class LoginRecords:
         """Synchronise a login record with the cluster in the background, unless a synchronisation
         is running or began less than `age_s` ago.
         """
-        copy, now_s = self._copies[name], self._clock()
+        copy = self._copies[name]
+        now_s = self._clock()
         if copy.exchange is None and now_s - copy.began_s >= age_s:
             copy.began_s, copy.exchange = now_s, self._start_task(self._run(name, copy))
 
@@ -77,7 +78,8 @@ class LoginRecords:
         """Wait for a login record to be synchronised with the cluster, unless a successful
         synchronisation began less than `age_s` ago.
         """
-        copy, since_s = self._copies[name], self._clock() - age_s
+        copy = self._copies[name]
+        since_s = self._clock() - age_s
         for _ in range(1 if copy.exchange is None else 2):  # a running one may be too old
             if copy.read_s > since_s:
                 return
@@ -94,7 +96,8 @@ class LoginRecords:
                     self._learn(name, None if item is None else item.value)
             with suppress(StoreFull):
                 await self.exchange(name)
-            copy.read_s, copy.failed_s = copy.began_s, -inf
+            copy.read_s = copy.began_s
+            copy.failed_s = -inf
         except ClientError:
             copy.failed_s = self._clock()
         finally:
@@ -134,7 +137,8 @@ class LoginRecords:
         """Drop the empty copies of login records that were not synchronised for `IDLE_S`. Copies
         with contents are kept for `save_again`.
         """
-        since_s, empty = self._clock() - IDLE_S, LoginRecord()
+        since_s = self._clock() - IDLE_S
+        empty = LoginRecord()
         for name, copy in [*self._copies.items()]:
             if copy.exchange is None and copy.began_s < since_s and copy.record == empty:
                 del self._copies[name]

@@ -154,7 +154,8 @@ class PasswordChecks:
         """Whether `text` matches the declared `password`; None matches nothing. The attempt may be
         delayed by the rate limits. Raises HttpError if it is refused, or ClientDisconnect.
         """
-        password, connection = password or _NOBODY, (source.address, source.peer)
+        password = password or _NOBODY
+        connection = (source.address, source.peer)
         async with self._turn(("connection", connection)) as own:
             if connection in self._failed and own.length > WAITING_MAXIMUM:
                 raise HttpError(429, "too many logins after a wrong password: send one at a time")
@@ -173,7 +174,8 @@ class PasswordChecks:
         """Wait as the rate limit requires, and return whether `text` matches `password`. The
         attempt counts as a failure until it has succeeded.
         """
-        clock, key = asyncio.get_running_loop().time, (source.address, password)
+        clock = asyncio.get_running_loop().time
+        key = (source.address, password)
         while self._due_s and next(iter(self._due_s.values())) <= clock():
             self._due_s.popitem(last=False)
         due_s = max(self._due_s.get(key, 0.0), clock())
@@ -197,7 +199,8 @@ class PasswordChecks:
         """Hash `text` in a thread, and return whether it matches `password`. A match is cached even
         if the caller gives up, because the caller will try again.
         """
-        loop, finished = asyncio.get_running_loop(), asyncio.Event()
+        loop = asyncio.get_running_loop()
+        finished = asyncio.Event()
 
         def matches(digest: bytes) -> bool:
             return hmac.compare_digest(password.secret, text if password.is_plain else digest)

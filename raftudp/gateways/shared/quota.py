@@ -167,7 +167,8 @@ class _Part(Memory):
         self.whole = whole
 
     def _fits(self, claim: _Claim, more_bytes: int, /) -> bool:
-        whole, wanted = self.whole, self.used + more_bytes
+        whole = self.whole
+        wanted = self.used + more_bytes
         if self.used == claim.size:
             return True
         if wanted <= whole._connection_bytes and next(iter(self._waiting), claim) is claim:
@@ -251,7 +252,8 @@ class _Claim:
         self.arrival = next(memory._arrivals)
 
     def resize(self, size: int) -> bool:
-        memory, more_bytes = self._memory, size - self.size
+        memory = self._memory
+        more_bytes = size - self.size
         if more_bytes > 0 and not memory._has_room(self, more_bytes):
             return False
         memory._set(self, size)
@@ -260,7 +262,8 @@ class _Claim:
 
     async def wait_for(self, size: int) -> None:
         memory = self._memory
-        size, self.arrival = min(size, memory.maximum), next(memory._arrivals)
+        size = min(size, memory.maximum)
+        self.arrival = next(memory._arrivals)
         if self.resize(size):
             return
         turn = asyncio.get_running_loop().create_future()

@@ -52,7 +52,9 @@ def check_head(
     A caller that takes the gateway for a proxy sends `http://HOST/PATH`. That host replaces the one
     in `headers` (section 3.2.2).
     """
-    head_bytes, body_bytes, hosts = len(url), 0, []
+    head_bytes = len(url)
+    body_bytes = 0
+    hosts = []
     for name, value in headers:
         head_bytes += len(name) + len(value)
         if name == b"host":
@@ -76,7 +78,8 @@ def check_head(
         if not (whole := _WHOLE_URL.fullmatch(url)):
             raise HttpError(400, "the URL is not valid: send a path that begins with /")
         headers[:] = [each for each in headers if each[0] != b"host"] + [(b"host", whole[1])]
-        hosts, url = [*hosts, whole[1]], b"/" + whole[2]
+        hosts = [*hosts, whole[1]]
+        url = b"/" + whole[2]
     if not all(map(_HOST.fullmatch, hosts)):
         raise HttpError(400, "Host is not valid: send a name or an address, and perhaps a port")
     return url, body_bytes

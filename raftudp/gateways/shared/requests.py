@@ -66,7 +66,9 @@ async def _receive_body(request: Request, bytes_maximum: int) -> bytes:
     """Receive a request's body from its connection. Once the body exceeds `HTTP_SMALL_BYTES`, wait
     to reserve memory for all of it. `Application` releases that memory when the request ends.
     """
-    state, body, more = request.scope["state"], bytearray(), True
+    state = request.scope["state"]
+    body = bytearray()
+    more = True
     timer: StallTimer | None = None
     since_bytes = 0
     while more:
@@ -80,18 +82,21 @@ async def _receive_body(request: Request, bytes_maximum: int) -> bytes:
             raise _too_large(bytes_maximum)
         if len(body) > HTTP_SMALL_BYTES and state["body_memory"] is None:
             await _wait_for_memory(request, bytes_maximum if more else len(body))
-            timer, since_bytes = None, len(body)
+            timer = None
+            since_bytes = len(body)
         # A known caller with a small body may be very slow, because it keeps nobody waiting.
         is_harmless = state["token_name"] and state["body_memory"] is None
         if more and len(body) - since_bytes >= (1 if is_harmless else HTTP_PROGRESS_BYTES):
-            timer, since_bytes = None, len(body)
+            timer = None
+            since_bytes = len(body)
     if (reservation := state["body_memory"]) is not None:
         reservation.resize(min(len(body), reservation.size))
     return bytes(body)
 
 
 async def _wait_for_memory(request: Request, size_bytes: int) -> None:
-    state, memory = request.scope["state"], gateway_of(request).body_memory
+    state = request.scope["state"]
+    memory = gateway_of(request).body_memory
     part = memory.part_of(request.scope["client"])
     reservation = state["body_memory"] = Reservation(part, state["token_name"] or "")
     try:

@@ -72,7 +72,9 @@ class BytesResponse(Response):
         self, body: bytes, content_type: bytes, status: int = 200, headers: Headers = ()
     ) -> None:
         """Create the response. The names in `headers` must be in lower case."""
-        self.status_code, self.body, self.background = status, body, None
+        self.status_code = status
+        self.body = body
+        self.background = None
         length = (b"content-length", b"%d" % len(body))
         self.raw_headers = [*headers, length, (b"content-type", content_type)]
 

@@ -32,7 +32,8 @@ class StallTimer:
         await self._timeout.__aexit__(*error)
 
     def _check_later(self) -> None:
-        self._since_s, self._wait_s = self._loop.time(), min(self._left_s, self._interval_s)
+        self._since_s = self._loop.time()
+        self._wait_s = min(self._left_s, self._interval_s)
         self._timer = self._loop.call_later(self._wait_s, self._check)
 
     def _count_time(self) -> None:

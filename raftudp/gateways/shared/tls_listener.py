@@ -54,7 +54,8 @@ class _Handshake:
         outgoing: ssl.MemoryBIO,
     ) -> None:
         self._certificate = certificate
-        self._incoming, self._outgoing = incoming, outgoing
+        self._incoming = incoming
+        self._outgoing = outgoing
         self._on_refusal = _ON_REFUSAL.get()
         # With a cycle, the memory of refused clients would wait for the garbage collector.
         self._tls: ssl.SSLObject = weakref.proxy(tls)

@@ -92,7 +92,8 @@ class Turns:
         asyncio.get_running_loop().call_soon(self._begin_iteration)
 
     def _begin_iteration(self) -> None:
-        self._left, self._is_renewing = ITERATION_WORK, False
+        self._left = ITERATION_WORK
+        self._is_renewing = False
         while self._waiting and self._left > 0:
             place, _, work, turn = heappop(self._waiting)
             self.place = max(self.place, place)
@@ -143,6 +144,7 @@ def pieces(items: Iterable[T], work_of_item: Callable[[T], int]) -> Iterator[tup
         work += work_of_item(item)
         if work >= PIECE_WORK:
             yield piece, work
-            piece, work = [], 0
+            piece = []
+            work = 0
     if piece:
         yield piece, work

@@ -120,7 +120,8 @@ class Users:
         """Load the users from the users file. After a ConfigurationError, the earlier ones stay."""
         if self._path is None:
             return
-        before, self.by_name = self.by_name, read_users_file(self._path)
+        before = self.by_name
+        self.by_name = read_users_file(self._path)
         self._fingerprints.clear()
         for name, user in before.items():
             if user.password is not None and user.password != self._password_of(name):

@@ -61,7 +61,8 @@ class WatchedFiles:
 
         Files that failed for another reason than their contents are tried again each time.
         """
-        before, self._seen = self._seen, self._digests()
+        before = self._seen
+        self._seen = self._digests()
         if self._seen != before:
             self._invalid = None
         elif self._seen != self._invalid and (self._seen != self._used or self.error):
@@ -89,7 +90,8 @@ class WatchedFiles:
         if self._seen != self._used or self.error:
             files = [*map(str, self._paths)]
             self._log.info(f"{self.name}_changed", message=f"The new {what} is used.", files=files)
-        self._used, self.error = self._seen, ""
+        self._used = self._seen
+        self.error = ""
         return True
 
     def _load_again(self) -> None:

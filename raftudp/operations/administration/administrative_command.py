@@ -259,7 +259,8 @@ class AdministrativeCommand:
     def _not_open(
         self, cluster: Cluster, reached: str, state: str, error: ClientError
     ) -> ClientError:
-        ours, why = cluster.cluster_id.hex(), error.without_advice
+        ours = cluster.cluster_id.hex()
+        why = error.without_advice
         return self._refusal(advice.OPEN_TIMEOUT, ours=ours, reached=reached, state=state, why=why)
 
     def _open(self, cluster: Cluster, reached: str) -> None:

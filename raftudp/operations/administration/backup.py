@@ -243,7 +243,9 @@ class Download:
 
     def _fetch_once(self, writer: BlockWriter) -> None:
         token = self._settings.random_bytes(IDENTIFIER_BYTES)
-        number, server, fetched_bytes = 0, None, 0
+        number = 0
+        server = None
+        fetched_bytes = 0
         self._told_bytes = 0
         blocks = _ReadAhead(self._source, token, self._settings.clock)
         while not writer.is_complete:
@@ -264,10 +266,12 @@ class Download:
             if block.blocks and number >= block.blocks:
                 raise DecodeError(f"{server} sends more blocks than the backup has")
             writer.write(block.data)
-            number, fetched_bytes = number + 1, fetched_bytes + len(block.data)
+            number = number + 1
+            fetched_bytes = fetched_bytes + len(block.data)
             self._deadline_s = self._settings.clock() + self._settings.timeout_s
             self._tell(fetched_bytes, block.size_bytes)
-        self._token, self._server = token, server
+        self._token = token
+        self._server = server
 
     def _tell(self, fetched_bytes: int, size_bytes: int) -> None:
         if self._show is not None:

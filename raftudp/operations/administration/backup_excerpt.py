@@ -76,7 +76,8 @@ class BackupExcerpt:
     """
 
     def __init__(self, backup: OwnBackup, notes: SliceNotes) -> None:
-        self._backup, self._notes = backup, notes
+        self._backup = backup
+        self._notes = notes
         self.facts: Final = backup.facts
 
     def __str__(self) -> str:

@@ -219,7 +219,8 @@ class OwnBackup:
         return str(self._source)
 
     def slices(self) -> Iterator[Slice]:
-        decoder, facts = SnapshotDecoder(), self.facts
+        decoder = SnapshotDecoder()
+        facts = self.facts
         with self._opened() as file:
             yield from _slices(self._source, file, decoder)
         head = decoder.head
@@ -457,7 +458,8 @@ def _read_line(path: BackupSource, file: BinaryIO) -> tuple[str, str, str]:
             f"{path} has format {written}, and this version of raftudp reads formats up to"
             f" {FORMAT}. Use the version that made it, or a later one."
         )
-    made_at, made_by = facts.get("made_at"), facts.get("made_by")
+    made_at = facts.get("made_at")
+    made_by = facts.get("made_by")
     check = facts.pop("check", None)
     if check != _check(facts) or type(made_at) is not str or type(made_by) is not str:
         raise BackupError(f"{path} is damaged in its first line. Use another backup.")

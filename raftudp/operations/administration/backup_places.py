@@ -252,7 +252,8 @@ def temporary_directory(preferred: Path | None = None) -> str | None:
     """Return a writable directory for large temporary files, or None if there is none. In a
     replica's pod, only the data directory is writable.
     """
-    given, data = os.environ.get("TMPDIR"), os.environ.get(_DATA_VARIABLE)
+    given = os.environ.get("TMPDIR")
+    data = os.environ.get(_DATA_VARIABLE)
     for name in (given, preferred, *_SYSTEM_DIRECTORIES, data):
         if name and Path(name).is_dir() and os.access(name, os.W_OK | os.X_OK):
             return str(name)
@@ -389,7 +390,8 @@ class ReadOnce:
         stream = self._stream
         # A buffered `read` would wait for a whole block.
         read = stream.read1 if isinstance(stream, io.BufferedIOBase) else stream.read
-        began_s, data = monotonic_s(), read(BACKUP_BLOCK_BYTES)
+        began_s = monotonic_s()
+        data = read(BACKUP_BLOCK_BYTES)
         if (waited_s := monotonic_s() - began_s) > timeout_s:
             raise BackupError(
                 f"Nothing was changed: {self} stood still for {waited_s:.0f} s. If it is that slow,"

@@ -25,7 +25,8 @@ class ChangeCount:
     """
 
     def __init__(self, verb: str, detail: str = "") -> None:
-        self._verb, self._detail = verb, detail
+        self._verb = verb
+        self._detail = detail
         self.keys = 0
         self._first: list[bytes] = []
         self._folder = b""

@@ -228,7 +228,8 @@ class _Creation(AdministrativeCommand):
         best = self._evidence(answers, None).newest
         if not best or best[0].cluster is None:
             return None
-        cluster, members = best[0].cluster, best[0].membership.members
+        cluster = best[0].cluster
+        members = best[0].membership.members
         asked = {**answers, **self._ask([(member.name, member.address) for member in members])}
         told = [asked[member.name] for member in members if member.name in asked]
         instances = {answer.name: answer.instance_id for answer in told}

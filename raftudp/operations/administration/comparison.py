@@ -77,7 +77,8 @@ class _Section(NamedTuple):
         invalidated logins.
         """
         keys = self.keys
-        data, access = dict(zip(keys, self.records, strict=True)), {}
+        data = dict(zip(keys, self.records, strict=True))
+        access = {}
         start = bisect_left(keys, RESERVED_PREFIX)
         for key in keys[start : bisect_left(keys, prefix_end(RESERVED_PREFIX))]:
             if key.startswith(ACCESS_PREFIX):
@@ -110,8 +111,11 @@ class BackupComparison:
         is kept for a known program to the program's name. `edited_out` maps a program's name to its
         keys that are in the backup file, but were removed from `backup`.
         """
-        self._present, self._backup, self._keeping = present, backup, keeping
-        now, facts = present.facts, backup.facts
+        self._present = present
+        self._backup = backup
+        self._keeping = keeping
+        now = present.facts
+        facts = backup.facts
         self._source = source_of(facts, now.cluster.cluster_id)
         lead = ETCD_LEAD if self._source is Source.ETCD else STEP
         self._revision_minimum = 0 if self._source is Source.SAME_CLUSTER else facts.revision + lead
@@ -151,7 +155,8 @@ class BackupComparison:
         has_other_machine = bool(facts.machine) and now.machine_digest != facts.machine_digest
         self.replaces_machine: Final = has_other_machine and not keys_only
         if has_other_machine and keys_only:
-            self._omissions.machine, self.keeps_difference = facts.machine, True
+            self._omissions.machine = facts.machine
+            self.keeps_difference = True
         self._is_outdated = (
             now.revision < self._revision_minimum or now.latest_token < facts.latest_token
         )
@@ -162,8 +167,10 @@ class BackupComparison:
         self._compare_all(elapsed_ms)
 
     def _read_leases(self, elapsed_ms: int) -> None:
-        present, backup = self._present, self._backup
-        now, facts = present.facts, backup.facts
+        present = self._present
+        backup = self._backup
+        now = present.facts
+        facts = backup.facts
         # The leases of a file follow its keys, so they need a pass of their own.
         may_share_leases = now.leases and facts.leases
         self._living = _LeaseNames(_Pass(present).lease_names() if may_share_leases else iter(()))
@@ -171,7 +178,9 @@ class BackupComparison:
         self._lasting = _LeaseNames(_Pass(backup).lease_names(elapsed_ms)) if may_run_out else None
 
     def _compare_all(self, elapsed_ms: int) -> None:
-        present, backup, keeping = self._present, self._backup, self._keeping
+        present = self._present
+        backup = self._backup
+        keeping = self._keeping
         # An empty cluster has no values to compare. `memory_bytes` may then include those that are
         # left out, but it never exceeds that of the backup.
         theirs = _Pass(backup, needs_values=bool(present.facts.keys or present.facts.leases))
@@ -258,12 +267,14 @@ class BackupComparison:
         self.restored_keys += len(wanted)
         other_expiry = old.leased ^ new.leased
         needs_new_revisions = self._source is Source.OTHER_CLUSTER
-        added, changed = [*filterfalse(present.__contains__, wanted)], []
+        added = [*filterfalse(present.__contains__, wanted)]
+        changed = []
         for key in filter(wanted.__contains__, present):
             if key in other_expiry:
                 changed.append(key)
             elif needs_new_revisions or present[key] != wanted[key]:
-                before, after = key_value_of(key, present[key]), key_value_of(key, wanted[key])
+                before = key_value_of(key, present[key])
+                after = key_value_of(key, wanted[key])
                 if (before.value, before.lease) != (after.value, after.lease):
                     changed.append(key)
                 else:
@@ -319,7 +330,8 @@ class BackupComparison:
             or not self._returns(key, lease, keeping)
         }
         for key in sorted(kept | ended):
-            stays, saved = present.pop(key, None) if key in kept else None, wanted.pop(key, None)
+            stays = present.pop(key, None) if key in kept else None
+            saved = wanted.pop(key, None)
             self.memory_bytes += _memory_of(key, stays) - _memory_of(key, saved)
             self.keeps_difference = self.keeps_difference or _content(stays) != _content(saved)
             if stays is not None and key in kept_tokens:
@@ -429,7 +441,8 @@ def _aligned(
         if not old.keys and not new.keys:
             return
         last = min([*old.keys[-1:], *new.keys[-1:]])
-        (first_old, old), (first_new, new) = old.split_after(last), new.split_after(last)
+        first_old, old = old.split_after(last)
+        first_new, new = new.split_after(last)
         yield first_old, first_new
 
 

@@ -148,7 +148,8 @@ Folders: TypeAlias = Mapping[bytes, KnownProgram]
 
 def possible_signs(keys: Sequence[bytes]) -> list[int]:
     """Return the indexes of those of the sorted `keys` that may identify a known program."""
-    start, end = bisect_left(keys, b"/"), bisect_left(keys, prefix_end(b"/"))
+    start = bisect_left(keys, b"/")
+    end = bisect_left(keys, prefix_end(b"/"))
     # Most slices have none. One search in all their keys shows that.
     if not _ANY_SIGN.search(b"\n".join(keys[start:end])):
         return []

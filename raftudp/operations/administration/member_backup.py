@@ -224,7 +224,8 @@ def _save(copy: _Copy, destination: Destination) -> BackupFacts:
         raise _not_made(
             f"{member} has only an unfinished restore. Keep the backup that was being restored."
         )
-    writer, source = BackupWriter(destination, member, written_at), backup_source(state, head)
+    writer = BackupWriter(destination, member, written_at)
+    source = backup_source(state, head)
     while not source.is_read:
         writer.write(source.read())
     return writer.finish()

@@ -41,7 +41,8 @@ def back_up_offsite(
     path = directory / f"raftudp-{datetime.now(UTC):%Y%m%dT%H%M%SZ}"
     advice = "Use a directory that is writable and has free space."
     facts = back_up(source, path, settings, advice=advice, is_kept=False)
-    cluster_id, made_at = facts.cluster[0].hex(), datetime.now(UTC)
+    cluster_id = facts.cluster[0].hex()
+    made_at = datetime.now(UTC)
     saved = path
     try:
         saved = path.replace(path.with_suffix(f".not-uploaded-{cluster_id[:8]}"))

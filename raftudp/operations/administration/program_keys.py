@@ -69,7 +69,9 @@ class ProgramKeys:
         """Prepare the planning. `chosen` has the values of --keep, and `included` those of
         --include.
         """
-        self._backup, self._chosen, self._included = backup, chosen, included
+        self._backup = backup
+        self._chosen = chosen
+        self._included = included
 
     def plan(self, source: Source, present: CheckedBackup) -> ProgramPlan:
         """Make the plan for a cluster whose current data is `present`."""
@@ -97,7 +99,8 @@ class ProgramKeys:
         edits = self._guards(guarded)
         if yielding:
             narrower, left_out = _around(needed, yielding, self._backup)
-            chosen, edits = (*chosen, *narrower), edits | dict.fromkeys(left_out)
+            chosen = (*chosen, *narrower)
+            edits = edits | dict.fromkeys(left_out)
         kept = {
             folder: one
             for folder, one in found.items()
@@ -143,7 +146,8 @@ class ProgramKeys:
         """
         if not folders:
             return {}
-        revision, all_folders = max(1, self._backup.facts.revision), tuple(folders)
+        revision = max(1, self._backup.facts.revision)
+        all_folders = tuple(folders)
 
         def new(key: bytes, value: bytes) -> bytes:
             return record_of(revision, KeyValue(key, value, revision, revision, 1, 0))
@@ -279,7 +283,8 @@ def _around(
     because --resume can recover only the prefixes of an interrupted restore.
     """
     taken = {key[:end] for key in needed for end in range(len(key) + 1)}
-    narrower, without = set(), []
+    narrower = set()
+    without = []
     for key, _ in records_of(backup):
         if key.startswith(prefixes) and key not in needed:
             starts = (key[:end] for end in range(len(key) + 1))

@@ -160,7 +160,8 @@ class _Recovery(AdministrativeCommand):
         if cluster is None or cluster == seen.cluster:
             return
         if cluster.cluster_id != seen.cluster.cluster_id:
-            ours, theirs = seen.cluster.cluster_id.hex(), cluster.cluster_id
+            ours = seen.cluster.cluster_id.hex()
+            theirs = cluster.cluster_id
             raise self._refusal(advice.OTHER_MARKER, name=name, cluster_id=theirs, ours=ours)
         if cluster.epoch >= seen.cluster.epoch:
             raise self._refusal(
@@ -343,7 +344,8 @@ class _Recovery(AdministrativeCommand):
         content = self._marker.read()
         if content is None:
             return self._refusal(advice.MARKER_REMOVED)
-        state, (cluster_id, epoch, _) = content.state, content.cluster
+        state = content.state
+        cluster_id, epoch, _ = content.cluster
         if state not in (MarkerState.RECOVERING, MarkerState.RECOVERED):
             return self._refusal(advice.MARKER_CHANGED, cluster_id=cluster_id, state=state.value)
         return self._refusal(

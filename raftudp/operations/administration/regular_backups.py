@@ -24,7 +24,8 @@ def update_report(
     Raises ClientError.
     """
     key = report_key(is_offsite=is_offsite)
-    item, now_s = client.get(key), int(time.time())
+    item = client.get(key)
+    now_s = int(time.time())
     found = decode_backups([item.value] if item else [], now_s)
     report = found[0] if found else BackupReport(is_offsite)
     report = report._replace(overdue_s=int(overdue_s or report.overdue_s), **changes)

@@ -51,7 +51,8 @@ class Replacement(NamedTuple):
 def new_name(file: Path, now: datetime | None = None) -> Path:
     """Return an unused path `before-restore-TIME` in the directory of `file`."""
     time = (now or datetime.now(UTC)).strftime("%Y%m%dT%H%M%SZ")
-    path, number = file.parent / f"before-restore-{time}", 1
+    path = file.parent / f"before-restore-{time}"
+    number = 1
     while path.exists():
         number += 1
         path = file.parent / f"before-restore-{time}-{number}"

@@ -106,7 +106,8 @@ def upload(
     """Upload a backup file to the repository. Retries for about `LOCK_WAIT_S` while the repository
     is locked, as when another machine prunes it. Raises BackupError or OSError.
     """
-    deadline_s, pause_s = time.monotonic() + LOCK_WAIT_S, 1
+    deadline_s = time.monotonic() + LOCK_WAIT_S
+    pause_s = 1
     while True:
         with suppress(BackupError):  # the credentials may not allow it
             _run("unlock", timeout_s=_UNLOCK_TIMEOUT_S)  # removes only stale locks
@@ -180,13 +181,16 @@ def _run(
     except OSError as error:
         raise BackupError(f"restic can't be started ({error.strerror}). Install it.") from None
     except subprocess.TimeoutExpired as error:
-        what, errors = f"did not finish within {timeout_s:g} s", error.stderr
+        what = f"did not finish within {timeout_s:g} s"
+        errors = error.stderr
     except subprocess.CalledProcessError as error:
-        what, errors = f"failed with status {error.returncode}", error.stderr
+        what = f"failed with status {error.returncode}"
+        errors = error.stderr
     else:
         if not _INCOMPLETE.search(done.stderr):
             return done.stdout
-        what, errors = "has skipped files", done.stderr
+        what = "has skipped files"
+        errors = done.stderr
     text = "\n".join(map(_plain_text, (errors or b"").decode(errors="replace").splitlines()))
     lines = _STACK_FRAME.sub("", text).splitlines()[-_ERROR_LINES:]
     message = "\n".join([f"`restic {words[0]}` {what}.", *lines, advice])

@@ -344,7 +344,8 @@ def _require_able_servers(
     All servers that answer are checked, because any of them may become the leader. If the cluster
     already has the needed feature level, an old version only causes a warning.
     """
-    told, facts = client.ask_diagnosis([address for _, address in servers]), backup.facts
+    told = client.ask_diagnosis([address for _, address in servers])
+    facts = backup.facts
     answers = {name: told[address] for name, address in servers if address in told}
     level = max((log_level(answer) or 0 for answer in answers.values()), default=0)
     old = Names(outdated(answers, max(level, FLOOR)))
@@ -445,7 +446,8 @@ class _Run:
             self._steps.stage = RestoreStage.CLOSED
 
     def _present_with(self, settings: CommandSettings) -> PresentData:
-        cluster_id, size_bytes = self._created.cluster.cluster_id, self._backup.facts.size_bytes
+        cluster_id = self._created.cluster.cluster_id
+        size_bytes = self._backup.facts.size_bytes
         source = AdminSteps(self._client)
         return PresentData(source, cluster_id, self._replacement.save_to, settings, size_bytes)
 
@@ -481,7 +483,8 @@ class _Run:
         """Compute the result and preview of a dry run, without taking the restore lock. Raises
         BackupError.
         """
-        is_new, steps = self._created.is_new, self._steps
+        is_new = self._created.is_new
+        steps = self._steps
         # `_present` would take the lock whenever it shows progress.
         present = self._present_with(self._settings)
         try:
@@ -524,7 +527,8 @@ class _Run:
             raise BackupError(_NOT_PENDING)
 
     def _warn_of_other_options(self) -> None:
-        own, earlier = self._options, self._interrupted
+        own = self._options
+        earlier = self._interrupted
         left_out = [
             f"--keep {one.decode(errors='replace')!r}"
             for one in earlier.kept_prefixes
@@ -618,7 +622,8 @@ class _Run:
             ) from None
 
     def _send(self, blocks: Iterator[RestoreBlock]) -> Outcome:
-        settings, sent_bytes = self._settings, 0
+        settings = self._settings
+        sent_bytes = 0
         all_bytes = max(1, self._backup.facts.memory_bytes)
         settings.show_work("restoring", 0.0)
         for block, result in self._requests.send_blocks(blocks, timeout=settings.timeout_s):

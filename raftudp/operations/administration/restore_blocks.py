@@ -39,13 +39,15 @@ def blocks_of(
     """Pack the data slices into numbered blocks for the restore that `begin` starts. A slice of
     more than `block_bytes` is a block by itself.
     """
-    block, size_bytes = RestoreBlock(begin.restore_id, 0, ()), 0
+    block = RestoreBlock(begin.restore_id, 0, ())
+    size_bytes = 0
     for taken in slices:
         if not isinstance(taken, DataSlice):
             continue
         if isinstance(taken, MachineSlice) and not (begin.machine and taken.version):
             continue
-        longer, taken_bytes = block._replace(slices=(*block.slices, taken)), _size_bytes(taken)
+        longer = block._replace(slices=(*block.slices, taken))
+        taken_bytes = _size_bytes(taken)
         size_bytes += taken_bytes
         is_too_large = (
             size_bytes > block_bytes
@@ -54,10 +56,8 @@ def blocks_of(
         )
         if block.slices and is_too_large:
             yield block
-            block, size_bytes = (
-                block._replace(number=block.number + 1, slices=(taken,)),
-                taken_bytes,
-            )
+            block = block._replace(number=block.number + 1, slices=(taken,))
+            size_bytes = taken_bytes
         else:
             block = longer
     if block.slices:

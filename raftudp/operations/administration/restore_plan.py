@@ -108,7 +108,8 @@ class RestorePlanner:
 
     def plan(self, cluster_id: bytes, present: CheckedBackup | None) -> RestorePlan:
         """Plan the restore into a cluster whose current data is `present` (None if it is empty)."""
-        options, source = self.options, source_of(self.backup.facts, cluster_id)
+        options = self.options
+        source = source_of(self.backup.facts, cluster_id)
         age_ms = self._age_ms()
         rule, elapsed_ms, why_ended = self._leases(source, age_ms, is_empty=present is None)
         present = present or _NoData(self.backup.facts, cluster_id)

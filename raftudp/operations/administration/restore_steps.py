@@ -116,9 +116,11 @@ class RestoreSteps:
         *,
         block_bytes: int = BLOCK_BYTES,
     ) -> None:
-        self._planner, self._cluster_id = planner, cluster_id
+        self._planner = planner
+        self._cluster_id = cluster_id
         backup = self._backup = planner.backup
-        facts, keys_only = backup.facts, planner.options.keys_only
+        facts = backup.facts
+        keys_only = planner.options.keys_only
         self._block_bytes = block_bytes
         self._blocks_count = 0
         name = str(backup).encode(errors="replace")[-RESTORE_NAME_BYTES_MAXIMUM:]
@@ -253,8 +255,10 @@ class RestoreSteps:
     def _load(self) -> Procedure[None]:
         """Send the backup's blocks, and then make the cluster switch to the restored data."""
         self._require_done((yield SendBlocks(self._blocks())))
-        facts, restore_id = self._backup.facts, self._command.restore_id
-        before, self.stage = self.stage, RestoreStage.SWITCHING
+        facts = self._backup.facts
+        restore_id = self._command.restore_id
+        before = self.stage
+        self.stage = RestoreStage.SWITCHING
         try:
             outcome = yield SwitchRestore(restore_id, self._blocks_count, facts.latest_token)
         except NotDone:
@@ -307,7 +311,8 @@ class RestoreSteps:
         )
 
     def _wrong_machine(self, why: str) -> BackupError:
-        name, version = self._command.machine, self._command.machine_version
+        name = self._command.machine
+        version = self._command.machine_version
         return BackupError(
             f"The state machine {name}, version {version}, was not restored: {why}. Restore it into"
             f" replicas with the same version. {KEYS_ONLY}"

@@ -77,7 +77,8 @@ def with_kept_tokens(
             yield taken
             continue
         keys, records = taken
-        start, end = bisect_left(keys, TOKEN_RECORD_PREFIX), bisect_left(keys, _END)
+        start = bisect_left(keys, TOKEN_RECORD_PREFIX)
+        end = bisect_left(keys, _END)
         if start:
             yield RecordsSlice(keys[:start], records[:start])
         saved = zip(keys[start:end], records[start:end], strict=True)

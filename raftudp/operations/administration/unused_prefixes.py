@@ -49,7 +49,8 @@ class UnusedPrefixes:
         """One warning for each prefix that has matched no key."""
         lines = []
         for prefix, candidates in self._candidates.items():
-            shown, others = shown_key(prefix), [*map(shown_key, candidates)]
+            shown = shown_key(prefix)
+            others = [*map(shown_key, candidates)]
             similar = get_close_matches(shown, others, 1, _SIMILARITY_MINIMUM)
             hint = f" Did you mean {similar[0]}?" if similar else ""
             lines.append(

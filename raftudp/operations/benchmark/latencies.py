@@ -79,7 +79,8 @@ class Latencies:
         used = [place for place, count in enumerate(counts) if count]
         if not used:
             return []
-        first, last = used[0], used[-1]
+        first = used[0]
+        last = used[-1]
         while last - first >= BARS_MAXIMUM:  # fold the smaller end into its neighbour
             if counts[first] < counts[last]:
                 counts[first + 1] += counts[first]

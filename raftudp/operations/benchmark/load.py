@@ -221,7 +221,8 @@ class LoadGenerator:
         """Run the clients that have work without a new datagram: after a deadline, a failed
         operation or a host name lookup.
         """
-        is_woken, self._is_woken = self._is_woken, False
+        is_woken = self._is_woken
+        self._is_woken = False
         for client in self._clients:
             is_due = client.due_us is not None and client.due_us <= time_us
             if is_due or client.failed or is_woken:
@@ -292,8 +293,10 @@ class LoadGenerator:
     def _submit(self, client: _Client) -> None:
         time_us = monotonic_us()
         deadline_us = time_us + self._timeout_us
-        submit, under_way = client.link.submit, client.under_way
-        write, read = (time_us, self._level.writes), (time_us, self._level.reads)
+        submit = client.link.submit
+        under_way = client.under_way
+        write = (time_us, self._level.writes)
+        read = (time_us, self._level.reads)
         before = len(under_way)
         for operation in islice(self._operations, client.idle):
             handle = submit(operation, time_us, deadline_us)

@@ -55,7 +55,8 @@ class Controls:
 
     def faults(self) -> Faults:
         """The current faults."""
-        names, running = self._cluster.names, self._processes.running()
+        names = self._cluster.names
+        running = self._processes.running()
         stopped = [name for name in names if not self._processes.is_running(name)]
         paused = [name for name in names if name not in (*stopped, *running)]
         return Faults(stopped, paused, self._isolated)
@@ -66,7 +67,8 @@ class Controls:
         These include which replicas are stopped, paused or cut off, and why a process failed.
         """
         names = {address: name for name, address in self._cluster.addresses.items()}
-        own, faults = self._processes, self.faults()
+        own = self._processes
+        faults = self.faults()
         return replace(
             evidence,
             reports=[r._replace(name=r.name or names.get(r.server)) for r in evidence.reports],

@@ -185,7 +185,8 @@ def _delete_moved(aside: Path, data: Path) -> None:
     """
     for folder in set_aside_folders(aside):
         make_directory(data)
-        place, number = data / folder.name, 0
+        place = data / folder.name
+        number = 0
         while place.exists():
             number += 1
             place = data / f"{SET_ASIDE}{number:06}"

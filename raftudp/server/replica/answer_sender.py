@@ -120,7 +120,8 @@ class AnswerSender:
         """Send all small answers, then the parts of large ones that are due. Returns the units
         of work used."""
         self.large_messages.acknowledge(now_us)
-        answers, work = self._take_small(now_us), 0
+        answers = self._take_small(now_us)
+        work = 0
         if self.large_messages.is_due(now_us):
             parts, work = self._take_parts(allowance, now_us)
             answers += parts
@@ -143,7 +144,8 @@ class AnswerSender:
 
     def _send_failures(self, now_us: int) -> int:
         """Log the answers that could not be encoded, and send their substitutes."""
-        faults, self.responses.faults = self.responses.faults, []
+        faults = self.responses.faults
+        self.responses.faults = []
         for fault in faults:
             self._observer.handle_format_fault(fault, now_us)
         return self.send(0, now_us)
@@ -172,7 +174,8 @@ class AnswerSender:
         """Take over an answer that is too large for a datagram, and send it in parts. Returns False
         if the answer fits into a datagram.
         """
-        body_bytes, large_messages = self._body_bytes(origin), self.large_messages
+        body_bytes = self._body_bytes(origin)
+        large_messages = self.large_messages
         if not _may_be_large(answer, body_bytes):
             return False
         try:

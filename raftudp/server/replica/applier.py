@@ -58,7 +58,8 @@ class Applier:
         """Apply the entries after `last_applied`, until `work` reaches `allowance`. The caller must
         pass the remaining entries again.
         """
-        state_machine, digests = self._state_machine, self._snapshots.digests
+        state_machine = self._state_machine
+        digests = self._snapshots.digests
         self.work = 0
         first = state_machine.last_applied + 1
         end = first + len(entries)
@@ -81,7 +82,8 @@ class Applier:
 
     def _apply_batch(self, index: Index, entries: list[Entry], allowance: int, now_us: int) -> None:
         """Apply entries until the allowance is used up, maybe in the middle of a command."""
-        state_machine, writes = self._state_machine, self._writes
+        state_machine = self._state_machine
+        writes = self._writes
         # Results are collected only if a client waits here. On a follower, none does.
         applied: list[AppliedWrite] | None = [] if writes.pending else None
         position = 0

@@ -32,14 +32,17 @@ _VERBS: Final[dict[type, str]] = {Put: "put", PlainPut: "put", Txn: "transaction
 
 def summarised(entries: Sequence[Entry]) -> list[SummarisedEntry]:
     """Returns a summary of each entry. The entries must be consecutive in the log."""
-    found, is_rest, term = [], False, 0
+    found = []
+    is_rest = False
+    term = 0
     for entry in entries:
         # The last part of a large command begins in the middle of a value.
         text = "" if is_rest and entry.kind is EntryKind.COMMAND else _summary(entry, term)
         if len(text) > SUMMARY_CHARACTERS:
             text = f"{text[: SUMMARY_CHARACTERS - 3]}..."
         found.append(SummarisedEntry(entry.term, entry.kind.name.lower(), text))
-        is_rest, term = entry.kind is EntryKind.COMMAND_PART, entry.term
+        is_rest = entry.kind is EntryKind.COMMAND_PART
+        term = entry.term
     return found
 
 

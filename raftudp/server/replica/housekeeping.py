@@ -32,7 +32,8 @@ class Housekeeping:
     ) -> None:
         self._core_inputs = core_inputs
         self._state_machine = state_machine
-        self._ttl_expiry, self._lease_expiry = service.ttl_expiry, service.lease_expiry
+        self._ttl_expiry = service.ttl_expiry
+        self._lease_expiry = service.lease_expiry
         self._ticks = service.ticks
         self._level = state_machine.level
         self._service = service
@@ -104,5 +105,6 @@ class Housekeeping:
         return self._state_machine.dropped.free_some() or self._state_machine.store.clean_up()
 
     def _clean_up_deadline_us(self) -> int:
-        store, dropped = self._state_machine.store, self._state_machine.dropped
+        store = self._state_machine.store
+        dropped = self._state_machine.dropped
         return NOW if store.needs_clean_up or (dropped.parts and dropped.has_work) else NEVER

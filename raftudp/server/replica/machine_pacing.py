@@ -65,7 +65,8 @@ class MachinePacing:
     def advance(self, allowance: int, now_us: int) -> tuple[list[Input], int]:
         """Apply the next committed entries. Returns the inputs for the core (progress, failure
         or a handover of leadership), and the units of work used."""
-        store, work = self._state_machine, 0
+        store = self._state_machine
+        work = 0
         entries, is_skipped = self._server.applicable(store.last_applied)
         handover: list[Input] = []
         if is_skipped:

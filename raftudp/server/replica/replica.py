@@ -136,7 +136,8 @@ class Replica:
 
     def _begin_instance(self) -> None:
         """Start an instance. Nothing of the previous one is kept."""
-        settings, inputs = self._settings, self._inputs
+        settings = self._settings
+        inputs = self._inputs
         server, state = self._server, self._state_machine = settings.start_instance(self._now_us)
         self.instances_started += 1
         inputs.clear()
@@ -336,8 +337,11 @@ class Replica:
 
     def _run_housekeeping(self) -> None:
         """Run due background work, such as expiry and snapshots, as far as the budget allows."""
-        budget, schedule, now_us = self.budget, self._schedule, self._now_us
-        run, known = self._housekeeping.run, len(self._inputs)
+        budget = self.budget
+        schedule = self._schedule
+        now_us = self._now_us
+        run = self._housekeeping.run
+        known = len(self._inputs)
         if schedule.expiry.is_due(now_us):
             budget.expiry = run(schedule.expiry, budget.share // 2 or 1, now_us)
         if schedule.housekeeping.is_due(now_us):
@@ -350,7 +354,9 @@ class Replica:
 
         Most writes have their answer already: `WriteRequests` makes it when they are applied.
         """
-        budget, schedule, now_us = self.budget, self._schedule, self._now_us
+        budget = self.budget
+        schedule = self._schedule
+        now_us = self._now_us
         budget.answers -= schedule.answers.run(budget.share, now_us)
         budget.reads -= schedule.reads.run(budget.reads, now_us)
         budget.answers -= schedule.sending.run(budget.answers, now_us)
@@ -372,7 +378,9 @@ class Replica:
             self._restart_empty()
             return False
         persisted = self._barrier.write_and_send(outputs, self._now_us)
-        budget, snapshots, is_urgent = self.budget, self._snapshots, False
+        budget = self.budget
+        snapshots = self._snapshots
+        is_urgent = False
         has_snapshot = outputs.wants_snapshot or outputs.pieces_received or outputs.installed
         if has_snapshot or snapshots.is_transferring:
             is_urgent = self._transfer_snapshots(outputs)
@@ -404,7 +412,8 @@ class Replica:
         )
         self._load_snapshot()
         if outputs.pieces:
-            identity, cluster = self.latest_status.identity, self.latest_status.cluster
+            identity = self.latest_status.identity
+            cluster = self.latest_status.cluster
             self._transport.send_messages(self._snapshots.fill(outputs.pieces, identity, cluster))
         if outputs.installed is not None:
             self.service.note_changes(self._now_us)

@@ -157,8 +157,10 @@ class ResponseBatcher:
 
     def take_answers(self, leader: LeaderHint) -> list[AnswerTo]:
         """Remove and return all collected answers, combined by receiver. Refusals name `leader`."""
-        self.is_empty, self.has_large = True, False
-        taken, self._answers = self._answers, []
+        self.is_empty = True
+        self.has_large = False
+        taken = self._answers
+        self._answers = []
         for (origin, client_id), written in self._write_results.items():
             if len(written) == 1:
                 one = WriteAnswer(client_id, (written[0],))
@@ -262,7 +264,8 @@ def _cut(
         too_many = position - start == items_maximum
         if position > start and (used + size > room or too_many):
             yield tuple(items[start:position])
-            start, used = position, 0
+            start = position
+            used = 0
         used += size
     if items:
         yield tuple(items[start:])

@@ -139,8 +139,10 @@ class ClientService:
         time_of_day_us: Callable[[], int],
     ) -> None:
         """Create the components that handle the requests for the store."""
-        state_machine, budget = self._state_machine, self._budget
-        sender, release = self.sender, self.history_release
+        state_machine = self._state_machine
+        budget = self._budget
+        sender = self.sender
+        release = self.history_release
         unapplied = UnappliedCommands(state_machine, latest_entries)
         self.lock_queues = LockQueues(state_machine, sender.responses, budget)
         self.ttl_expiry = TtlExpiry(state_machine, self.log_work)

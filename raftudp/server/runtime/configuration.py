@@ -350,7 +350,8 @@ class _Checker:
         """Return `servers`, with this replica added at its `--address` if `--servers` does not list
         it.
         """
-        name, address = self._text("name"), self._parsed("address", parse_host_port)
+        name = self._text("name")
+        address = self._parsed("address", parse_host_port)
         if name is None or address is None or not servers:
             return servers
         listed = dict(servers).get(name)
@@ -545,7 +546,8 @@ class _Checker:
         return size_bytes
 
     def _history_bytes(self, data_bytes: int) -> int:
-        option, default = "history_bytes_maximum", default_history_bytes(data_bytes)
+        option = "history_bytes_maximum"
+        default = default_history_bytes(data_bytes)
         size = self._size(option, default, HISTORY_BYTES_MINIMUM)
         if size > default and size + data_bytes > (memory := memory_maximum()):
             self._warnings.append(

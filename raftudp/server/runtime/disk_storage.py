@@ -77,7 +77,8 @@ class DiskStorage:
         assert self._identity is not None
         installed = outputs.installed
         if installed is not None:
-            stream, self._arriving = self._arriving, None
+            stream = self._arriving
+            self._arriving = None
             assert stream is not None
             stream.finish()
             self._writer.adopt(stream, installed.index)
@@ -125,7 +126,8 @@ class DiskStorage:
         """Finish the file of the snapshot from `begin_own`, which covers the log up to `index`. The
         snapshot replaces that part of the log only after all log writes queued so far are durable.
         """
-        stream, self._own = self._own, None
+        stream = self._own
+        self._own = None
         assert stream is not None
         stream.finish()
         self._writer.adopt(stream, index)

@@ -178,7 +178,9 @@ class Loop:
                 self._update_status(now_us)
 
     def _run_once(self) -> None:
-        replica, transport, publisher = self._replica, self._transport, self._publisher
+        replica = self._replica
+        transport = self._transport
+        publisher = self._publisher
         sleep_ms = self._sleep_ms()
         is_woken = self._waker_descriptor in dict(self._poll.poll(sleep_ms))
         if is_woken:
@@ -187,7 +189,8 @@ class Loop:
         publisher.delay_us = max(publisher.delay_us, woken_us - self._ended_us - 1_000 * sleep_ms)
         datagrams = self._socket.receive_segments(DATAGRAMS_PER_WAKEUP)
         now_us = self._clock()
-        pause_us, self._read_us = now_us - self._read_us - 1_000 * sleep_ms, now_us
+        pause_us = now_us - self._read_us - 1_000 * sleep_ms
+        self._read_us = now_us
         if pause_us > USUAL_DELAY_US:
             replica.note_pause(pause_us - USUAL_DELAY_US)
             self._telemetry.handle_pause(pause_us, now_us)
@@ -215,7 +218,8 @@ class Loop:
             self._publish_and_maintain(now_us)
         self._ended_us = self._clock()
         publisher.iteration_us = max(publisher.iteration_us, self._ended_us - woken_us)
-        before_ns, self._cpu_ns = self._cpu_ns, thread_time_ns()
+        before_ns = self._cpu_ns
+        self._cpu_ns = thread_time_ns()
         publisher.cpu_us = max(publisher.cpu_us, (self._cpu_ns - before_ns) // 1_000)
 
     def _publish_and_maintain(self, now_us: int) -> None:

@@ -226,7 +226,8 @@ def _advice(
 def _marker_updater(configuration: Configuration) -> MarkerUpdater:
     """Create the updater of the marker file."""
     # A pod reads the marker from a mounted file. Its environment names the ConfigMap itself.
-    marker, place = configuration.marker, os.environ.get("RAFTUDP_MARKER", "")
+    marker = configuration.marker
+    place = os.environ.get("RAFTUDP_MARKER", "")
     if marker is not None and namespace_of(place):
         with suppress(ConfigurationError):  # the pod has no token
             marker = marker_at(place)
@@ -297,7 +298,8 @@ def _end_stuck(telemetry: Telemetry, log_worker: FileWorker) -> None:
 def _places(configuration: Configuration) -> Places:
     """Collect the paths, addresses and pod details for the commands that log lines suggest, so
     that those commands can be copied to any terminal."""
-    marker, key_file = configuration.marker, configuration.key_file
+    marker = configuration.marker
+    key_file = configuration.key_file
     place = str(marker.path.absolute()) if isinstance(marker, FileMarker) else marker
     return Places(
         None if place is None else str(place),
@@ -415,7 +417,8 @@ class _ReplicaData:
         """Warn if the data directory is empty although the marker file lists this server as a
         member. The server's data may be in another directory. Call this once, at the start.
         """
-        name, path = self._configuration.name, self._configuration.data_directory
+        name = self._configuration.name
+        path = self._configuration.data_directory
         if not self._is_new or content is None or content.state is MarkerState.CREATING:
             return
         if path is None or name not in dict(content.servers):
@@ -434,7 +437,8 @@ class _ReplicaData:
         """Create an instance. The first is the one that was recovered from disk, if there is one.
         All others start empty.
         """
-        recovered, self._recovered = self._recovered, None
+        recovered = self._recovered
+        self._recovered = None
         if recovered is not None:
             identity, state, state_machine = recovered
             settings = _server_configuration(self._configuration, identity)

@@ -23,7 +23,8 @@ class AnswerFaults:
     """
 
     def __init__(self, random: Random, pods: Pods) -> None:
-        self._random, self._pods = random, pods
+        self._random = random
+        self._pods = pods
         self._kept: dict[bytes, list[AnswerPacket]] = {}
         """The answers that will be delivered late or a second time, by the ID of the client's
         process.

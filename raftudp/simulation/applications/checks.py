@@ -104,7 +104,8 @@ def _check_counter(records: Records, models: Mapping[Cluster, Model]) -> None:
 
 def _additions(model: Model) -> Iterator[tuple[int, int, int]]:
     """Log index, amount and result of each change of the counter, except by a restore."""
-    switches, before = {one.index for one in model.restores.switches}, 0
+    switches = {one.index for one in model.restores.switches}
+    before = 0
     for index, value in model.changes.get(COUNTER, ()):
         number = int(value or 0)
         if index not in switches and number != before:  # a recovery writes some values again

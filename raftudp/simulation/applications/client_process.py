@@ -46,8 +46,10 @@ class _SimulatedLink(SimulatedCaller):
         wake: Callable[[], None],
     ) -> None:
         super().__init__(name, environment)
-        self.session, self.servers = self._session, [*self._servers]
-        self._faults, self._wake = faults, wake
+        self.session = self._session
+        self.servers = [*self._servers]
+        self._faults = faults
+        self._wake = wake
         self._has_submitted = False
         self._arrived: list[object] = []
         self._completed: list[tuple[int, Value | ClientError]] = []
@@ -69,7 +71,9 @@ class _SimulatedLink(SimulatedCaller):
         return self.session.submit(operation, time_us, deadline_us)
 
     def turn(self) -> list[tuple[int, Value | ClientError]]:
-        arrived, self._arrived, self._completed = self._arrived, [], []
+        arrived = self._arrived
+        self._arrived = []
+        self._completed = []
         opened = filter(None, map(self._open_packet, arrived))
         super().receive([*filter(self._faults.lets_pass, opened)])
         if self._has_submitted and (kept := self._faults.take_kept(self._process)):
@@ -124,8 +128,11 @@ class ClientProcess:
         program: Callable[[ClientProcess], Coroutine[Any, Any, None]],
     ) -> None:
         """Start the program. The process adds its link to `callers` when the client opens it."""
-        self.name, self.random = name, environment.random
-        self._environment, self._callers, self._faults = environment, callers, faults
+        self.name = name
+        self.random = environment.random
+        self._environment = environment
+        self._callers = callers
+        self._faults = faults
         self._log = _LatestMessage()
         schedule = environment.schedule
         loop = SimulatedLoop(schedule, self._isolated)  # type: ignore[abstract]  # it has no I/O

@@ -35,7 +35,8 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         """Create the loop. Each iteration runs inside the context manager that `isolated`
         returns.
         """
-        self._schedule, self._isolated = schedule, isolated
+        self._schedule = schedule
+        self._isolated = isolated
         self._ready: deque[asyncio.Handle] = deque()
         self._timers: list[tuple[int, int, asyncio.TimerHandle]] = []
         self._timers_set = 0

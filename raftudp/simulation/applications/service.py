@@ -83,8 +83,12 @@ class Service:
         are_claims_exclusive: Callable[[], bool],
     ) -> None:
         """Create the service. Its processes add themselves to `callers` to receive messages."""
-        self._schedule, self._random, self._checks, self._pods = schedule, random, checks, pods
-        self._callers, self._new_environment = callers, new_environment
+        self._schedule = schedule
+        self._random = random
+        self._checks = checks
+        self._pods = pods
+        self._callers = callers
+        self._new_environment = new_environment
         self._are_claims_exclusive = are_claims_exclusive
         self._ttl_s = 0
         self._processes: list[ClientProcess] = []
@@ -244,7 +248,8 @@ class Service:
                 self._schedule.after(0, self._replace, process)
 
     async def _run_job(self, process: ClientProcess, job: AsyncJob[str]) -> None:
-        name, kind = job.value, JobKind(job.value.partition("-")[0])
+        name = job.value
+        kind = JobKind(job.value.partition("-")[0])
         self._check_alone(job)
         self.running[job] = process
         try:
@@ -311,7 +316,8 @@ class Service:
 
     async def _add(self, process: ClientProcess, method: str = "") -> None:
         method = method or process.random.choice(("increment", "update"))
-        client, additions = process.client, self.records.additions
+        client = process.client
+        additions = self.records.additions
         amount = len(additions) + 1
         addition = additions[amount] = Addition(method)
         try:

@@ -21,7 +21,8 @@ def check_announced(server: str, replica: Replica, state: ReplicatedState, now_u
         if max(alarm.due_us, wakes_us) > max(deadline_us, now_us):
             part = alarm.deadline_us.__qualname__
             raise Violation("alarm", f"{server} has no alarm for {part}, which is {deadline_us}")
-    service, store = replica.service, state.store
+    service = replica.service
+    store = state.store
     indexes = [batch.read_index for batch in service.reads.batches.values()]
     overlooked = {
         "answers": not service.sender.responses.is_empty,

@@ -269,7 +269,8 @@ class Checks:
                             f"{state.identity}: the match index of {follower} decreased",
                         )
                 known[follower] = (progress, progress.match_index)
-        seen.role, seen.term = state.role, state.current_term
+        seen.role = state.role
+        seen.term = state.current_term
         seen.commit_index = state.commit_index
 
     # ---- elections
@@ -280,7 +281,8 @@ class Checks:
             raise Violation("one vote", f"{voter} votes for {first} and {candidate} in term {term}")
 
     def _check_leader(self, state: State, term: Term) -> None:
-        identity, votes = state.identity, self._votes
+        identity = state.identity
+        votes = self._votes
         assert state.cluster is not None
         epoch_record = self._epoch_records[state.cluster]
         first = epoch_record.leaders.setdefault(term, identity)
@@ -312,7 +314,8 @@ class Checks:
         """Check a server's move to `cluster`. That cluster must have been created, and a server
         that already had a cluster may only move to a later recovery epoch of it.
         """
-        before, identity = seen.cluster, seen.state.identity
+        before = seen.cluster
+        identity = seen.state.identity
         if cluster not in self._epoch_records:
             raise Violation("epochs", f"{identity} joins {cluster}, which was never created")
         if before is not None and before != cluster:
@@ -321,7 +324,8 @@ class Checks:
         seen.cluster = cluster
 
     def _check_creation(self, state: State) -> None:
-        cluster, membership = state.cluster, state.log.between(1, 1)[0].data
+        cluster = state.cluster
+        membership = state.log.between(1, 1)[0].data
         assert cluster is not None and isinstance(membership, Membership)
         epoch_record = self._epoch_records.get(cluster)
         if epoch_record is None:
@@ -342,7 +346,8 @@ class Checks:
         """Check that only one replica starts a given recovery epoch, and create the record of that
         epoch. `index` is the log index of the epoch's first membership.
         """
-        cluster, before = state.cluster, self._instances[state.identity].cluster
+        cluster = state.cluster
+        before = self._instances[state.identity].cluster
         assert cluster is not None and before is not None
         number = (cluster.cluster_id, cluster.epoch)
         first = self._adopted.setdefault(number, (cluster, state.identity))
@@ -353,7 +358,8 @@ class Checks:
             )
         if cluster in self._epoch_records:
             return
-        parent, log = self._epoch_records[before], state.log
+        parent = self._epoch_records[before]
+        log = state.log
         self._epoch_records[cluster] = parent.next_epoch(cluster, state.commit_index, index - 1)
         self.commits_lost += sum(
             entry.kind in (EntryKind.COMMAND, EntryKind.COMMAND_PART)
@@ -402,7 +408,8 @@ class Checks:
     def _check_log_matching(
         self, epoch_record: EpochRecord, state: State, outputs: Outputs
     ) -> None:
-        log, entries = state.log, outputs.entries
+        log = state.log
+        entries = outputs.entries
         before = outputs.first_index - 1
         previous_term = log.term_at(before) if log.holds(before) else None
         for index, entry in enumerate(entries, outputs.first_index):
@@ -533,7 +540,8 @@ class Checks:
         anywhere when the read was requested.
         """
         for grant in grants:
-            moment, mine = seen.reads.pop(grant.token), seen.state.cluster
+            moment = seen.reads.pop(grant.token)
+            mine = seen.state.cluster
             if grant.refusal is not None or moment.cluster is None or mine is None:
                 continue
             if moment.cluster != mine:

@@ -166,7 +166,8 @@ def effect(recorded: Recorded) -> Effect:
     For an operation of unknown outcome, the result assumes that it succeeded.
     """
     is_unknown = recorded.outcome is KnownEffect.UNKNOWN
-    argument, result = recorded.argument, recorded.result
+    argument = recorded.argument
+    result = recorded.result
     match recorded.operation:
         case OperationKind.READ:
             assert not isinstance(result, bool)
@@ -199,7 +200,8 @@ def may_matter(recorded: Recorded) -> bool:
 
 def describe(recorded: Recorded) -> str:
     """One operation as one line of text."""
-    argument, result = recorded.argument, recorded.result
+    argument = recorded.argument
+    result = recorded.result
     if isinstance(argument, CompareArgument):
         asked = f" {shown(argument.expected)} to {shown(argument.new)}"
     else:

@@ -139,8 +139,12 @@ class InstanceState:
 
     def restart(self, state: State) -> None:
         """Reset the record of the instance's volatile state after a restart of its process."""
-        self.state, self.role, self.term = state, Role.EMPTY, state.current_term
-        self.cluster, self.commit_index, self.base = state.cluster, 0, NOTHING
+        self.state = state
+        self.role = Role.EMPTY
+        self.term = state.current_term
+        self.cluster = state.cluster
+        self.commit_index = 0
+        self.base = NOTHING
         self.delivered_index = state.delivered_index
         self.match_indexes.clear()
         self.reads.clear()

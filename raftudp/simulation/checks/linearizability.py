@@ -255,8 +255,10 @@ class _Search:
         problem = self._problem
         self._order.append(i)
         if i < self._completed:
-            after, before = self._after[i], self._before[i]
-            self._after[before], self._before[after] = after, before
+            after = self._after[i]
+            before = self._before[i]
+            self._after[before] = after
+            self._before[after] = before
             self._placed_bits |= 1 << i
             self._observers[problem.requires[i]] -= 1
             refused = problem.refuses[i]
@@ -297,7 +299,8 @@ class _Search:
         One pass is enough: an operation that was invoked later cannot return before the start of
         one that was seen earlier.
         """
-        problem, value = self._problem, self._value
+        problem = self._problem
+        value = self._value
         candidates = []
         deadline = None
         i = self._after[self._completed]
@@ -336,7 +339,8 @@ class _Search:
         Each sequence ends with one of `candidates`. Sequences that need no operation of unknown
         outcome come first. Within both groups, the candidate that returned earliest comes first.
         """
-        problem, value = self._problem, self._value
+        problem = self._problem
+        value = self._value
         in_turn = sorted(candidates, key=problem.returned.__getitem__)
         deadline = problem.returned[in_turn[0]]
         pinning = 0 if self._writers[value] else self._observers[value]
@@ -360,7 +364,8 @@ class _Search:
         """
         if self._refusers_left:
             return []
-        requires, becomes = self._problem.requires, self._problem.becomes
+        requires = self._problem.requires
+        becomes = self._problem.becomes
         blind = (i for i in candidates if requires[i] == _NONE)
         return [i for i in blind if not (self._observers[becomes[i]] or self._wanted[becomes[i]])]
 
@@ -372,7 +377,8 @@ class _Search:
         operation of a chain. Each operation of the chain needs the one before it, and no value
         occurs twice.
         """
-        problem, value = self._problem, self._value
+        problem = self._problem
+        value = self._value
         if problem.refuses[i] == value:
             for number in range(len(problem.classes)):
                 u = self._unused(number, deadline)
@@ -395,7 +401,8 @@ class _Search:
         """The first unused operation in the group `_Problem.classes[number]`, if it was invoked by
         `deadline`. Otherwise `_NONE`.
         """
-        members, used = self._problem.classes[number], self._used_of_class[number]
+        members = self._problem.classes[number]
+        used = self._used_of_class[number]
         if used < len(members) and self._problem.invoked[members[used]] <= deadline:
             return members[used]
         return _NONE

@@ -102,7 +102,8 @@ class MemberCalls:
     def _judge_change(
         self, epoch_record: EpochRecord, index: Index, before: Membership, after: Membership
     ) -> None:
-        was, now = set(before.dismissed), set(after.dismissed)
+        was = set(before.dismissed)
+        now = set(after.dismissed)
         for name in sorted(was ^ now):
             removes = name in now
             calls = [call for call in self._calls if (call.name, call.removes) == (name, removes)]

@@ -260,7 +260,8 @@ class SimulatedCaller(ABC):
 
     def _settle(self) -> None:
         """After each event: send requests, handle finished operations, and set the timer."""
-        session, now_us = self._session, self._schedule.now_us
+        session = self._session
+        now_us = self._schedule.now_us
         session.handle_timer(now_us)
         for outgoing in session.take_outgoing(now_us):
             self._send(outgoing)
@@ -290,7 +291,8 @@ class SimulatedCaller(ABC):
                 self._sent, ReceivedRequest(self._origin, request, cluster)
             )
         else:
-            me, anyone = ServerId(self._sender_name, self._process), ServerId("", ANY_INSTANCE)
+            me = ServerId(self._sender_name, self._process)
+            anyone = ServerId("", ANY_INSTANCE)
             data = self._encryptor.encrypt(Kind.REQUEST, me, anyone, cluster, body)
             packet = EncryptedPacket(self.name, data, request)
         self._network_send(self.name, name_at(server), packet)
@@ -492,7 +494,8 @@ class SimulatedClient(SimulatedCaller):
             if not self._is_last_done:  # There was no server to execute it yet.
                 self._schedule.after(LAST_PAUSE_US, self._write_last)
         self._learn(invocation.operation, value)
-        moment, epoch_record = invocation.moment, self._checks.epoch_record(cluster)
+        moment = invocation.moment
+        epoch_record = self._checks.epoch_record(cluster)
         if outcome != "done" or epoch_record is None:
             before = after = 0
         else:

@@ -93,7 +93,8 @@ class SimulatedFile:
         """Damage the file: one bit changes, a sector has the data of another one, or the end is
         missing.
         """
-        data, kind = self.durable, random.randrange(3)
+        data = self.durable
+        kind = random.randrange(3)
         if not data:
             return
         if kind == 0:

@@ -44,7 +44,8 @@ class EventQueue:
 
         Returns the number of events that ran.
         """
-        events, made = self._events, 0
+        events = self._events
+        made = 0
         while events and events[0][0] <= end_us:
             self.now_us, _, action, arguments = heappop(events)
             action(*arguments)

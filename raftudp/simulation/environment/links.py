@@ -39,7 +39,8 @@ class Uplinks:
 
     def carry(self, source: str, packet: object, now_us: int) -> int | None:
         """Put a packet on the uplink of `source`. Returns when it arrives; None if it is lost."""
-        link, size_bytes = self._link, self._size_of(packet)
+        link = self._link
+        size_bytes = self._size_of(packet)
         self.sent_bytes[source] += size_bytes
         begins_ns = max(self._free_ns.get(source, 0), now_us * 1_000)
         if begins_ns > (now_us + link.queue_us) * 1_000:

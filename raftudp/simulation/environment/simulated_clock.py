@@ -23,7 +23,9 @@ class SimulatedClock:
         microseconds of this clock in one million simulated microseconds.
         """
         assert rate_ppm > 0
-        self._since_us, self._base_us, self._rate_ppm = world_us, base_us, rate_ppm
+        self._since_us = world_us
+        self._base_us = base_us
+        self._rate_ppm = rate_ppm
 
     def read(self, world_us: int) -> int:
         """The time that this clock shows at the simulated time `world_us`, in microseconds."""

@@ -43,7 +43,8 @@ def slow_down_leader_disk(
     head_start_us = random.choice(HEAD_STARTS_US)
     others = [one.name for one in pods.running() if one.name != name]
     if others and random.random() < 0.5:
-        second, delay_us = random.choice(others), random.randint(*SECOND_DISK_DELAY_US)
+        second = random.choice(others)
+        delay_us = random.randint(*SECOND_DISK_DELAY_US)
 
         def hang_too() -> None:
             if name in extra_sync_us:  # the faults of the run may have ended

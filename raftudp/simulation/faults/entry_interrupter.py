@@ -87,5 +87,6 @@ class EntryInterrupter:
     def _end(self) -> None:
         if self._network.intercept == self._intercept:
             self._network.intercept = None
-        held, self._held = self._held, []
+        held = self._held
+        self._held = []
         self._network.deliver_soon(held)

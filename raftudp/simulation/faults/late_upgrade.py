@@ -122,7 +122,8 @@ def _takes_entries(state: State) -> bool:
 
 def append_in_parts(state: State, command: Command) -> int:
     """Append a command, in parts if it is large. Returns the index of its last entry."""
-    term, data = state.current_term, encode_command(command)
+    term = state.current_term
+    data = encode_command(command)
     *parts, last = (data[at : at + PART_BYTES] for at in range(0, len(data), PART_BYTES))
     entries = [Entry(term, EntryKind.COMMAND_PART, part) for part in parts]
     return replication.append(state, [*entries, Entry(term, EntryKind.COMMAND, last)])

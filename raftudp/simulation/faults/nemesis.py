@@ -148,7 +148,8 @@ class Nemesis:
             victim.stop(leaves=False)
 
     def _scale(self, processes: list[Process]) -> None:
-        pods, random = self._pods, self._random
+        pods = self._pods
+        random = self._random
         draw = random.random()
         free = [name for name in NAMES if name not in pods.wanted]
         dismissed = self._administrators.dismissed()
@@ -248,7 +249,8 @@ class Nemesis:
         """Change the largest datagram size of the path between two servers, or of all paths from
         and to one server.
         """
-        sizes, one = self._network.path_sizes, self._choose_process(processes).name
+        sizes = self._network.path_sizes
+        one = self._choose_process(processes).name
         assert sizes is not None
         if self._random.random() < 0.5:
             sizes.change(one, self._random.choice(processes).name)
@@ -263,7 +265,8 @@ class Nemesis:
         """Cause a fault while the follower has some pieces of an entry of this leader."""
         if not self._is_active:
             return
-        random, sizes = self._random, self._network.path_sizes
+        random = self._random
+        sizes = self._network.path_sizes
         victim = self._pods.latest[random.choice((leader, follower))]
         draw = random.random()
         if sizes is not None and draw < 0.3:

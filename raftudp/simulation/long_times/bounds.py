@@ -113,14 +113,16 @@ class ExpiryBounds:
     def allow_restart(self, *timers: LongTimer) -> None:
         """Allow the times to live of these timers to begin again now."""
         for timer in timers:
-            timer.began, timer.forecasts = self.now, []
+            timer.began = self.now
+            timer.forecasts = []
 
     @contextmanager
     def replacing(self, timers: Sequence[LongTimer]) -> Iterator[None]:
         """Suspend the expiry checks for a block that runs a restore or a recovery, in which
         `timers` may vanish, come back, or restart.
         """
-        known, self._is_replacing = len(self.timers), True
+        known = len(self.timers)
+        self._is_replacing = True
         yield
         self._is_replacing = False
         self.pass_time(0, is_change=True)
@@ -144,12 +146,14 @@ class ExpiryBounds:
             if record is not None or store.leases.get(timer.number) is not None:
                 if not timer.exists:
                     self.allow_restart(timer)
-                timer.exists, timer.has_ended = True, False
+                timer.exists = True
+                timer.has_ended = False
                 timer.is_leased = record is None or lease_of(record) != 0
                 if self._left_us_maximum(timer) < 0:
                     raise Violation(LATE, f"{timer} began at {timer.began}, exists at {self.now}")
             elif timer.exists:
-                timer.exists, timer.has_ended = False, True
+                timer.exists = False
+                timer.has_ended = True
                 self._check_forecasts(timer)
             if timer.has_ended and (early_us := timer.promised_us - self._schedule.now_us) > 0:
                 raise Violation(EARLY, f"{timer} has ended {early_us} µs early")
@@ -161,7 +165,8 @@ class ExpiryBounds:
         """
         if self._is_replacing or not timer.exists:
             return
-        least_us, most_us = self._shortest_us(left_us), self._longest_us(left_us) + TOLERANCE_US
+        least_us = self._shortest_us(left_us)
+        most_us = self._longest_us(left_us) + TOLERANCE_US
         now_us = self._schedule.now_us
         is_too_long = least_us - (now_us - sent_us) > self._left_us_maximum(timer)
         if is_too_long or now_us + most_us < timer.promised_us:

@@ -89,7 +89,8 @@ class LongWorld(ScriptedWorld):
         self.start_operator(creation(self.names))
         self._wait_for(self._is_healthy)
         self._raise_level(COUNTERS if self.pods.outdated else LASTING_TIMES)
-        began_us, bounds = self.schedule.now_us, self._bounds
+        began_us = self.schedule.now_us
+        bounds = self._bounds
         user = TimerUser(self._new_environment(self.names), bounds, began_us + RENEWALS_S * MILLION)
         self._callers[user.name] = user
         self._sample()
@@ -132,11 +133,13 @@ class LongWorld(ScriptedWorld):
 
     def _sample(self) -> None:
         self.schedule.after(SAMPLE_US, self._sample)
-        leader, bounds = self._working_leader(), self._bounds
+        leader = self._working_leader()
+        bounds = self._bounds
         if leader is None:
             return
         leadership = leader.state.cluster, leader.state.current_term
-        is_change, self._leadership = leadership != self._leadership, leadership
+        is_change = leadership != self._leadership
+        self._leadership = leadership
         bounds.pass_time(SAMPLE_US, is_change=is_change)
         if is_change and leader.state_machine.level < LASTING_TIMES:
             bounds.allow_restart(*bounds.timers)
@@ -178,7 +181,8 @@ class LongWorld(ScriptedWorld):
 
     def _do_pause(self) -> None:
         """Pause the leader, its followers or all replicas for a random time."""
-        everyone, leader = self.pods.running(), self.leader
+        everyone = self.pods.running()
+        leader = self.leader
         followers = [one for one in everyone if one is not leader]
         for process in self._random.choice(([leader], followers, everyone)):
             process.pause()
@@ -220,7 +224,8 @@ class LongWorld(ScriptedWorld):
         self._bounds.allow_restart(*self._bounds.timers)
 
     def _do_restore(self) -> None:
-        bounds, sent_us = self._bounds, self.schedule.now_us
+        bounds = self._bounds
+        sent_us = self.schedule.now_us
         rule = self._random.choice((LeaseRule.NONE, LeaseRule.BACKUP))
         replaced = [
             one

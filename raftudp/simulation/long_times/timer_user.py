@@ -36,7 +36,8 @@ class TimerUser(CoroutineCaller):
         self._renews_until_us = renews_until_us
 
     async def _run(self) -> None:
-        random, timers = self._random, self._bounds.timers
+        random = self._random
+        timers = self._bounds.timers
         for number in range(1, TIMERS + 1):
             key = b"%b%d" % (KEPT_PREFIX if number % 2 else b"", number)
             timer = LongTimer(_KINDS[number % 3], number, key, random.randint(*TTLS_MS))
@@ -71,7 +72,8 @@ class TimerUser(CoroutineCaller):
         return isinstance(result, wire.RenewalAnswer) and bool(result.ttls_ms[0])
 
     async def _ask(self, timer: LongTimer) -> None:
-        sent_us, sent = self._schedule.now_us, self._bounds.now
+        sent_us = self._schedule.now_us
+        sent = self._bounds.now
         answer = await self._result_of(
             Question(wire.LeaseRequest(0, timer.number, None))
             if timer.kind == "lease"

@@ -112,7 +112,8 @@ class KeyspaceModel:
         """Record that the command at log index `index` has set `key` to `value`, or has deleted the
         key if `value` is None.
         """
-        revision, before = index + self.offset, self.keys.pop(key, None)
+        revision = index + self.offset
+        before = self.keys.pop(key, None)
         if value is not None:
             counted = before if self._is_enabled else None
             created, version = (
@@ -198,7 +199,8 @@ class KeyspaceModel:
         for key, item in changes.items():
             self.events.append((index + self.offset, key, item, self.keys.pop(key, None)))
             if item is not None:
-                self.keys[key], self._written_at[key] = item, index
+                self.keys[key] = item
+                self._written_at[key] = index
         for lease in sorted(switched.living - switched.staying_leases):
             del self.leases[lease]
         self.leases.update(dict.fromkeys(sorted(switched.returning_leases), index))
@@ -229,7 +231,8 @@ class KeyspaceModel:
         return is_ended
 
     def _is_permitted(self, operation: commands.Txn | commands.RevokeLease) -> bool:
-        within, leases = operation.within, {*_leases_of(operation)} - {0}
+        within = operation.within
+        leases = {*_leases_of(operation)} - {0}
         keys = [key for key, item in self.keys.items() if item.lease in leases]
         return within is None or all(key.startswith(within) for key in keys)
 
@@ -239,18 +242,21 @@ class KeyspaceModel:
         digits = before.value.removeprefix(b"-") if before else b"0"
         if not (digits.isdigit() and len(digits) <= 18) or key.startswith(b"raftudp/"):
             return
-        number, grants = by + (int(before.value) if before else 0), not before and lease and ttl_ms
+        number = by + (int(before.value) if before else 0)
+        grants = not before and lease and ttl_ms
         if len(str(abs(number))) > 18 or (grants and lease in self.leases):
             return
         if grants:
             self.leases[lease] = index
         self._lease = before.lease if before else lease if grants else 0
         self._change(key, index, str(number).encode())
-        self._lease, self.sums[index] = 0, number
+        self._lease = 0
+        self.sums[index] = number
 
     def _restore(self, operation: commands.RestoreKey, index: int) -> None:
         key, expected, value, created, version, lease, _, kept = operation
-        before, now = self.keys.get(key), index + self.offset
+        before = self.keys.get(key)
+        now = index + self.offset
         if (before and before.value) != expected:
             return
         if lease and lease not in self.leases:
@@ -273,9 +279,11 @@ class KeyspaceModel:
         """
         for key in self._written_after(confirmed):
             item = self.keys[key]
-            self._lease, self._keeps_version = item.lease, True
+            self._lease = item.lease
+            self._keeps_version = True
             self._change(key, index, item.value)
-        self._lease, self._keeps_version = 0, False
+        self._lease = 0
+        self._keeps_version = False
 
     def _written_after(self, index: int) -> list[bytes]:
         """The keys whose latest write came after this log index."""
@@ -334,7 +342,8 @@ def _steps(
 
 
 def _holds(compare: commands.Compare, keys: ModelKeys) -> bool:
-    name, relates = _FIELDS[compare.target], _RELATIONS[compare.relation]
+    name = _FIELDS[compare.target]
+    relates = _RELATIONS[compare.relation]
     fields = [getattr(item, name) for item in select(keys, compare.key, compare.end)]
     if not fields and name == "value":
         return False

@@ -164,7 +164,10 @@ class RestoreModel:
         """Create the model. The caller keeps `keys`, `timed` (the keys with a time to live) and
         `leases` up to date. `switch` is called to replace their contents when a restore finishes.
         """
-        self._keys, self._timed, self._leases, self._switch = keys, timed, leases, switch
+        self._keys = keys
+        self._timed = timed
+        self._leases = leases
+        self._switch = switch
         self._pending: BeginRestore | None = None
         self._blocks: dict[int, RestoreBlock] = {}
         self._revoked: frozenset[bytes] = frozenset()
@@ -226,7 +229,8 @@ class RestoreModel:
         """
         # A recovery may have lost the entry that finished this restore. The new epoch must begin
         # above the revisions that this entry would have created.
-        begin, clock = self._pending, advance.minimum - 2**20 * advance.epoch
+        begin = self._pending
+        clock = advance.minimum - 2**20 * advance.epoch
         if begin is None or (least := _revision_minimum(begin, next_revision, 0)) is None:
             return advance
         stepped = max(least, next_revision + 2**20) + 2**20 * (advance.epoch - epoch)
@@ -275,7 +279,8 @@ class RestoreModel:
         return Outcome.DONE
 
     def _continue_with(self, begin: BeginRestore | None, index: int, *, is_closed: bool) -> None:
-        self._pending, self._blocks = begin, {}
+        self._pending = begin
+        self._blocks = {}
         if is_closed != self._is_closed:
             self._closings.append((index, is_closed))
 

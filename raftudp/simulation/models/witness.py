@@ -151,7 +151,8 @@ class Model:
             parts = []
 
     def _apply(self, index: int, command: Command) -> None:
-        client, operation = command.client_id, command.operation
+        client = command.client_id
+        operation = command.operation
         if isinstance(operation, OpenSession):
             self._sessions.setdefault(client, index)
             return
@@ -216,7 +217,8 @@ class Model:
             self.indexes[request_id] = index
 
     def _increment(self, index: int, operation: Increment) -> None:
-        key, is_timed = operation.key, operation.lease and operation.ttl_ms
+        key = operation.key
+        is_timed = operation.lease and operation.ttl_ms
         renewed_at = self._renewals.get(key)
         if is_timed and self._level < LEVEL_OF_WINDOWS:
             if renewed_at is None:
@@ -414,11 +416,13 @@ def revisions_told(models: Mapping[Cluster, Model], done: Sequence[Done]) -> Ite
         if one.cluster is None:
             continue
         if isinstance(one.value, Found):
-            revision, is_change = one.value.applied_index, False
+            revision = one.value.applied_index
+            is_change = False
         elif isinstance(one.value, Written | Deleted | Swapped | Transacted | Renewed):
             model = models[one.cluster]
             index = model.indexes[one.value.request_id]
-            revision, is_change = one.value.revision, model.latest_change(index) == index
+            revision = one.value.revision
+            is_change = model.latest_change(index) == index
         else:
             continue
         yield Told(revision, is_change, one.invoked_us, one.returned_us, one)
@@ -437,7 +441,8 @@ def _check_write(
     """Check a successful write's timing, revision and result against the committed log. Returns the
     log index of the write.
     """
-    before, after = done.committed_before, done.committed_after
+    before = done.committed_before
+    after = done.committed_after
     index = model.indexes.get(value.request_id, 0)
     found = model.applied.get(index)
     if found is None or found[0] != done.operation:
@@ -493,7 +498,8 @@ def check_watch(model: Model, watched: Watched) -> None:
                 "watch", f"{watched.watcher} has changes up to {revision}, which is not committed"
             )
         model.restores.check_open(model.index_at(revision), committed, watched.watcher)
-    begun_at, before = model.index_at(watched.begun_at), watched.committed_before
+    begun_at = model.index_at(watched.begun_at)
+    before = watched.committed_before
     if begun_at < model.latest_change(before):
         raise Violation(
             "watch",
@@ -541,7 +547,8 @@ def check_changes(
     watched range: `(key prefix, exclusive start revision, inclusive end revision)`.
     """
     prefix, after, up_to = wanted
-    first, last = model.index_at(after), model.index_at(up_to)
+    first = model.index_at(after)
+    last = model.index_at(up_to)
     if any(first < one.index <= last and one.ends_watch(prefix) for one in model.restores.switches):
         raise Violation("watch", f"{watcher} has passed a restore between {after} and {up_to}")
     following = model.changes_between(prefix, first, last)

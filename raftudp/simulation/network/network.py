@@ -155,7 +155,8 @@ class Network:
         """Schedule the arrival of a packet. Most packets arrive soon after `due_us`."""
         luck = self._draw()
         if self._burst:
-            way, latest = (source, destination, self._schedule.now_us), self._latest.get(is_copy)
+            way = (source, destination, self._schedule.now_us)
+            latest = self._latest.get(is_copy)
             if latest is not None and latest[0] == way and self._draw() < self._burst:
                 luck = latest[1]
             self._latest[is_copy] = (way, luck)

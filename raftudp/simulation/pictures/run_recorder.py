@@ -106,7 +106,8 @@ class RunRecorder:
         self._faults += self._links.changes(now_us, [*running], self._network.is_cut)
         for name, process in running.items():
             if process.is_paused and name not in self._paused:
-                role, term = _ROLES.get(process.state.role), process.state.current_term
+                role = _ROLES.get(process.state.role)
+                term = process.state.current_term
                 observed = Event(now_us, name, OBSERVED, "", term, state=role or lanes.JOINING)
                 self._paused[name] = observed
                 self._faults.append(Event(now_us, name, "paused", "The process stands still."))

@@ -92,7 +92,8 @@ class Traffic:
             return
         if "lost" in journey.marks:  # that was a copy
             journey.marks.remove("lost")
-            journey.fate, journey.ends_us = "It arrived.", []
+            journey.fate = "It arrived."
+            journey.ends_us = []
         journey.ends_us.append(at_us)
         name = _name_of(addressed.message).removesuffix("Message")
         if "answer" not in journey.marks:
@@ -105,7 +106,8 @@ class Traffic:
         journey = self._journeys.get(id(addressed))
         if journey is not None and not journey.ends_us:
             journey.marks.append("lost")
-            journey.fate, journey.ends_us = "It was lost.", [at_us]
+            journey.fate = "It was lost."
+            journey.ends_us = [at_us]
 
     def _handle_answer(self, answer: _Journey) -> None:
         sender, receiver, _, message = answer.addressed

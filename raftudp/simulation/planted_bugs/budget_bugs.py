@@ -97,7 +97,8 @@ def _tell_no_watch(self: ClientService, now_us: int) -> None:
     """A change of a key does not wake the pending watches. They get the change only when another
     watch wakes them.
     """
-    pending, self.watches.pending = self.watches.pending, {}
+    pending = self.watches.pending
+    self.watches.pending = {}
     _note_changes(self, now_us)
     self.watches.pending = pending
 

@@ -63,7 +63,8 @@ def _pre_campaign_without_vote(state: State, now_us: int) -> None:
 def _pre_campaign_in_last_term(state: State, now_us: int) -> None:
     """A server without a leader goes back to the term of its last entry."""
     if state.current_term > state.log.last_term:
-        state.current_term, state.voted_for = state.log.last_term, None
+        state.current_term = state.log.last_term
+        state.voted_for = None
     _become_pre_candidate(state, now_us)
 
 
@@ -193,7 +194,8 @@ def _later_log(log: Log, last_index: int, last_term: int) -> bool:
 def _lead_on(state: State, sender: ServerId, term: int, now_us: int) -> None:
     """A leader that sees a higher term adopts it and stays leader."""
     if state.role is Role.LEADER:
-        state.current_term, state.voted_for = term, None
+        state.current_term = term
+        state.voted_for = None
     else:
         _update_term(state, sender, term, now_us)
 

@@ -58,7 +58,8 @@ def _trust_the_buffer(transfer: EntryTransfer, index: Index) -> bool:
 @replaces(SnapshotTransfer, "find_losses")
 def _forget_lost_pieces(transfer: SnapshotTransfer, now_us: int) -> None:
     """A leader waits forever for the acknowledgement of a lost snapshot piece."""
-    transfer.flight._arrived_serial, transfer.flight._quiet_since_us = 0, now_us
+    transfer.flight._arrived_serial = 0
+    transfer.flight._quiet_since_us = now_us
 
 
 @bug("snapshot-not-cut-again", [STUCK], script="path_shrinks_within_a_snapshot")
@@ -86,7 +87,8 @@ def _grow_at_any_time(state: State, progress: Progress, own: OwnSnapshot) -> Cut
     """A snapshot transfer restarts at each change of the path's datagram size, so it never ends
     while that size keeps changing.
     """
-    cut, progress.snapshot_cut = progress.snapshot_cut, None
+    cut = progress.snapshot_cut
+    progress.snapshot_cut = None
     new = _cut_for(state, progress, own)
     return cut if cut is not None and cut.piece_bytes == new.piece_bytes else new
 

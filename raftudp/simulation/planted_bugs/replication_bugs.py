@@ -114,7 +114,8 @@ def _cut_and_follow(state: State, message: AppendEntries) -> AppendEntriesRespon
     """A follower always truncates its log before it appends received entries, even if they do not
     conflict with its own.
     """
-    previous, log = message.previous_log_index, state.log
+    previous = message.previous_log_index
+    log = state.log
     if log.matches(previous, message.previous_log_term) and previous < log.last_index:
         if message.entries:
             state.note(Action.TRUNCATE, state.leader, index=previous)
@@ -138,7 +139,9 @@ def _follow_blindly(state: State, message: AppendEntries) -> AppendEntriesRespon
 @replaces(replication, "append_from_leader")
 def _follow_keeping_conflicts(state: State, message: AppendEntries) -> AppendEntriesResponse:
     """A follower keeps conflicting entries, and acknowledges the leader's."""
-    log, previous, entries = state.log, message.previous_log_index, message.entries
+    log = state.log
+    previous = message.previous_log_index
+    entries = message.entries
     if log.matches(previous, message.previous_log_term):
         held = log.between(previous + 1, min(previous + len(entries), log.last_index))
         message = message._replace(entries=(*held, *entries[len(held) :]))

@@ -128,7 +128,8 @@ def position_from_an_old_log(_seed: int) -> None:
     """Check that a watch position from an old feature level, which is a log index, keeps its
     meaning when the level rises after the revisions have advanced.
     """
-    state, client = ReplicatedState(decode_command), bytes(16)
+    state = ReplicatedState(decode_command)
+    client = bytes(16)
     state.apply_level(1, SERVING_LEVEL - 1)
     state.apply_command(2, 1, encode_command(Command(client, 0, 0, 0, OpenSession())))
     operations: tuple[Operation, ...] = (AdvanceRevision(0), Put(b"a", b""), Put(b"b", b""))

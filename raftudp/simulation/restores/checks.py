@@ -42,7 +42,8 @@ def check_commands(commands: Sequence[SimulatedCommand], models: Mapping[Cluster
             finished.add(switched.begin.restore_id)
             command = by_id[switched.begin.restore_id]
             _check_saved(command, switched, cluster)
-            moment, expired_at = command.before_expiry, model.first_expiries.get(switched.index)
+            moment = command.before_expiry
+            expired_at = model.first_expiries.get(switched.index)
             if (
                 moment
                 and moment.cluster == cluster
@@ -51,7 +52,8 @@ def check_commands(commands: Sequence[SimulatedCommand], models: Mapping[Cluster
             ):
                 raise Violation("lease", f"a time to live of {command.file} has ended early")
     for restore_id, command in by_id.items():
-        stage, is_finished = command.stage, restore_id in finished
+        stage = command.stage
+        is_finished = restore_id in finished
         if stage is not RestoreStage.SWITCHING and is_finished != (stage is RestoreStage.RESTORED):
             raise Violation("restore outcome", f"{command.name} wrongly reports {stage.name}")
 
@@ -76,7 +78,8 @@ def _check_backup(file: SimulatedBackup, model: Model) -> None:
 
 
 def _check_whole_file(command: RestoreCommand, switched: Switched) -> None:
-    wanted, facts = command.file.contents, command.file.facts
+    wanted = command.file.contents
+    facts = command.file.facts
     if command.options.keys_only:
         wanted = replace(wanted, machine=None)
     if command.options.age_ms >= TTL_MS_MINIMUM:  # that of the lease in an invented file
@@ -90,7 +93,8 @@ def _check_options(command: RestoreCommand, switched: Switched) -> None:
     """Check that a finished restore used the lease rule and kept prefixes of its command, or their
     documented defaults.
     """
-    options, rule = command.options, command.options.leases
+    options = command.options
+    rule = command.options.leases
     if rule is None:
         in_use, if_empty = {
             Source.SAME_CLUSTER: (LeaseRule.NONE, LeaseRule.NONE),

@@ -144,15 +144,19 @@ class SimulatedCommand(CoroutineCaller):
     def _complete(self, handle: int, value: Value | ClientError, cluster: Cluster | None) -> None:
         sent = self._open.pop(handle, None)
         if sent is not None and isinstance(value, RestoreResult | NotDone):
-            sent.returned_us, sent.cluster = self._schedule.now_us, cluster
+            sent.returned_us = self._schedule.now_us
+            sent.cluster = cluster
             sent.outcome = value.outcome if isinstance(value, RestoreResult) else None
         super()._complete(handle, value, cluster)
 
     async def _fetch(self) -> SimulatedBackup:
         """Make a backup."""
         await self._before_request()
-        place, token = InMemory(f"backup of {self.name}"), self._random.randbytes(16)
-        writer, number, server = BackupWriter(place), 0, None
+        place = InMemory(f"backup of {self.name}")
+        token = self._random.randbytes(16)
+        writer = BackupWriter(place)
+        number = 0
+        server = None
         while not writer.is_complete:
             fetched = await self._call(Question(Backup(0, token, number), server))
             assert isinstance(fetched, Fetched)
@@ -215,7 +219,8 @@ class RestoreCommand(SimulatedCommand):
         options: CommandOptions,
     ) -> None:
         super().__init__(name, environment, checks)
-        self.file, self.options = file, options
+        self.file = file
+        self.options = options
         self.restore_id = 1 + self._random.getrandbits(62)
         self.has_succeeded = False
         self.saved: SimulatedBackup | None = None
@@ -290,7 +295,8 @@ class RestoreCommand(SimulatedCommand):
 
     async def _do_steps(self) -> None:
         assert self.cluster is not None, "it has given the lock"
-        options, cluster_id = self.options, self.cluster.cluster_id
+        options = self.options
+        cluster_id = self.cluster.cluster_id
         mode = None if options.leases is None else LeaseMode[options.leases.name]
         chosen = RestoreOptions(options.keys_only, mode, options.kept_prefixes)
         planner = RestorePlanner(self.file, chosen, lambda: options.age_ms)

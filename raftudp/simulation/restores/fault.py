@@ -74,8 +74,12 @@ class Restores:
         false, the fault adds no keys to the store, because they would leave no room for the last
         writes of the clients.
         """
-        self._schedule, self._random, self._checks, self._pods = schedule, random, checks, pods
-        self._callers, self._new_environment = callers, new_environment
+        self._schedule = schedule
+        self._random = random
+        self._checks = checks
+        self._pods = pods
+        self._callers = callers
+        self._new_environment = new_environment
         self._has_room = has_room
         self._is_active = False
         self._users: list[RestoreUser] = []
@@ -176,7 +180,8 @@ class Restores:
             self._restore_somehow(self._latest.file)
 
     def _restore_somehow(self, file: files.SimulatedBackup) -> None:
-        random, newest = self._random, self._checks.moment().cluster
+        random = self._random
+        newest = self._checks.moment().cluster
         # Backups of other clusters are restored with `keys_only`. Such a restore depends on whether
         # the user's state machine is still unused, which the model can't tell.
         is_own = newest is not None and newest.cluster_id == file.facts.cluster.cluster_id
@@ -193,7 +198,8 @@ class Restores:
             self._disturb(command)
 
     def _disturb(self, command: RestoreCommand) -> None:
-        draw, step = self._random.random(), self._random.randrange(STEPS)
+        draw = self._random.random()
+        step = self._random.randrange(STEPS)
         if draw < 0.25:
             command.at_step[step] = command.end
         elif draw < 0.5:

@@ -103,10 +103,8 @@ def empty_backup(random: Random) -> SimulatedBackup:
 
 
 def _facts(random: Random) -> BackupFacts:
-    cluster, revision = (
-        Cluster(random.randbytes(16), FIRST_EPOCH, bytes(16)),
-        random.randint(*_REVISIONS),
-    )
+    cluster = Cluster(random.randbytes(16), FIRST_EPOCH, bytes(16))
+    revision = random.randint(*_REVISIONS)
     return BackupFacts("", "", cluster, revision, 1, 0, 0, revision=revision)
 
 
@@ -119,7 +117,8 @@ def _invented(
     for key in (*random.sample(_CLIENT_KEYS, 8), LEASED_KEY):
         value = b"%b-%b" % (name.encode(), key)
         values[key] = enlarged(value, LARGE_VALUE_BYTES) if random.random() < 0.1 else value
-    keys, records = sorted(values), []
+    keys = sorted(values)
+    records = []
     for key in keys:
         # Low revisions are also those of other changes in this cluster.
         modified = random.randint(2, random.choice((200, facts.revision)))

@@ -101,7 +101,8 @@ class EtcdHolder(RenewingUser):
         return result
 
     async def _renew_lock(self, key: bytes, waiting: api.Range, began: Moment) -> bool:
-        lease, now = self._lease, self._checks.moment()
+        lease = self._lease
+        now = self._checks.moment()
 
         def check(model: KeyspaceModel) -> None:
             replaced = [s.index for s in model.switches if s.rule is LeaseRule.BACKUP]
@@ -151,7 +152,9 @@ class LockHolder(RenewingUser):
         """Run an operation, and return its result or raise ClientError. The results of key reads
         and writes are recorded for a later comparison with the log.
         """
-        began, invoked_us, seen = self._checks.moment(), self._schedule.now_us, self._seen
+        began = self._checks.moment()
+        invoked_us = self._schedule.now_us
+        seen = self._seen
         result = await self._result_of(operation)
         if isinstance(result, ClientError):
             raise result
@@ -161,9 +164,11 @@ class LockHolder(RenewingUser):
         cluster = record.cluster
         indexes = began.committed if began.cluster == cluster else 0, len(record.committed)
         if isinstance(result, Found):
-            revision, check = result.applied_index, partial(_check_get, self.key, result, *indexes)
+            revision = result.applied_index
+            check = partial(_check_get, self.key, result, *indexes)
         else:
-            revision, check = result.revision, partial(_check_write, result, *indexes)
+            revision = result.revision
+            check = partial(_check_write, result, *indexes)
         seen.log_checks.append((cluster, check))
         seen.told.append(Told(revision, False, invoked_us, self._schedule.now_us, result))
         seen.highest[cluster.cluster_id] = max(revision, seen.highest.get(cluster.cluster_id, 0))
@@ -195,7 +200,8 @@ HOLDERS: Final[tuple[type[RenewingUser], ...]] = (
 
 def _check_get(key: bytes, found: Found, before: int, after: int, model: Model) -> None:
     def has_item(moment: KeysAt) -> bool:
-        item, told = moment.keys.get(key), found.item
+        item = moment.keys.get(key)
+        told = found.item
         if item is None or told is None:
             return item is None and told is None
         return (item.value, item.mod_revision) == (told.value, told.revision)
@@ -211,6 +217,7 @@ def _check_write(result: Renewed | Transacted, before: int, after: int, model: M
         raise Violation("renewal", f"{result} was not executed between {before} and {after}")
     if result.done != (model.applied[index][1] is Outcome.DONE):
         raise Violation("renewal", f"{result}: the log has {model.applied[index]}")
-    revision, is_change = model.revision_of(index), result.done and isinstance(result, Transacted)
+    revision = model.revision_of(index)
+    is_change = result.done and isinstance(result, Transacted)
     if result.revision > revision or (is_change and result.revision != revision):
         raise Violation("revision", f"{result}: its entry has the revision {revision}")

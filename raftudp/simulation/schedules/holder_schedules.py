@@ -189,7 +189,8 @@ def new_leader_behind_the_old_one(seed: int) -> None:
         world.end_switch(world.leader)
         world.run_s(1)
         world.execute(CompareAndSet(b"data", None, b"after"))
-        told, now_us = world.leader.state_machine.revision, world.schedule.now_us
+        told = world.leader.state_machine.revision
+        now_us = world.schedule.now_us
         world._observations.told.append(Told(told, False, now_us, now_us, "the put"))
         world.leader.pause()
         world.run_s(2)

@@ -45,7 +45,8 @@ def changed_bit_on_a_disk(seed: int) -> None:
 
 def _disk_of(servers: ScriptedCluster, name: str) -> SimulatedFiles:
     """A disk with everything that this server has written."""
-    files, identity = SimulatedFiles(), servers.machines[name].identity
+    files = SimulatedFiles()
+    identity = servers.machines[name].identity
     log = recover(files, name, lambda: ReplicatedState(decode_command)).log
     log.begin(identity)
     cluster, hard_state, _, entries, _ = servers.disk(name)

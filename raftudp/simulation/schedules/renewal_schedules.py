@@ -18,7 +18,9 @@ from raftudp.simulation.clients.clients import TIMEOUT_US, CallerEnvironment, Si
 from raftudp.simulation.schedules.crowd_schedules import CrowdedWorld
 
 TOKEN = TOKEN_RECORD_PREFIX + b"app"
-KEPT, REVOKED, GRANTED = 1, 2, 3
+KEPT = 1
+REVOKED = 2
+GRANTED = 3
 TTL_MS = 300_000
 LONG_COMMAND = Txn((), (DeleteRange(b"c", b"d"),) * 32)
 
@@ -44,7 +46,8 @@ def renewals_behind_a_long_command(seed: int) -> None:
         names = b"".join(map(lease_name, (KEPT, REVOKED, GRANTED)))
         renewal, get = caller.send(Question(renewal_of(names)), Get(TOKEN))
         world.run_until(lambda: renewal in caller.results and get in caller.results)
-        renewed, found = caller.results[renewal], caller.results[get]
+        renewed = caller.results[renewal]
+        found = caller.results[get]
         if not isinstance(renewed, RenewalAnswer) or renewed.ttls_ms != (TTL_MS, None, None):
             raise Violation("lease", f"a renewal behind a long command got {renewed}")
         if not isinstance(found, Found) or found.item is not None:

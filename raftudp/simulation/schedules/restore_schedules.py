@@ -52,7 +52,8 @@ class RestoreWorld(ScriptedWorld):
             self.run_s(1)
 
     def _draw_faults(self, random: Random) -> DrawnFaults:
-        drawn, short = super()._draw_faults(random), Compaction(4, 20_000)
+        drawn = super()._draw_faults(random)
+        short = Compaction(4, 20_000)
         return drawn._replace(disks=1.0, compaction=short, return_us=100_000, wants_search=True)
 
     def wait_for_commands(self) -> None:
@@ -125,7 +126,8 @@ def kill_at_every_step_of_opening(seed: int, victim: Victim = Victim.COMMAND) ->
     each step, and repeat the restore. No read may succeed before the data is restored. Returns the
     number of steps.
     """
-    steps, is_last = 0, False
+    steps = 0
+    is_last = False
     while not is_last:
         with NewClusterWorld(seed, is_in_use=False) as world:
             operator = world.start_creation()

@@ -287,7 +287,8 @@ class Script:
         held = self._held[label]
         if not held:
             raise Violation("script", f"no message is held as `{label}`")
-        cut, self.cluster.cut_links = self.cluster.cut_links, set()
+        cut = self.cluster.cut_links
+        self.cluster.cut_links = set()
         self.cluster.deliver_messages(held[: int(count)])
         self.cluster.cut_links = cut
         del held[: int(count)]

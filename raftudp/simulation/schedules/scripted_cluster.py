@@ -242,7 +242,8 @@ class ScriptedCluster:
 
     def disk(self, name: str) -> RecoveredState:
         """What a disk of this server would contain now."""
-        state, log = self.machines[name].state, self.machines[name].log
+        state = self.machines[name].state
+        log = self.machines[name].log
         assert state.cluster is not None and not state.log.base.index
         hard_state = HardState(state.current_term, state.voted_for)
         return RecoveredState(state.cluster, hard_state, state.log.base, [*log], True)
@@ -324,7 +325,8 @@ class ScriptedCluster:
         step.
         """
         machine = self.machines[name]
-        written, machine.unwritten = machine.unwritten, []
+        written = machine.unwritten
+        machine.unwritten = []
         for outputs, waiting in written:
             self.checks.after_write(machine.identity, outputs)
             self._send(waiting)
@@ -401,7 +403,8 @@ class ScriptedCluster:
         A message to an instance that has ended arrives at the current instance with that name.
         """
         for sent in join_runs(messages):
-            sender, receiver = (self.key(sent.sender), self.key(sent.receiver))
+            sender = self.key(sent.sender)
+            receiver = self.key(sent.receiver)
             reached = [receiver if receiver in self.machines else sent.receiver.name]
             if sent.receiver.instance_id == ANY_INSTANCE:
                 name = sent.receiver.name

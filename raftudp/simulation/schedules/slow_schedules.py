@@ -37,7 +37,8 @@ def sync_fails_once(seed: int) -> None:
     """
     with SlowWorld(3, seed) as world:
         world.create_cluster()
-        name, disk = world.leader.name, world.leader.disk
+        name = world.leader.name
+        disk = world.leader.disk
         assert disk is not None
         disk.files.fail_after(1, IO_ERROR)  # the write before it succeeds
         world.start_clients()
@@ -147,7 +148,8 @@ class SlowWorld(ScriptedWorld):
         """Wait until a new entry is committed, of a later term than `after_term`. Returns its
         term.
         """
-        committed, end_us = self.checks.committed, self.schedule.now_us + limit_us
+        committed = self.checks.committed
+        end_us = self.schedule.now_us + limit_us
         known = len(committed) if after_term else self.leader.state.log.last_index
         while len(committed) <= known or committed[-1].term <= after_term:
             if self.schedule.now_us > end_us:

@@ -231,7 +231,8 @@ class SceneStage(Script):
     def command(self, verb: str, *words: str) -> list[str]:
         """Run one command, and record what it did to the network."""
         lines = super().command(verb, *words)
-        recording, cuts = self._recording, self.cluster.cut_links
+        recording = self._recording
+        cuts = self.cluster.cut_links
         at_us = recording.now_us + ARRIVAL_US
         if changes := [*self._links.changes(at_us, self.cluster.names, lambda *way: way in cuts)]:
             recording.events += changes
@@ -243,7 +244,8 @@ class SceneStage(Script):
         """Record the lost messages. A message is lost if it is gone from the network, and has not
         arrived.
         """
-        cluster, recording = self.cluster, self._recording
+        cluster = self.cluster
+        recording = self._recording
         assert isinstance(cluster, _RecordedCluster)
         held = (addressed for some in self._held.values() for addressed in some)
         remaining = {id(addressed) for addressed in (*cluster.in_flight, *held)}

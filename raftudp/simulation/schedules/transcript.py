@@ -114,7 +114,8 @@ def render_other(message: Message) -> str:
 
 def render_addressed(addressed: AddressedMessage) -> str:
     """One line with the sender, the receiver and the message."""
-    sender, receiver = render_identity(addressed.sender), render_identity(addressed.receiver)
+    sender = render_identity(addressed.sender)
+    receiver = render_identity(addressed.receiver)
     return f"{sender} -> {receiver}: {render_message(addressed.message)}"
 
 

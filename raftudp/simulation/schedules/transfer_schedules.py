@@ -68,7 +68,8 @@ def write_given_up_in_a_shared_message(seed: int) -> None:
     session.cancel(given_up)
     ((_, outcome),) = session.take_completions()
     assert isinstance(outcome, NotDone)
-    receiver, arrived = PartReceiver(), b""
+    receiver = PartReceiver()
+    arrived = b""
     for now_us in range(10_000, 1_000_000, 10_000):
         parts = [one.request for one in outgoing if isinstance(one.request, wire.Part | Run)]
         arrived += b"".join(receiver.receive(b"", part, now_us) or b"" for part in parts)
@@ -90,7 +91,8 @@ def write_sent_again_in_smaller_parts(seed: int) -> None:
     and sends a copy in small parts, which the leader refuses. Then the large parts arrive, and the
     leader may accept them.
     """
-    sizes, receiver = [2 * BODY_BYTES], PartReceiver()
+    sizes = [2 * BODY_BYTES]
+    receiver = PartReceiver()
     session = _session(seed, lambda _: sizes[-1])
     session.submit(Put(b"key", bytes(5_000)), 0, _LATE_US)
     _open(session)
@@ -100,7 +102,8 @@ def write_sent_again_in_smaller_parts(seed: int) -> None:
     assert isinstance(large, Run) and isinstance(small, Run)
     write = decode_request(receiver.receive(b"", small, 2) or b"")
     assert isinstance(write, wire.Write)
-    reason, hint = wire.RefusalReason.STORE_FULL, wire.LeaderHint("a", _LEADER.server)
+    reason = wire.RefusalReason.STORE_FULL
+    hint = wire.LeaderHint("a", _LEADER.server)
     refusal = wire.WriteRefused(_CLIENT_ID, write.attempt, reason, hint, (1,))
     session.receive_answer(_LEADER, refusal, 2)
     ((_, outcome),) = session.take_completions()
@@ -117,7 +120,8 @@ def path_shrinks_within_a_write(seed: int) -> None:
     value = enlarged(b"value", 5_000)
     session.submit(Put(b"key", value), 0, _LATE_US)
     _open(session)
-    receiver, parts = PartReceiver(), _parts_of(session.take_outgoing(0))[:1]
+    receiver = PartReceiver()
+    parts = _parts_of(session.take_outgoing(0))[:1]
     sizes[_LEADER.server] = BODY_BYTES
     for now_us in range(10_000, 1_000_000, 10_000):
         for part in parts:
@@ -147,7 +151,8 @@ def pages_of_two_series(seed: int) -> None:
     (request,) = (one for one in sent if isinstance(one, wire.RangePages))
     pages = []
     for series in (("abc", "de", "f"), ("ab", "cd", "ef")):
-        start, left = request.fetch.key, 6
+        start = request.fetch.key
+        left = 6
         for letters in series:
             keys = tuple(letter.encode() for letter in letters)
             found = Page(left, keys, (_RECORD,) * len(keys))

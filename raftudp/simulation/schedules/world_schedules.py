@@ -117,7 +117,8 @@ def change_that_outlives_its_leader(seed: int) -> None:
     """
     with ScriptedWorld(3, seed) as world:
         world.create_cluster()
-        administrators, network = world.administrators, world.network
+        administrators = world.administrators
+        network = world.network
         for other in ("ss-0", "ss-1"):
             # Otherwise the server would already be joining again when the administrator re-admits
             # it.

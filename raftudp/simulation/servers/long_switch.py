@@ -32,7 +32,8 @@ class LongSwitchState(ReplicatedState):
     def _switch(
         self, restore: PendingRestore, switch: SwitchRestore, index: int
     ) -> Stepwise[Outcome]:
-        steps, added = super()._switch(restore, switch, index), 0
+        steps = super()._switch(restore, switch, index)
+        added = 0
         least = max(self.ttls.latest_token, switch.latest_token)
         try:
             while True:

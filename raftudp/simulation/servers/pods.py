@@ -124,7 +124,8 @@ class Pods:
         stays paused, and no disk fails.
         """
         for process in self.all_running():
-            process.crash_after, process.must_lose_data = None, False
+            process.crash_after = None
+            process.must_lose_data = False
             if process.disk is not None:
                 process.disk.files.mend()
             process.resume()
@@ -172,7 +173,8 @@ class Pods:
         """Whether the cluster can afford to lose this process's data: every active membership must
         still have a quorum of instances with data.
         """
-        cluster, lost = process.state.cluster, process.identity
+        cluster = process.state.cluster
+        lost = process.identity
         if cluster is None:
             return True
         alive = self._instances_with_data() - {lost}

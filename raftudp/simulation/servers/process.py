@@ -197,7 +197,8 @@ class WatchedStateMachine(LongSwitchState):
             is_applied, more_work = super().apply_small_writes(one, 0, kind, applied)
             if not is_applied:
                 break
-            count, work = count + 1, work + more_work
+            count = count + 1
+            work = work + more_work
             self._checks.after_apply(self.identity, self)
         return count, work
 
@@ -330,7 +331,8 @@ class Process:
         return self._drawn.data_bytes_maximum * (1 + int(self.name[-1]) % 2)
 
     def _empty_store(self) -> WatchedStateMachine:
-        checks, limits = self.environment.checks, self._drawn.history_limits
+        checks = self.environment.checks
+        limits = self._drawn.history_limits
         no_owner = ServerId(self.name, b"")
         store = WatchedStateMachine(no_owner, checks, self._decode, limits, self._new_machine())
         if longest := self._drawn.switch_us // self._drawn.processor.key_us:
@@ -342,7 +344,8 @@ class Process:
 
     def _start_instance(self, now_us: int) -> Instance:
         """Continue the instance whose data is on the disk, or start an empty one."""
-        kept, self._kept = self._kept, None
+        kept = self._kept
+        self._kept = None
         self.identity, recovered, store = kept or (
             ServerId(self.name, self._random.randbytes(16)),
             None,
@@ -368,7 +371,8 @@ class Process:
         checks = self.environment.checks
         kind = _PreviousServer if self.runs_previous_release else WatchedServer
         server = kind(checks, configuration, self._random, now_us, recovered)
-        self.state, self.state_machine = server.state, store
+        self.state = server.state
+        self.state_machine = store
         if kept is None and self._disk_storage is not None:
             self._disk_storage.take_identity(self.identity)
         return Instance(server, store)
@@ -493,7 +497,8 @@ class Process:
         """Continue the graceful shutdown every `SHUTDOWN_CHECK_US`, as `server.runtime.loop` does
         in each iteration.
         """
-        schedule, shutdown = self.environment.schedule, self.shutdown
+        schedule = self.environment.schedule
+        shutdown = self.shutdown
         if not self.is_alive or shutdown is None:
             return
         schedule.after(SHUTDOWN_CHECK_US, self._shut_down)
@@ -504,7 +509,8 @@ class Process:
         if self.is_ending:
             return
         if not self._has_asked:
-            self._has_asked, leaves = True, shutdown.leaves
+            self._has_asked = True
+            leaves = shutdown.leaves
             self.act(lambda now_us: self.replica.ask_to_stop(now_us, leaves=leaves))
             return
         now_us = self.now_us()
@@ -561,10 +567,8 @@ class Process:
             if not self.is_alive:
                 return
         identity = self.identity
-        packets, self._inbox = (
-            self._inbox[:DATAGRAMS_PER_WAKEUP],
-            self._inbox[DATAGRAMS_PER_WAKEUP:],
-        )
+        packets = self._inbox[:DATAGRAMS_PER_WAKEUP]
+        self._inbox = self._inbox[DATAGRAMS_PER_WAKEUP:]
         addressed_messages, requests = self.transport.open(packets)
         if self.runs_previous_release:
             requests = [
@@ -631,7 +635,8 @@ class Process:
         """Handle the timer, unless a newer one replaced it."""
         if when_us != self._timer_us:
             return
-        self._timer_us, self._timer_due_us = -1, NEVER
+        self._timer_us = -1
+        self._timer_due_us = NEVER
         if not self.is_alive or self.is_paused:
             return
         if self.now_us() < self.replica.next_deadline():
@@ -697,7 +702,8 @@ class _CheckedTransport:
 
     def send_messages(self, addressed_messages: Sequence[AddressedMessage]) -> None:
         process = self._process
-        check, send = process.environment.checks.before_send, process.transport.send_messages
+        check = process.environment.checks.before_send
+        send = process.transport.send_messages
         for addressed in cut_runs(addressed_messages):
             if process.crash_after is not None:
                 process.pass_crash_point()
@@ -753,7 +759,8 @@ class _SlowStorage(_Storage):
         process = self._process
         process.pass_crash_point()
         environment = process.environment
-        now_us, extra_us = environment.schedule.now_us, environment.extra_sync_us.get(process.name)
+        now_us = environment.schedule.now_us
+        extra_us = environment.extra_sync_us.get(process.name)
         # Writes that wait for a very slow sync share the next one.
         if self._begins_us <= now_us or self._free_us - self._begins_us < SLOW_STORAGE_US_MAXIMUM:
             longest_us = (

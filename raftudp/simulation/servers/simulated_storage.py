@@ -108,8 +108,10 @@ class Disk:
 
     def empty(self) -> None:
         """Remove all data."""
-        self.files, self.holds = SimulatedFiles(), None
-        self.is_damaged, self.pending = False, ()
+        self.files = SimulatedFiles()
+        self.holds = None
+        self.is_damaged = False
+        self.pending = ()
 
 
 class SimulatedWriter:
@@ -216,7 +218,8 @@ class SimulatedWriter:
         """Simulate the end of the process: interrupt the current disk job at a random point, and
         record the unfinished writes. With `with_power`, the power fails too.
         """
-        disk, random = self._disk, self._process.environment.random
+        disk = self._disk
+        random = self._process.environment.random
         disk.pending = tuple(job[1:] for job in self._jobs if isinstance(job, tuple))
         if self._is_busy and self._jobs:
             disk.files.stop_after(random.randrange(OPERATIONS_MAXIMUM))
@@ -323,7 +326,8 @@ def open_disk(
     disk.damages += recovery.damage is not None
     disk.resumptions += life is not None
     disk.holds = None if life is None else life.identity
-    disk.is_damaged, disk.pending = False, ()
+    disk.is_damaged = False
+    disk.pending = ()
     storage = SimulatedDiskStorage(process, SimulatedWriter(process, disk, recovery.log), life)
     if life is not None and process.environment.is_superseded(life):
         storage.set_aside()
@@ -332,7 +336,8 @@ def open_disk(
 
 
 def _judge(process: DiskUser, disk: Disk, recovery: Recovery) -> None:
-    checks, life = process.environment.checks, recovery.instance
+    checks = process.environment.checks
+    life = recovery.instance
     if life is None:
         if disk.holds is not None and not disk.is_damaged:
             raise Violation(

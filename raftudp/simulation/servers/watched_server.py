@@ -37,7 +37,8 @@ class WatchedServer(Server):
 
     def step(self, inputs: Sequence[Input], now_us: int) -> Outputs:
         """Run the step, and check it before its outputs are processed."""
-        state, incomplete = self._state, self.checks.incomplete_entries
+        state = self._state
+        incomplete = self.checks.incomplete_entries
         had_pieces = bool(state.replication.incoming_entries.size_bytes)
         self.checks.is_level_forced = False
         for happened in inputs:
@@ -53,6 +54,7 @@ class WatchedServer(Server):
             if had_pieces or state.replication.incoming_entries.size_bytes:
                 incomplete.after_step(state, outputs, had_pieces)
         except Violation as violation:
-            violation.server, violation.trace = self._state.identity.name, outputs.trace
+            violation.server = self._state.identity.name
+            violation.trace = outputs.trace
             raise
         return outputs

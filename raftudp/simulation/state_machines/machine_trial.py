@@ -30,7 +30,8 @@ def try_machine(machine: TestedMachine) -> None:
     """
     random = Random(0)
     commands = [machine.random_command(random) for _ in range(COMMANDS)]
-    before, after = commands[: COMMANDS // 2], commands[COMMANDS // 2 :]
+    before = commands[: COMMANDS // 2]
+    after = commands[COMMANDS // 2 :]
     try:
         one, other = machine.in_use(), machine.in_use()
         _compare(one, other, before, "deterministic", "another object after the same commands")
@@ -50,11 +51,13 @@ def _compare(
     """
     for command in commands:
         call = f"{one.latest.name}.apply({command!r})"
-        answer, other_answer = one.apply(command), other.apply(command)
+        answer = one.apply(command)
+        other_answer = other.apply(command)
         if answer != other_answer:
             difference = first_difference(answer.data, other_answer.data)
             raise Violation(check, f"{call} had another result in {who}: {difference}")
-        state, other_state = b"".join(one.save()), b"".join(other.save())
+        state = b"".join(one.save())
+        other_state = b"".join(other.save())
         if state != other_state:
             difference = first_difference(state, other_state)
             raise Violation(check, f"{call} led to another state in {who}: {difference}")

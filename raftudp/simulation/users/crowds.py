@@ -159,10 +159,12 @@ class Crowd(SimulatedCaller):
         yield ReadChanges(QUIET_KEY, cluster, after, 0, range=watched)
 
     def _reads(self, committed: int, server: str | None) -> Iterator[ClientOperation]:
-        random, latest = self._random, max(self._revision, committed)
+        random = self._random
+        latest = max(self._revision, committed)
         for _ in range(REQUESTS):
             if random.random() < 0.3:
-                after, limit = random.choice((b"", b"", *KEYS)), random.choice((None, None, 5))
+                after = random.choice((b"", b"", *KEYS))
+                limit = random.choice((None, None, 5))
                 is_one_page = random.random() < 0.5
                 yield ListKeys(b"c", after, limit, server is not None, server, is_one_page)
                 continue
@@ -206,7 +208,8 @@ class Crowd(SimulatedCaller):
         elif isinstance(operation, ReadChanges) and isinstance(value, ChangesLost):
             if operation.range is None or value.begins_after is None:
                 return
-            cluster, check = operation.cluster, partial(_check_loss, operation.after)
+            cluster = operation.cluster
+            check = partial(_check_loss, operation.after)
         elif isinstance(operation, ListKeys) and isinstance(value, Listing):
             check = partial(_check_list, operation, value)
         elif isinstance(operation, ReadRange) and isinstance(value, RangeKeys):
@@ -237,7 +240,8 @@ def _check_range(
 
 
 def _check_long_read(answer: Executed, model: Model) -> None:
-    receipt, pages = answer.receipt, answer.pages
+    receipt = answer.receipt
+    pages = answer.pages
     for page in filter(None, pages):
         read = [*map(key_value_of, page.keys, page.records)]
         _check_range(FIRST_KEYS, receipt.before, page.total, read, model)
@@ -262,7 +266,8 @@ def _check_loss(after: int, model: Model) -> None:
     not changed since the revision `after`, the watch needs no history, so only a restore may end
     it.
     """
-    changes, since = model.changes.get(QUIET_KEY), model.keyspace.at_revision(after).since
+    changes = model.changes.get(QUIET_KEY)
+    since = model.keyspace.at_revision(after).since
     if any(switched.index > since for switched in model.restores.switches):
         return
     if changes and changes[-1][1] is not None and since >= changes[-1][0]:

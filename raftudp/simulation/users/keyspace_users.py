@@ -166,10 +166,12 @@ class KeyspaceUser(CoroutineCaller):
         """Make a linearizable call, and return its result. `check` is called later with the model,
         the result, and the commit indexes before and after the call.
         """
-        began, highest = self._checks.moment(), dict(self._seen.highest)
+        began = self._checks.moment()
+        highest = dict(self._seen.highest)
         self._answered_by, self._request_id, invoked_us = [], "", self._schedule.now_us
         result = await call
-        cluster, record = self._answered_by[-1], self._checks.epoch_record(self._answered_by[-1])
+        cluster = self._answered_by[-1]
+        record = self._checks.epoch_record(self._answered_by[-1])
         if cluster is None or record is None or set(self._answered_by) != {cluster}:
             return result
         revision: int = result.revision  # type: ignore[attr-defined]  # all results have it
@@ -181,7 +183,8 @@ class KeyspaceUser(CoroutineCaller):
         self._seen.highest[cluster.cluster_id] = max(
             revision, self._seen.highest.get(cluster.cluster_id, 0)
         )
-        before, after = began.committed if began.cluster == cluster else 0, len(record.committed)
+        before = began.committed if began.cluster == cluster else 0
+        after = len(record.committed)
         self._seen.checks.append((cluster, lambda model: check(model, result, before, after)))
         if not isinstance(result, api.LeaseInfo):
             self._seen.reads.append((cluster, before, after, result))
@@ -210,14 +213,16 @@ class KeyspaceUser(CoroutineCaller):
 
     async def _increment(self) -> None:
         random = self._random
-        key, by = random.choice((*KEYS[:2], *COUNTERS)), random.choice((1, 1, -7, 9 * 10**17))
+        key = random.choice((*KEYS[:2], *COUNTERS))
+        by = random.choice((1, 1, -7, 9 * 10**17))
         lease = random.choice((0, random.getrandbits(32) + 1))
         command = Increment(key, by, lease, 1_000 * LEASE_S if lease else 0)
         result = await self._result_of(command, self._timeout_s)
         cluster = self._answered_by[-1]
         if cluster is None or not isinstance(result, Executed):
             return
-        receipt, request_id = result.receipt, result.request_id
+        receipt = result.receipt
+        request_id = result.request_id
 
         def check(model: KeyspaceModel) -> None:
             told = None if receipt.failure else from_receipt(receipt.numbers[0])
@@ -273,7 +278,8 @@ class KeyspaceUser(CoroutineCaller):
         def draw_steps() -> tuple[Step | api.Txn, ...]:
             drawn = random.random()
             if drawn < 0.4 and unused_keys:
-                key, lease = unused_keys.pop(), random.choice((0, self._lease, self._lease))
+                key = unused_keys.pop()
+                lease = random.choice((0, self._lease, self._lease))
                 return GetRange(key), api.PutKey(key, self._new_value(), lease)
             if drawn < 0.5:
                 deleted = random.choice(OWN_RANGES)
@@ -292,7 +298,8 @@ class KeyspaceUser(CoroutineCaller):
         if self._lease and self._random.random() > 0.15:
             await self._renew(LEASE_S, in_log=self._random.random() < 0.3)
             return
-        earlier, self._lease = self._lease, 0
+        earlier = self._lease
+        self._lease = 0
         if earlier and self._random.random() < 0.5:  # otherwise it expires
             await self._space.revoke(earlier, within=self._draw_prefixes())
         await self._grant(LEASE_S)
@@ -329,7 +336,8 @@ class KeyspaceUser(CoroutineCaller):
         """Await a grant or renewal of the client's lease. On success, record a check that the lease
         does not expire within `ttl_s` seconds of the call's start.
         """
-        sent_us, lease = self._schedule.now_us, self._lease
+        sent_us = self._schedule.now_us
+        lease = self._lease
         at_end: list[Moment] = []
 
         def note_end() -> None:
@@ -425,7 +433,8 @@ def _reads(txn: api.Txn, result: api.TxnResult) -> Iterator[ModelItems]:
     """Yield the items that each `GetRange` of a transaction returned. Also check that each
     `DeleteRange` deleted as many keys as the preceding read of the same range found.
     """
-    outcomes, read = iter(result.outcomes), 0
+    outcomes = iter(result.outcomes)
+    read = 0
     for step, done in zip(txn.steps(lambda _: next(outcomes)), result.steps, strict=True):
         if isinstance(step, GetRange):
             read = len(done.items)

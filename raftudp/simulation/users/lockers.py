@@ -138,7 +138,8 @@ class Locker(SimulatedCaller):
 
     def __init__(self, name: str, environment: CallerEnvironment, *, resource: Resource) -> None:
         super().__init__(name, environment)
-        schedule, random = self._schedule, self._random
+        schedule = self._schedule
+        random = self._random
         self._resource = resource
         self._clock = SimulatedClock(
             schedule.now_us, random.randrange(10**9), random.randint(*RATES_PPM)
@@ -171,7 +172,8 @@ class Locker(SimulatedCaller):
 
     def finish(self) -> None:
         """Stop when each client has had the lock once more."""
-        self._is_finishing, self._uses_left = True, 0
+        self._is_finishing = True
+        self._uses_left = 0
         self._resource.unserved.add(self.name)
 
     def has_lock(self, token: int) -> bool:
@@ -270,7 +272,8 @@ class Locker(SimulatedCaller):
         cluster = self._session.roster.cluster
         lines_up = self._is_finishing or self._random.random() < LINE_UP_SHARE
         self._earlier = self._progress if lines_up else None
-        request, self._progress = self._progress.release(self._now_us(), cluster), None
+        request = self._progress.release(self._now_us(), cluster)
+        self._progress = None
         if request is None:
             self._rest()
         else:
@@ -310,7 +313,8 @@ class Locker(SimulatedCaller):
         def resume() -> None:
             self._is_still = False
             self._resource.use(self, progress.token)
-            packets, self._inbox = self._inbox, []
+            packets = self._inbox
+            self._inbox = []
             self._timer_us = -1
             self.receive(packets)
             self._ask()

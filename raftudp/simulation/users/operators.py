@@ -72,7 +72,8 @@ class SimulatedMarker:
         return True
 
     def _change(self, content: MarkerContent) -> None:
-        before, self.content = self.content, content
+        before = self.content
+        self.content = content
         self._changed(before, content)
 
 
@@ -80,7 +81,8 @@ class Interruptions:
     """The steps at which an administrator's process ends or pauses."""
 
     def __init__(self, random: Random, *, is_bad: bool) -> None:
-        is_killed, is_stalled = is_bad and random.random() < 0.4, is_bad and random.random() < 0.4
+        is_killed = is_bad and random.random() < 0.4
+        is_stalled = is_bad and random.random() < 0.4
         self.steps_left = random.randrange(24) if is_killed else None
         self.stall_at = random.randrange(16) if is_stalled else None
         self.stall_us = random.randrange(STALL_US_MAXIMUM) if is_stalled else 0
@@ -104,7 +106,8 @@ class Operator(SimulatedCaller):
         self._work = work
         self._answers: dict[int, Value | ClientError] = {}
         self._awaited: set[int] = set()
-        self._my_turn, self._worlds_turn = Semaphore(0), Semaphore(0)
+        self._my_turn = Semaphore(0)
+        self._worlds_turn = Semaphore(0)
         self._is_killed = False
         self._failure: BaseException | None = None
         self.has_ended = False
@@ -139,7 +142,8 @@ class Operator(SimulatedCaller):
         if self.has_ended:
             self._thread.join()
         if self._failure is not None:
-            failure, self._failure = self._failure, None
+            failure = self._failure
+            self._failure = None
             raise failure
 
     def _wait(self) -> None:

@@ -57,7 +57,8 @@ def check_diagnosis(running: Sequence[Process]) -> None:
 
 def _working_followers(leader: Process, awake: Sequence[Process]) -> list[Process]:
     """The voters that hear this leader. Empty unless they and the leader are a majority."""
-    state, membership = leader.state, leader.state.membership
+    state = leader.state
+    membership = leader.state.membership
     is_leader = state.role is Role.LEADER and membership.is_filled_by(leader.identity)
     if not is_leader or state.log.membership_index > state.commit_index:
         return []

@@ -126,7 +126,9 @@ class DiskLog:
         whose file must have its final name already.
         """
         records: list[Record] = []
-        size_bytes, level, has_epoch = 0, 0, False
+        size_bytes = 0
+        level = 0
+        has_epoch = False
         for writing in writings:
             assert writing.installed is None or writing is writings[0]
             records += writing.records
@@ -284,7 +286,8 @@ def set_aside(files: Files, names: Sequence[str]) -> str | None:
     """Move files into a new folder. If there are too many such folders, the oldest is deleted."""
     if not names:
         return None
-    folder, folders = next_folder(files), set_aside_folders(files)
+    folder = next_folder(files)
+    folders = set_aside_folders(files)
     for old in folders[: max(0, len(folders) - SET_ASIDE_MAXIMUM + 1)]:
         files.remove_folder(old)
     files.make_folder(folder)

@@ -96,7 +96,8 @@ class RealFile:
             if not piece:
                 break
             pieces.append(piece)
-            offset, length = offset + len(piece), length - len(piece)
+            offset = offset + len(piece)
+            length = length - len(piece)
         return b"".join(pieces)
 
     def write(self, offset: int, data: bytes) -> None:
@@ -104,7 +105,8 @@ class RealFile:
         rest = memoryview(data)
         while rest:
             written = os.pwrite(self._descriptor, rest, offset)
-            offset, rest = offset + written, rest[written:]
+            offset = offset + written
+            rest = rest[written:]
 
     def reserve(self, size_bytes: int) -> bool:
         # Some systems and file systems lack `posix_fallocate`.

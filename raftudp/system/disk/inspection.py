@@ -114,7 +114,11 @@ def inspect(files: Files, *, is_set_aside: bool = False) -> Inspection:
         _inspect_snapshot(files, index) for name in names if (index := snapshot_index(name))
     )
     snapshots = [*level_of_snapshot]
-    server, log, base, damage, level = None, None, 0, None, 0
+    server = None
+    log = None
+    base = 0
+    damage = None
+    level = 0
     newest = numbers[-1] if numbers else 0
     try:
         manifest = read_manifest(files)
@@ -220,12 +224,15 @@ def _inspect_segment(files: Files, number: int, until: RecordBoundary | None) ->
 
 
 def _entries_of(records: list[Record]) -> tuple[Index | None, Index | None, Term | None]:
-    first, last, term = None, None, None
+    first = None
+    last = None
+    term = None
     for record in records:
         if record.type is RecordType.ENTRIES:
             begin, entries = entries_record_from(record.payload)
             first = begin if first is None else min(first, begin)
-            last, term = begin + len(entries) - 1, entries[-1].term
+            last = begin + len(entries) - 1
+            term = entries[-1].term
     return first, last, term
 
 

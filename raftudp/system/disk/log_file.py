@@ -104,7 +104,8 @@ def make_segment(files: Files, header: Header, name: str, *, for_large_batches: 
     That pays off only for many small batches, because the disk writes each byte twice. With
     `for_large_batches`, the space is therefore only reserved, if possible.
     """
-    file, size = files.create(name), header.size_bytes
+    file = files.create(name)
+    size = header.size_bytes
     if not (for_large_batches and file.reserve(size)):
         for offset in range(0, size, len(_ZEROS)):
             file.write(offset, _ZEROS[: size - offset])
@@ -202,7 +203,8 @@ class _Reader:
                 except BadRecord as bad:
                     self._check_bad_record(sector, offset, bad.needed)
                     return
-                self.place, offset = place, next_offset
+                self.place = place
+                offset = next_offset
                 if record.type is RecordType.HEADER:
                     raise self._damage(sector)
                 yield record
@@ -228,7 +230,8 @@ class _Reader:
         exists, because a batch is written only after the previous batch is durable.
         """
         sectors = self._sectors
-        first, last = sector + offset // ROOM, sector + (offset + needed - 1) // ROOM
+        first = sector + offset // ROOM
+        last = sector + (offset + needed - 1) // ROOM
         if last >= len(sectors) or sectors.any_begins_after(sector):
             raise self._damage(sector)
         if not any(sectors.is_zero(each) for each in range(first, last + 1)):

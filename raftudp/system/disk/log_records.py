@@ -162,7 +162,8 @@ def unframe(batch: bytes, begin: int, place: RecordBoundary) -> tuple[Record, in
     """Decode the record at offset `begin` and position `place`. Returns the record, the offset of
     its end, and the position after it. Raises BadRecord.
     """
-    fields_end, head_end = begin + _FIELDS.size, begin + HEAD_BYTES
+    fields_end = begin + _FIELDS.size
+    head_end = begin + HEAD_BYTES
     if head_end > len(batch):
         raise BadRecord(HEAD_BYTES)
     length, kind, sequence = _FIELDS.unpack_from(batch, begin)
@@ -226,7 +227,8 @@ def writing_of(outputs: Outputs, identity: ServerId) -> Writing:
 def entry_records(first: Index, entries: Sequence[Entry]) -> list[Record]:
     """Encode entries that start at an index, in as many records as necessary."""
     ends = [0, *accumulate(entry_sizes(entries))]
-    records, begin = [], 0
+    records = []
+    begin = 0
     while begin < len(entries):
         fitting = bisect_right(ends, ends[begin] + _ENTRIES_BYTES_MAXIMUM) - 1
         end = min(fitting, begin + DISK_ENTRIES_PER_RECORD)

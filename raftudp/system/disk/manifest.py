@@ -89,7 +89,8 @@ def _decode(data: bytes) -> Manifest:
             f"it has format {written}, and this version of raftudp reads formats up to"
             f" {FORMAT + LEVEL_SUPPORTED}; run the version that wrote it, or a later one"
         )
-    server, newest = facts.get("server"), facts.get("newest_segment")
+    server = facts.get("server")
+    newest = facts.get("newest_segment")
     if not (
         written >= FORMAT
         and type(server) is str

@@ -201,7 +201,8 @@ def _read_state(
         recovery.notes.append(
             "the last write was incomplete and was removed; it had not been acknowledged"
         )
-    identity, log_state = content.identity, content.log_state
+    identity = content.identity
+    log_state = content.log_state
     if identity.name != found.server:
         raise DamageError(f"the log belongs to {identity.name}")
     if log_state.cluster is None:

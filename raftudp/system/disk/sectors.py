@@ -78,7 +78,9 @@ class Sectors:
         """Return the bytes of the batch that starts in sector `number`, and the number of the first
         sector that does not continue the batch.
         """
-        left, right, count = self._left, self._right, len(self._left)
+        left = self._left
+        right = self._right
+        count = len(self._left)
         end = number + 1
         while end < count and left[end] == CONTINUES and right[end] == CONTINUES:
             end += 1

@@ -50,7 +50,8 @@ class KeysDecoder:
     def _note(self, command: Command) -> None:
         match command.operation:
             case BeginRestore(restore_id) as begin:
-                self._begins[restore_id], self._switched = begin, None
+                self._begins[restore_id] = begin
+                self._switched = None
                 self._cancelled.discard(restore_id)
             case RestoreBlock(restore_id):
                 self._with_blocks.add(restore_id)

@@ -162,7 +162,8 @@ class LogWorker(Worker):
         """
         if not self._direct:
             return None
-        batch, self._direct = self._direct, []
+        batch = self._direct
+        self._direct = []
         self._given += len(batch)
         self._log_in_use.acquire()
 
@@ -237,7 +238,8 @@ class LogWorker(Worker):
         """Collect `first` and the queued writes after it into a batch. Returns the batch, and the
         job that was dequeued but does not belong to the batch, or None.
         """
-        batch, size_bytes = [first], first.size_bytes
+        batch = [first]
+        size_bytes = first.size_bytes
         while size_bytes < BATCH_BYTES_MAXIMUM:
             try:
                 job = self._jobs.get_nowait()
@@ -383,7 +385,8 @@ class DiskWriter:
                 raise self._error_of(failure) from failure
             raise failure
         durable = self._writer.durable
-        news, self._reported = durable - self._reported, durable
+        news = durable - self._reported
+        self._reported = durable
         return news
 
     @property
@@ -391,7 +394,8 @@ class DiskWriter:
         """The duration of the latest log write, or of the write in progress if that is longer. 0 if
         there was no write within `RECENT_WRITE_US`.
         """
-        writer, now_us = self._writer, monotonic_us()
+        writer = self._writer
+        now_us = monotonic_us()
         if since_us := writer.writing_since_us:
             return max(writer.latest_write_us, writer.pauses.running_us(since_us, now_us))
         return writer.latest_write_us if now_us - writer.written_us < RECENT_WRITE_US else 0

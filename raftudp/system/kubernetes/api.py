@@ -100,7 +100,8 @@ class KubernetesApi:
         """The API server for the pod in which this process runs; None outside of a pod, or if the
         pod has no service account token.
         """
-        host, port = environment.get(HOST_VARIABLE, ""), environment.get(PORT_VARIABLE, "443")
+        host = environment.get(HOST_VARIABLE, "")
+        port = environment.get(PORT_VARIABLE, "443")
         if not host or not port.isdecimal() or not (service_account / "token").is_file():
             return None
         return cls(host, int(port), service_account, timeout_s)
@@ -232,7 +233,8 @@ def _changes(path: str, response: http.client.HTTPResponse) -> Iterator[ObjectEv
     """Yield the events of a watch response, which has one JSON object per line."""
     while line := response.readline(KUBERNETES_ANSWER_BYTES_MAXIMUM + 1):
         told = _decoded(f"GET {path}", response.status, line)
-        kind, content = told.get("type"), told.get("object")
+        kind = told.get("type")
+        content = told.get("object")
         if not isinstance(kind, str) or not isinstance(content, dict):
             raise KubernetesError(f"GET {path}: the answer is not a change of an object")
         if kind == _ERROR:

@@ -65,7 +65,8 @@ def quoted(pod: Object, now_s: float) -> str:
 
 
 def _facts(pod: Object, now_s: float) -> Iterator[str]:
-    status, specification = pod.get("status", {}), pod.get("spec", {})
+    status = pod.get("status", {})
+    specification = pod.get("spec", {})
     conditions = {each["type"]: each for each in status.get("conditions", ())}
     unmet = {kind for kind, each in conditions.items() if each.get("status") != "True"}
     node = f" on the node {specification['nodeName']}" if "nodeName" in specification else ""
@@ -91,14 +92,16 @@ def _facts(pod: Object, now_s: float) -> Iterator[str]:
 
 
 def _container_facts(container: Object, limits: Object, now_s: float) -> Iterator[str]:
-    name, state = container.get("name", CONTAINER), container.get("state", {})
+    name = container.get("name", CONTAINER)
+    state = container.get("state", {})
     subject = "the container" if name == CONTAINER else f"the container {name}"
     if "waiting" in state:
         yield f"{subject} waits with {_reason(state['waiting'])}"
     elif "running" in state and name != CONTAINER and not container.get("ready"):
         yield f"{subject} is not ready"
     if end := _recent_end(container, now_s):
-        code, restarts = end.get("exitCode"), container.get("restartCount", 0)
+        code = end.get("exitCode")
+        restarts = container.get("restartCount", 0)
         is_killed = code == _KILLED
         # The end of its log is not the reason, or was quoted first.
         if is_killed or (name == CONTAINER and _last_error(end)):

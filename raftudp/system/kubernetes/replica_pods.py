@@ -66,7 +66,8 @@ def stuck_pods(api: KubernetesApi, namespace: str, names: Iterable[str]) -> dict
     """Return the pods among `names` that are missing, not running, not Ready or recently restarted,
     by name.
     """
-    stuck, now_s = {}, time.time()
+    stuck = {}
+    now_s = time.time()
     for name in names:
         place = set_and_ordinal(name)
         stateful_set = None if place is None else read_stateful_set(api, namespace, place[0])

@@ -15,7 +15,8 @@ def replace_stuck_pods(place: str | None) -> Callable[[Collection[str]], Sequenc
     if the marker file is a ConfigMap. The deletion is best effort: errors of the API server are
     ignored.
     """
-    namespace, api = namespace_of(place), KubernetesApi.of_this_pod()
+    namespace = namespace_of(place)
+    api = KubernetesApi.of_this_pod()
 
     def replace(names: Collection[str]) -> Sequence[str]:
         if namespace is None or api is None:

@@ -105,7 +105,8 @@ class SizeSearch:
         self.datagram_bytes = min(self.datagram_bytes, route_bytes)
         if route_bytes < self._passed_bytes:
             self._start_again()
-        passed, lost = self._passed_bytes, self._lost_bytes
+        passed = self._passed_bytes
+        lost = self._lost_bytes
         if self.is_settled:
             self._unanswered = [passed]
             if passed < route_bytes and now_us - self._raised_us >= RAISE_INTERVAL_US:
@@ -142,7 +143,8 @@ class SizeSearch:
 
     def end_round(self) -> None:
         """End the round after its small probe has arrived. Unacknowledged probes count as lost."""
-        lost, self._unanswered = self._unanswered, []
+        lost = self._unanswered
+        self._unanswered = []
         if self.is_settled:
             self._losses += len(lost)
             if self._losses >= ATTEMPTS:
@@ -293,7 +295,8 @@ class Paths(Generic[ReceiverT]):
         """End the rounds of MTU probes whose timers have expired, and begin new rounds where
         needed.
         """
-        timers, rounds = self._timers, 0
+        timers = self._timers
+        rounds = 0
         while timers and timers[0][0] <= now_us and rounds < ROUNDS_PER_CALL_MAXIMUM:
             due_us, _, receiver = heapq.heappop(timers)
             path = self._paths.get(receiver)
@@ -328,7 +331,8 @@ class Paths(Generic[ReceiverT]):
         empty = self._encrypt(receiver, Part(first, 0, 2, SMALL_PROBE_BYTES, b""))
         if empty is None:
             return
-        overhead_bytes, address = len(empty[0]) + _LENGTH_BYTES, empty[1]
+        overhead_bytes = len(empty[0]) + _LENGTH_BYTES
+        address = empty[1]
         route_bytes = min(self._socket.route_bytes(address), self._maximum_bytes)
         sizes = path.search.begin_round(path.round, max(route_bytes, SMALL_PROBE_BYTES), now_us)
         for size_bytes in (*sizes, SMALL_PROBE_BYTES):

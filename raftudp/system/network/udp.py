@@ -379,7 +379,8 @@ class UdpSocket:
             self._pairs.clear()
         key = (peer, packet_info)
         if self.family == socket.AF_INET6:
-            own, interface = packet_info[:-_INTERFACE_BYTES], packet_info[-_INTERFACE_BYTES:]
+            own = packet_info[:-_INTERFACE_BYTES]
+            interface = packet_info[-_INTERFACE_BYTES:]
             if own[:2] != _LINK_LOCAL:  # only link-local addresses need the interface
                 interface = bytes(_INTERFACE_BYTES)
             packet_info = own + interface
@@ -412,7 +413,8 @@ class UdpSocket:
             self._send_rest(batch, self.has_gso)
         elif self._gso_refused:
             for is_refused, group in groupby(batch, self._is_gso_refused):
-                some, use_gso = list(group), self.has_gso and not is_refused
+                some = list(group)
+                use_gso = self.has_gso and not is_refused
                 self._send_rest(some[self._send_natively(some, 0, use_gso) :], use_gso)
         elif (position := self._native.send(batch, 0, self.has_gso)) < len(batch):
             self._send_rest(batch[position:], self.has_gso)
@@ -425,7 +427,8 @@ class UdpSocket:
 
     def _send_rest(self, batch: Sequence[Datagrams], use_gso: bool) -> None:
         """Send what the native module has not sent."""
-        datagrams, position = split_segments(batch), 0
+        datagrams = split_segments(batch)
+        position = 0
         while True:
             use_gso = use_gso and not self._gso_refused  # the kernel may just have refused it
             if (position := self._send_natively(datagrams, position, use_gso)) == len(datagrams):
@@ -481,7 +484,8 @@ class UdpSocket:
 
     def take_gso_refusals(self) -> list[GsoRefusal]:
         """The peers for which GSO was refused since the last call."""
-        refusals, self._refusals = self._refusals, []
+        refusals = self._refusals
+        self._refusals = []
         return refusals
 
     def retry_gso(self) -> None:

@@ -146,14 +146,18 @@ class PodLogs:
         """Queue the log lines of a container for output, followed by a note on how the container
         ended, if it has.
         """
-        last, said = NO_TIME, ""
+        last = NO_TIME
+        said = ""
         pod = self._pods[uid]
         while container in pod.containers and uid in self._present:
-            end, failure, has_news = pod.containers[container], None, False
+            end = pod.containers[container]
+            failure = None
+            has_news = False
             try:
                 for line in parsed(self._new_lines(pod, container), self._selection):
                     self._sources.arrivals.put(line)
-                    last, has_news = max(last, line.at), True
+                    last = max(last, line.at)
+                    has_news = True
             except KubectlError as error:
                 failure = error
             if failure and (failure.is_forbidden or not self._follows):
@@ -162,7 +166,8 @@ class PodLogs:
                 break
             if has_news:
                 self._sources.arrivals.put(PastExpected())  # the exit code comes soon
-            before, pod = pod, self._next_state(pod)
+            before = pod
+            pod = self._next_state(pod)
             if failure and not said and pod is before and not pod.deleted_at:
                 said = f"The log is not shown until this works again: {failure}"
                 self._note(pod.name, None, said, "warning")

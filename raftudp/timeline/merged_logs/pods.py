@@ -54,7 +54,8 @@ class Pod(NamedTuple):
 
 def pod_of(item: Mapping[str, Any]) -> Pod | None:
     """Read a pod from kubectl's JSON. Returns None if the pod is not that of a replica."""
-    metadata, status = item["metadata"], item.get("status", {})
+    metadata = item["metadata"]
+    status = item.get("status", {})
     if not any(
         one["name"] == CONTAINER and "serve" in one.get("args", ())
         for one in item["spec"]["containers"]
@@ -63,7 +64,8 @@ def pod_of(item: Mapping[str, Any]) -> Pod | None:
     own: Mapping[str, Any] = next(
         (one for one in status.get("containerStatuses", ()) if one["name"] == CONTAINER), {}
     )
-    state, last = own.get("state", {}), own.get("lastState", {}).get("terminated", {})
+    state = own.get("state", {})
+    last = own.get("lastState", {}).get("terminated", {})
     containers: dict[str, ContainerEnd | None] = {
         end["containerID"]: ContainerEnd(
             _time(end.get("finishedAt")), end["exitCode"], end.get("reason", "")

@@ -49,7 +49,8 @@ class PrefixRemover:
     def remove(self, line: str) -> BareLine:
         known = _KNOWN.match(line)
         assert known, "all its parts are optional"
-        source, text = known["kubectl"] or known["compose"] or "", line[known.end() :]
+        source = known["kubectl"] or known["compose"] or ""
+        text = line[known.end() :]
         if not known[0]:
             source, text = self._without_words(line)
         return BareLine(source, known["stamp"] or "", _unwrapped(text))

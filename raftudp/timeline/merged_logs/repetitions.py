@@ -75,7 +75,9 @@ class Repetitions:
             )
             if is_full or is_outdated or line.at - run.began >= PERIOD:
                 yield from self._count(self._runs.pop(other))
-        self._at, self._run, self._folded = line.at, None, []
+        self._at = line.at
+        self._run = None
+        self._folded = []
         if line.sentence:
             self._run = run = self._runs.setdefault(key, _Run(line.at, line))
             run.count += 1
@@ -104,7 +106,8 @@ class Repetitions:
 
     def counts(self) -> Iterator[MergedLine]:
         """End all series of repeated lines, and yield the lines that give their counts."""
-        runs, self._runs = self._runs, {}
+        runs = self._runs
+        self._runs = {}
         for run in runs.values():
             yield from self._count(run)
 

@@ -502,7 +502,8 @@ def _call(root: Node, texts: Sequence[str], *, has_options: bool = False) -> Com
     position = locate(root, texts)
     command = position.node.command
     if command is None:
-        path, following = position.node.path, listed(position.node.children, "or")
+        path = position.node.path
+        following = listed(position.node.children, "or")
         raise WrongUsage(f"'{' '.join(path)}' is incomplete. Next word: {following}", path)
     wrong = _wrong_arguments(command, position, has_options=has_options or bool(position.options))
     if wrong is not None:
@@ -550,7 +551,8 @@ def _wrong_arguments(
     """Return the error message for a missing or unexpected argument, or None if there is none."""
     if position.pending is not None:
         return f"{position.pending.value} is missing. Usage: {command.usage}"
-    missing, taken = position.argument, len(position.taken_arguments)
+    missing = position.argument
+    taken = len(position.taken_arguments)
     if missing is not None and not missing.optional and len(position.values) < taken:
         for option in command.options:
             if (name := option.argument_name) and option.keyword in position.options:

@@ -45,12 +45,14 @@ def advice_for_spaces(root: Node, error: WrongUsage, line: str | None) -> str:
     command = locate(root, error.words).node.commands()[0]
     kinds = [argument.kind for argument in command.arguments]
     if line is not None and kinds.count(ArgumentKind.VALUE) == 1:
-        words, value = split(line).words, error.values[-error.surplus - 1 :]
+        words = split(line).words
+        value = error.values[-error.surplus - 1 :]
         texts = tuple(word.text for word in words)
         for first in reversed(range(len(words) - error.surplus)):
             if texts[first : first + len(value)] == value:
                 last = words[first + error.surplus]
-                start, end = words[first].start, last.start + len(last.raw)
+                start = words[first].start
+                end = last.start + len(last.raw)
                 text = line[start:end]
                 text = text[1:-1] if text[0] == text[-1] and text[0] in QUOTES else text
                 return _shown(f"{line[:start]}{quoted(text)}{line[end:]}")
@@ -66,9 +68,11 @@ def _with_quotes_kept(line: str, *, has_parts: bool) -> tuple[str, list[str]]:
     results: list[str] = []
     for word in reversed(split(line).words):
         if has_inner_quotes(word) and has_parts:
-            text, found = _with_one_value(word.raw[1:-1]), [_last_word(word.text)]
+            text = _with_one_value(word.raw[1:-1])
+            found = [_last_word(word.text)]
         elif has_inner_quotes(word):
-            text, found = word.raw[1:-1], [word.text]
+            text = word.raw[1:-1]
+            found = [word.text]
         elif has_parts:
             text, found = _with_quotes_kept(word.text, has_parts=False)
         else:

@@ -89,7 +89,8 @@ class LiveView:
         now_s: float,
     ) -> None:
         """Record the latest answers. The mappings are by server address; `now_s` is Unix time."""
-        self._evidence, self._now_s = Evidence(reports, diagnoses=diagnoses), now_s
+        self._evidence = Evidence(reports, diagnoses=diagnoses)
+        self._now_s = now_s
         self._rates.clear()
         for report in reports:
             name = report.name or report.server
@@ -107,7 +108,8 @@ class LiveView:
         counts = [figure.value for figure in diagnosis.figures if figure.name in SERVED]
         if not counts:
             return  # an older version, or it has not counted yet
-        served, before = sum(counts), self._served.get(name)
+        served = sum(counts)
+        before = self._served.get(name)
         self._served[name] = served, self._now_s
         if before is not None and served >= before[0] and self._now_s > before[1]:
             self._rates[name] = (served - before[0]) / (self._now_s - before[1])
@@ -118,7 +120,8 @@ class LiveView:
             text = _EVENTS.get(event.action)
             if text is not None:
                 facts = {"term": event.term, "other": event.other, "detail": event.detail}
-                text, ago_s = text.format(server=name, **facts), event.ago_us / 1e6
+                text = text.format(server=name, **facts)
+                ago_s = event.ago_us / 1e6
                 if event.action == Action.FOLLOW:
                     follows = self._follows.setdefault((event.other, event.term), {})
                     follows.setdefault(text, self._now_s - ago_s)
@@ -150,7 +153,8 @@ class LiveView:
     def _compare(self, name: str, answer: StatusAnswer | None) -> None:
         """Record an event if a server has stopped answering, answers again, or has become ready."""
         is_new = name not in self._states
-        before, state = self._states.get(name), None if answer is None else answer.state
+        before = self._states.get(name)
+        state = None if answer is None else answer.state
         self._states[name] = state
         if state == before and not is_new:
             return
@@ -176,9 +180,11 @@ class LiveView:
     def _head(self, columns: int) -> Line:
         leader = self._evidence.leader
         if leader is None:
-            text, style = "There is no leader. 'why' shows the reason.", RED
+            text = "There is no leader. 'why' shows the reason."
+            style = RED
         else:
-            text, style = f"{visible(leader.name)} is the leader of term {leader.term}.", GREEN
+            text = f"{visible(leader.name)} is the leader of term {leader.term}."
+            style = GREEN
         clock = time.strftime("%H:%M:%S", time.localtime(self._now_s))
         right = f"{clock}  q: quit"
         return Line(f"{text:<{max(0, columns - len(right) - 1)}} {right}", style)
@@ -192,7 +198,8 @@ class LiveView:
         ]
         styles = [BOLD]
         for report in self._evidence.reports:
-            name, answer = report.name or report.server, report.answer
+            name = report.name or report.server
+            answer = report.answer
             if answer is None:
                 rows.append((visible(name), "no answer", *"-" * 6))
                 styles.append(RED)

@@ -49,13 +49,16 @@ class KeyPages:
         With `is_one_moment`, later pages are read at the same revision. Otherwise each page is read
         at the current revision, so the servers need not keep older values.
         """
-        self._client, self._prefix, self._server = client, prefix, server
+        self._client = client
+        self._prefix = prefix
+        self._server = server
         self._first = client.read_page(prefix, revision=revision, server=server)
         self._is_one_moment = is_one_moment
         self.revision: Final = self._first.revision
 
     def __iter__(self) -> Iterator[Item]:
-        page, cursor = self._first, ListCursor(is_one_moment=self._is_one_moment)
+        page = self._first
+        cursor = ListCursor(is_one_moment=self._is_one_moment)
         cursor.advance(page)
         while True:
             yield from (item for item in page.items if not is_hidden(item.key, self._prefix))
@@ -104,7 +107,8 @@ def item_texts(
     For a long table, the number comes last, because printing begins before it is known. `revision`
     is shown only at a terminal.
     """
-    count, has_locks = 0, False
+    count = 0
+    has_locks = False
     created_width = max(len("CREATED"), len(str(revision)))
 
     def details(changed: object, created: object, version: object, lease: str) -> str:
@@ -164,6 +168,7 @@ def joined(texts: Iterator[str], separator: str = "") -> Iterator[str]:
         characters += len(text)
         if characters >= CHARACTERS_JOINED:
             yield separator.join(some)
-            some, characters = [], 0
+            some = []
+            characters = 0
     if some:
         yield separator.join(some)

@@ -166,7 +166,8 @@ class Output:
     @contextmanager
     def as_data(self, wanted: bool) -> Iterator[None]:
         """Treat the results of this block as data for programs if `wanted` is true."""
-        before, self._is_data = self._is_data, wanted
+        before = self._is_data
+        self._is_data = wanted
         try:
             yield
         finally:
@@ -216,7 +217,8 @@ class Output:
         line = json.dumps(fields)
         if self._is_line_open:
             rest = {name: fields[name] for name in ("outcome", "error") if name in fields}
-            line, self._is_line_open = f"], {json.dumps(rest)[1:]}", False
+            line = f"], {json.dumps(rest)[1:]}"
+            self._is_line_open = False
         self._out.write(f"{line}\n")
 
     def _print(self, part: TextPart) -> None:
@@ -337,7 +339,8 @@ class Output:
 
     def end_progress(self) -> None:
         """Remove the message of `progress`, because the command has ended or asks a question."""
-        waiting, self._waiting = self._waiting, None
+        waiting = self._waiting
+        self._waiting = None
         if waiting is not None:
             waiting.stop()
 

@@ -20,7 +20,9 @@ _BEGIN: Final = "\x1b[?1049h\x1b[?25l"
 contents come back afterwards.
 """
 _END: Final = "\x1b[?25h\x1b[?1049l"
-_HOME, _END_OF_LINE, _END_OF_SCREEN = "\x1b[H", "\x1b[K", "\x1b[J"
+_HOME = "\x1b[H"
+_END_OF_LINE = "\x1b[K"
+_END_OF_SCREEN = "\x1b[J"
 _KEY_BYTES: Final = 64
 """Maximum number of bytes per read from the keyboard, which is enough for several keystrokes."""
 

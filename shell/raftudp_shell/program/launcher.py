@@ -122,7 +122,8 @@ def _answer_without_cluster(words: Sequence[str], name: str) -> ExitStatus | Non
     """Print the output of `help`, or the usage error if `words` are invalid, and return the exit
     status. Returns None for any other command.
     """
-    root, output = command_tree(with_start=False), Output()
+    root = command_tree(with_start=False)
+    output = Output()
     try:
         call = parse(root, words_of(words))
         if not isinstance(call, CommandCall) or call.command.words != ("help",):

@@ -58,13 +58,15 @@ class ImportPlan:
     """What an import will change."""
 
     def __init__(self, client: Client, staged: StagedKeys) -> None:
-        self._client, self._staged = client, staged
+        self._client = client
+        self._staged = staged
         self.keys = 0
         """The number of keys in the file, including unchanged ones. Locks and system keys count
         only with --system.
         """
         self.left_out = 0
-        self.added, self.changed = ChangeCount("add"), ChangeCount("change")
+        self.added = ChangeCount("add")
+        self.changed = ChangeCount("change")
         self.expiring = SomeKeys()
         """The count, with an example, of the keys whose lease or time to live the import removes.
         """
@@ -96,7 +98,8 @@ class ImportPlan:
                 self._staged.add_changes(changes)
 
     def _batches(self, *, has_system: bool) -> Iterator[_Batch]:
-        present, size_bytes = _PresentItems(self._client), 0
+        present = _PresentItems(self._client)
+        size_bytes = 0
         batch: _Batch = []
         for key, value, row in self._staged.wanted():
             if not has_system and is_protected(key, b""):
@@ -108,7 +111,8 @@ class ImportPlan:
             size_bytes += len(key) + len(value) + KEY_MEMORY_BYTES
             if size_bytes >= _BATCH_BYTES:
                 yield batch
-                batch, size_bytes = [], 0
+                batch = []
+                size_bytes = 0
         yield batch
 
     def _changes_in(
@@ -119,11 +123,13 @@ class ImportPlan:
         for key, value, row, item in batch:
             if item is None:
                 self.added.add(key)
-                present, growth = None, len(key) + len(value) + KEY_MEMORY_BYTES
+                present = None
+                growth = len(key) + len(value) + KEY_MEMORY_BYTES
             elif self._is_held_claim(item):
                 continue  # without its lease, a second worker would get the job
             else:
-                present, growth = item.value, len(value) - len(item.value)
+                present = item.value
+                growth = len(value) - len(item.value)
                 if item.lease or key in with_ttl:
                     self.expiring.add(key)
                 elif present == value:
@@ -158,17 +164,21 @@ class _PresentItems:
     def __init__(self, client: Client) -> None:
         self._client = client
         self._items: dict[bytes, Item] = {}
-        self._last, self._has_more, self._wanted_count = b"", True, 0
+        self._last = b""
+        self._has_more = True
+        self._wanted_count = 0
 
     def get(self, key: bytes) -> Item | None:
         while self._has_more and (key > self._last or not self._items):
             # If most keys of a page were wanted, those after it probably are too.
             size_bytes = LONG_PAGE_BYTES if 2 * self._wanted_count > len(self._items) > 0 else 0
-            after, self._wanted_count = max(self._last, key[:-1]) or None, 0
+            after = max(self._last, key[:-1]) or None
+            self._wanted_count = 0
             self._items.clear()
             page = self._client.read_page(b"", after, limit=LONG_PAGE_ITEMS, size_bytes=size_bytes)
             self._items = {item.key: item for item in page.items}
-            self._last, self._has_more = max(self._items, default=self._last), page.more
+            self._last = max(self._items, default=self._last)
+            self._has_more = page.more
         item = self._items.get(key)
         self._wanted_count += item is not None
         return item

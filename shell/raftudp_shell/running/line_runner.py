@@ -84,7 +84,8 @@ class Runner:
         """Make `line` the current input line in the `with` block, so that errors give its position,
         such as `line 3`.
         """
-        before, self.line = self.line, line
+        before = self.line
+        self.line = line
         try:
             yield
         finally:
@@ -230,7 +231,8 @@ class Runner:
         """Parse a line into a command, a request for help, or a usage error. Returns None for an
         empty line.
         """
-        root, place = self.context.command_tree, self.line.place
+        root = self.context.command_tree
+        place = self.line.place
         line = self.line.words if self.line.words and typed == self.line.text else typed
         if self.line.problem:
             message = f"the line was not run: {self.line.problem}; {ENCODING_ADVICE}"

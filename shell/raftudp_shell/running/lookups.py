@@ -53,7 +53,8 @@ class Lookups:
         """
         from raftudp_shell.printing.reserved_keys import is_hidden
 
-        prefix, after = bytes_of(letters), None
+        prefix = bytes_of(letters)
+        after = None
         found: dict[str, None] = {}
         end_s = time.monotonic() + self._timeout_s / 2  # some choices in time are better than none
         while True:

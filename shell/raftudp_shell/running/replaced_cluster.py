@@ -79,7 +79,8 @@ def _message(reports: Iterable[ServerReport], ours: bytes) -> str | None:
     }
     if not bound or ours in bound.values():
         return None
-    names, others = ", ".join(bound), " and ".join(sorted({each.hex() for each in bound.values()}))
+    names = ", ".join(bound)
+    others = " and ".join(sorted({each.hex() for each in bound.values()}))
     belong = "belongs" if len(bound) == 1 else "belong"
     return (
         f"the cluster was replaced: {names} now {belong} to the cluster {others}, not to"

@@ -98,7 +98,8 @@ def _wake_main_thread_after_signals() -> None:
     signal only after the next line. So the new thread interrupts the main thread until the handlers
     have run.
     """
-    main, is_pending = threading.get_ident(), False
+    main = threading.get_ident()
+    is_pending = False
 
     def confirm(_number: int, _frame: FrameType | None) -> None:
         nonlocal is_pending

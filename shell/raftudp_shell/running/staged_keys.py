@@ -53,7 +53,8 @@ class StagedKeys:
         bit = hash(key) % (8 * _FILTER_BYTES)
         if not self._seen[bit >> 3] & 1 << (bit & 7):
             return None
-        key, query = self.prefix + key, "SELECT value FROM wanted WHERE key = ?"
+        key = self.prefix + key
+        query = "SELECT value FROM wanted WHERE key = ?"
         if key in self._batch:
             return self._batch[key]
         row = self._database.execute(query, (key,)).fetchone()
@@ -70,7 +71,8 @@ class StagedKeys:
 
     def _write_batch(self) -> None:
         replace_rows(self._database, "wanted", [*self._batch.items()])
-        self._batch, self._batch_bytes = {}, 0
+        self._batch = {}
+        self._batch_bytes = 0
 
     def wanted(self) -> Iterator[tuple[bytes, bytes, int]]:
         """The keys of the file, sorted, each with its value and the number of its row."""

@@ -33,7 +33,8 @@ class Bottleneck:
 
     def answer_us(self) -> int | None:
         """Send a datagram now. Returns when it is acknowledged; None if it is lost."""
-        now_us, half_us = self.schedule.now_us, self.link.rtt_us // 2
+        now_us = self.schedule.now_us
+        half_us = self.link.rtt_us // 2
         arrives_us = self._links.carry("sender", None, now_us)
         if arrives_us is None:
             return None
@@ -54,7 +55,8 @@ class Stream:
     def __init__(
         self, bottleneck: Bottleneck, total_bytes: int = 2**60, answer_loss: float = 0.0
     ) -> None:
-        self._bottleneck, self._schedule = bottleneck, bottleneck.schedule
+        self._bottleneck = bottleneck
+        self._schedule = bottleneck.schedule
         self._answer_loss = answer_loss
         self.path = Path(DATAGRAM_BYTES)
         self._flight = Flight(self.path)
@@ -84,11 +86,13 @@ class Stream:
         self._schedule.after(duration_us, self._answer)
 
     def _send(self) -> None:
-        now_us, pieces = self._schedule.now_us, self._pieces
+        now_us = self._schedule.now_us
+        pieces = self._pieces
         for lost in self._flight.take_lost(now_us):
             pieces.lost.add(lost)
         while (pieces.lost or pieces.has_new) and (room_bytes := self.path.room_bytes(now_us)):
-            is_repeated, count = bool(pieces.lost), -(-room_bytes // DATAGRAM_BYTES)
+            is_repeated = bool(pieces.lost)
+            count = -(-room_bytes // DATAGRAM_BYTES)
             numbers = pieces.take_lost(count) if is_repeated else pieces.take_new(count)
             self._flight.sent(numbers, len(numbers) * DATAGRAM_BYTES, now_us, is_repeated)
             self.runs.append(len(numbers))
@@ -115,7 +119,8 @@ class Stream:
         now_us = self._schedule.now_us
         if now_us < self._paused_until_us:
             return
-        waiting, self._waiting = self._waiting, []
+        waiting = self._waiting
+        self._waiting = []
         for numbers in waiting:
             self._received.add(numbers)
             if self._answer_loss and self._bottleneck.random.random() < self._answer_loss:
@@ -133,13 +138,16 @@ class RenoStream:
     """The classic TCP: one more datagram in each round trip, and half as many after a loss."""
 
     def __init__(self, bottleneck: Bottleneck) -> None:
-        self._bottleneck, self._schedule = bottleneck, bottleneck.schedule
-        self._window, self._threshold = 10.0, float("inf")
+        self._bottleneck = bottleneck
+        self._schedule = bottleneck.schedule
+        self._window = 10.0
+        self._threshold = float("inf")
         self._in_flight = self._halved_us = self.arrived_bytes = 0
         self._send()
 
     def _send(self) -> None:
-        now_us, link = self._schedule.now_us, self._bottleneck.link
+        now_us = self._schedule.now_us
+        link = self._bottleneck.link
         while self._in_flight < self._window:
             self._in_flight += 1
             if (answer_us := self._bottleneck.answer_us()) is None:

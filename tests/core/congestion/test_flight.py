@@ -45,7 +45,9 @@ def test_a_datagram_that_one_overtook_is_lost_a_little_later() -> None:
 
 def test_after_a_timeout_one_probe_leaves_and_its_answer_shows_the_rest() -> None:
     """The window is full, and the waits become longer up to a limit."""
-    flight, now_us, waits = flight_of(40), 0, []
+    flight = flight_of(40)
+    now_us = 0
+    waits = []
     for _ in range(6):
         waits.append(flight.deadline_us() - now_us)
         now_us += waits[-1]
@@ -64,7 +66,8 @@ def test_a_quick_answer_to_a_probe_shows_the_rest_too(timeouts: int) -> None:
     """After a pause of the receiver the smoothed round trip is far too long, and repetitions don't
     correct it. The rest must not be sent at one datagram for each timeout.
     """
-    flight, now_us = flight_of(40), 0
+    flight = flight_of(40)
+    now_us = 0
     for _ in range(timeouts):
         now_us = flight.deadline_us()
         assert flight.take_lost(now_us) == [single(39)]
@@ -95,7 +98,8 @@ def test_a_transfer_that_ends_early_frees_the_window() -> None:
 
 def test_an_acknowledgement_after_an_outage_does_not_slow_the_pace_for_long() -> None:
     """It measures a round trip of an hour. The next measurement corrects the pace too."""
-    flight, now_us = flight_of(1), 3_600_000_000
+    flight = flight_of(1)
+    now_us = 3_600_000_000
     flight.arrived([single(0)], now_us)
     while flight.path.may_send(now_us):
         flight.sent(single(len([*flight])), 1_000, now_us)
@@ -106,7 +110,9 @@ def test_an_acknowledgement_after_an_outage_does_not_slow_the_pace_for_long() ->
 @given(st.lists(st.tuples(st.integers(0, 30), st.integers(0, 6), st.integers(0, RTT_US // 4))))
 def test_a_run_behaves_like_its_single_datagrams(answers: list[tuple[int, int, int]]) -> None:
     """The same ones are lost, at the same times, whichever parts of it are acknowledged."""
-    whole, singles, now_us = flight_of(30), Flight(Path(1_000)), RTT_US
+    whole = flight_of(30)
+    singles = Flight(Path(1_000))
+    now_us = RTT_US
     singles.path.note_round_trip(RTT_US)
     for key in range(30):
         singles.sent(single(key), 1_000, 0)

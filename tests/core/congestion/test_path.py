@@ -137,7 +137,8 @@ def test_a_stream_follows_a_change_of_the_route(before_ms: int, after_ms: int) -
 
 def test_the_first_window_leaves_at_once_and_later_ones_are_paced() -> None:
     """Without a round trip there is no pace."""
-    path, sent = Path(DATAGRAM_BYTES), []
+    path = Path(DATAGRAM_BYTES)
+    sent = []
     while path.may_send(0):
         sent.append(path.sent(DATAGRAM_BYTES, 0))
     assert (len(sent), path.next_send_us()) == (FIRST_WINDOW_DATAGRAMS, NEVER)
@@ -161,7 +162,8 @@ def test_one_probe_leaves_after_a_timeout() -> None:
 
 def test_the_window_has_a_limit() -> None:
     """However fast the path is."""
-    path, now_us = Path(60_000), 0
+    path = Path(60_000)
+    now_us = 0
     for _ in range(20):
         sent = path.sent(path.window_bytes, now_us)
         now_us += 100_000

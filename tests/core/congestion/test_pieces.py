@@ -12,7 +12,8 @@ from raftudp.core.congestion.pieces import Joiner, PieceProgress
 @given(st.binary(min_size=1, max_size=60), st.integers(1, 9), st.data())
 def test_overlapping_runs_join_to_the_body(body: bytes, size: int, data: st.DataObject):
     """Each piece is new exactly once."""
-    joiner, new = Joiner(len(body), size), []
+    joiner = Joiner(len(body), size)
+    new = []
     starts = data.draw(st.permutations(range(joiner.count)))
     for start in starts:
         stop = data.draw(st.integers(start + 1, joiner.count))

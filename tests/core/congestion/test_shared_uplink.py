@@ -9,7 +9,8 @@ from tests.core.congestion.streams import DATAGRAM_BYTES
 
 def test_silent_receivers_do_not_keep_their_places() -> None:
     """The earliest one loses it to a path that waits, and must wait itself then."""
-    uplink, waiting = SharedUplink(), Path(DATAGRAM_BYTES)
+    uplink = SharedUplink()
+    waiting = Path(DATAGRAM_BYTES)
     silent = [Path(DATAGRAM_BYTES) for _ in range(STARTING_MAXIMUM)]
     assert all(uplink.admits(path, now_us) for now_us, path in enumerate(silent))
     assert not uplink.admits(waiting, TURN_US - 1)

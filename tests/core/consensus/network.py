@@ -25,7 +25,8 @@ class RandomNetwork:
     ) -> None:
         self._cluster = cluster
         self._random = Random(f"network {seed}")
-        self._loss, self._doubling = loss, doubling
+        self._loss = loss
+        self._doubling = doubling
         self._delay_us_maximum = delay_us_maximum
         self._due: list[tuple[int, int, AddressedMessage]] = []
         self._alarms: list[tuple[int, int, Callable[[], None]]] = []
@@ -65,7 +66,8 @@ class RandomNetwork:
         return True
 
     def _collect(self) -> None:
-        messages, self._cluster.in_flight = self._cluster.in_flight, []
+        messages = self._cluster.in_flight
+        self._cluster.in_flight = []
         for sent in messages:
             copies = 1
             if self._random.random() < self._loss:

@@ -247,7 +247,8 @@ class OneServer:
 
     def rejection(self, previous: int, hint: int, hint_term: int = 2) -> AppendEntriesResponse:
         """In the latest round, a follower's log does not match at `previous`. It may at `hint`."""
-        term, round_ = self.state.current_term, self.state.replication.round
+        term = self.state.current_term
+        round_ = self.state.replication.round
         return AppendEntriesResponse(term, round_, False, 0, previous, hint, hint_term)
 
     def acknowledge(self, name: str | ServerId, **fields: int) -> Outputs:

@@ -28,7 +28,8 @@ class SlowLeader(Leading):
 
     def __init__(self, disk_ms: int, names: str = "abc", *, are_all_slow: bool = False) -> None:
         super().__init__(names)
-        self.disk_ms, self._are_all_slow = disk_ms, are_all_slow
+        self.disk_ms = disk_ms
+        self._are_all_slow = are_all_slow
         self._writes: deque[tuple[int, int]] = deque()
 
     def answer_heartbeat(self) -> None:
@@ -261,7 +262,8 @@ def test_no_probe_delays_a_requested_handover() -> None:
 
 
 def test_the_lag_is_the_age_of_the_oldest_missing_entry() -> None:
-    lag, last = Lag(), 2 * SAMPLES_MAXIMUM
+    lag = Lag()
+    last = 2 * SAMPLES_MAXIMUM
     for index in range(1, last + 1):
         lag.update(0, index, index)
     for present, since_us in ((0, 1), (5, 6), (last - 1, SAMPLES_MAXIMUM), (last, NEVER)):

@@ -64,7 +64,8 @@ def answers_of(one: OneServer) -> list[Message]:
 
 def test_pieces_are_reported_and_only_the_whole_entry_is_accepted() -> None:
     """In any order, and also if some come twice."""
-    one, pieces = follower_of("b"), pieces_of()
+    one = follower_of("b")
+    pieces = pieces_of()
     for number, runs in [(3, (3, 4)), (0, (0, 1, 3, 4)), (0, (0, 1, 3, 4)), (2, (0, 1, 2, 4))]:
         one.receive("b", pieces[number])
         assert answers_of(one) == [EntryPiecesReceived(2, 1, 1, 1_000, runs)]
@@ -92,7 +93,9 @@ def test_a_burst_of_pieces_gets_one_acceptance_and_one_report() -> None:
 
 def test_pieces_of_two_leaders_are_not_joined() -> None:
     """Although index and sizes are the same. The old leader learns the new term, and no round."""
-    one, old, new = follower_of("b"), pieces_of(), pieces_of(COMMAND[::-1], term=3)
+    one = follower_of("b")
+    old = pieces_of()
+    new = pieces_of(COMMAND[::-1], term=3)
     one.receive("b", *old[:2])
     one.receive("c", *new[2:])
     one.receive("b", *old[:2])
@@ -112,7 +115,9 @@ def test_pieces_for_another_instance_or_epoch_are_ignored() -> None:
 
 def test_pieces_of_a_later_round_with_another_size_replace_the_others() -> None:
     """Late pieces of the old size are then ignored."""
-    one, old, new = follower_of("b"), pieces_of(size=1_300), pieces_of(round_=2)
+    one = follower_of("b")
+    old = pieces_of(size=1_300)
+    new = pieces_of(round_=2)
     one.receive("b", *old[:2], *new[2:], *old[:3])
     assert answers_of(one)[-1] == EntryPiecesReceived(2, 1, 1, 1_300, ())
     one.receive("b", *new[:2])
@@ -142,7 +147,9 @@ def test_a_piece_after_a_conflict_is_rejected_at_once() -> None:
 
 def test_entries_behind_an_incomplete_one_wait_in_the_buffer() -> None:
     """Small and large ones. A repeated piece of a buffered entry does not begin it again."""
-    one, first, third = follower_of("b"), pieces_of(), pieces_of(previous=3)
+    one = follower_of("b")
+    first = pieces_of()
+    third = pieces_of(previous=3)
     one.receive("b", *first[1:], AppendEntries(2, 1, 2, 2, 1, (command(2),)), *third)
     one.receive("b", third[0]._replace(round=2))
     assert answers_of(one) == [rejection(2, 2, 3, (1, 1), 0)]
@@ -183,7 +190,8 @@ def test_a_piece_is_a_heartbeat() -> None:
 
 def test_in_a_full_buffer_earlier_entries_push_out_later_ones() -> None:
     """So the entry that the log needs next always has room."""
-    incoming, piece = IncomingEntries(), pieces_of()[0]._replace(entry_bytes=COMMAND_BYTES_MAXIMUM)
+    incoming = IncomingEntries()
+    piece = pieces_of()[0]._replace(entry_bytes=COMMAND_BYTES_MAXIMUM)
 
     def is_kept(previous: int) -> bool:
         report = incoming.add(piece._replace(previous_log_index=previous), range(1))
@@ -453,11 +461,13 @@ def test_all_entries_arrive_whatever_happens_to_pieces(seed: int, loss: float) -
     """Datagrams are lost, doubled and reordered, the path changes its size and drops what is
     larger, and the follower drops what it has buffered.
     """
-    random, leader = Random(seed), Sending()
+    random = Random(seed)
+    leader = Sending()
     follower = OneServer(level=WHOLE_COMMANDS)  # it takes the leader for b
     follower.receive("b", AppendEntries(2, 0, 1, 1, 1, tuple(leader.state.log.between(2, 99))))
     sizes = [random.choice([9, 800, 900, 4_000, 60_000]) for _ in range(8)]
-    waiting, body_bytes = [random.randbytes(size) for size in sizes], BODY_BYTES_MINIMUM
+    waiting = [random.randbytes(size) for size in sizes]
+    body_bytes = BODY_BYTES_MINIMUM
     under_way: dict[OneServer, list[tuple[Message]]] = {leader: [], follower: []}
 
     def post(sender: OneServer, receiver: OneServer) -> None:
@@ -482,7 +492,8 @@ def test_all_entries_arrive_whatever_happens_to_pieces(seed: int, loss: float) -
             follower.state.replication.reorder_buffer.clear()
         for one, other in ((follower, leader), (leader, follower)):
             one.now_us += 5_000
-            due, under_way[one] = under_way[one], []
+            due = under_way[one]
+            under_way[one] = []
             arrived: list[tuple[Message]] = []
             for message in due:
                 (under_way[one] if random.random() < loss else arrived).append(message)

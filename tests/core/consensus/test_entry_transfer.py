@@ -149,7 +149,8 @@ def test_a_run_has_a_piece_even_if_the_message_before_has_taken_the_room() -> No
 
 
 def test_heartbeats_whose_answers_wait_for_a_slow_disk_are_not_lost() -> None:
-    transfer, rounds = EntryTransfer(path := Path(1_000)), range(1, 2 * WATCHED_ROUNDS_MAXIMUM)
+    transfer = EntryTransfer(path := Path(1_000))
+    rounds = range(1, 2 * WATCHED_ROUNDS_MAXIMUM)
     for round_ in rounds:
         transfer.watch(round_, 1, round_)
     for round_ in rounds:

@@ -92,7 +92,8 @@ def test_a_surviving_server_keeps_its_data_although_its_log_has_its_own_vacate()
 
 def test_a_surviving_server_ends_only_when_its_latest_vacate_is_committed() -> None:
     """It reads the VACATE from before the recovery again, as after a restart."""
-    one, both = OneServer(), membership_of("ab")
+    one = OneServer()
+    both = membership_of("ab")
     before, after = (vacated(members, one.identity) for members in (one.state.membership, both))
     entries = tuple(membership_entry(2, members) for members in (before, ALONE, both, after))
     one.receive("b", AppendEntries(2, 1, 1, 1, 4, entries))

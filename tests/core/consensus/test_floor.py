@@ -57,7 +57,8 @@ def test_a_new_cluster_opens_with_the_level_of_all_members(
     level_of_c: int | None, epoch: int, is_compacted: bool
 ) -> None:
     """If one stays silent, that is the floor. After a total loss, the epoch is above 1."""
-    one, request = OneServer(level=FLOOR + 1, floor=FLOOR), OpenRequested("open", level=FLOOR + 1)
+    one = OneServer(level=FLOOR + 1, floor=FLOOR)
+    request = OpenRequested("open", level=FLOOR + 1)
     one.state.cluster = one.state.cluster._replace(epoch=epoch)
     one.receive = partial(one.receive, cluster=one.state.cluster)
     one.win()

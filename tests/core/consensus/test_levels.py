@@ -267,7 +267,8 @@ def test_a_refusal_of_an_earlier_term_does_not_tell_the_level() -> None:
 
 def test_the_machine_is_named_when_every_member_runs_it() -> None:
     """In the same version or a later one. Followers tell it in their answers."""
-    mine, later = machine_number("Bank", 1), machine_number("Bank", 2)
+    mine = machine_number("Bank", 1)
+    later = machine_number("Bank", 2)
     one = Leading(level=MACHINES, machine=mine)
     for machine in (0, later):
         one.acknowledge("b", level=MACHINES, machine=machine)

@@ -93,13 +93,16 @@ class LogAgainstAList(RuleBasedStateMachine):
         """A snapshot that begins as the log does, and goes on as it does or in another way."""
         if agrees and len(self.model) > self.base:
             index = data.draw(st.integers(self.base + 1, len(self.model)))
-            snapshot, rest = self.model[:index], self.model[index:]
+            snapshot = self.model[:index]
+            rest = self.model[index:]
         else:
             kept = data.draw(st.integers(self.base, len(self.model)))
             added = self.entries_of(self.last_term() + 1, [(EntryKind.NOOP, b""), *contents])
-            snapshot, rest = [*self.model[:kept], *added], []
+            snapshot = [*self.model[:kept], *added]
+            rest = []
         self.log.install(head_of(snapshot))
-        self.model, self.base = [*snapshot, *rest], len(snapshot)
+        self.model = [*snapshot, *rest]
+        self.base = len(snapshot)
         self.written = [*snapshot]
 
     @precondition(lambda self: self.model)
@@ -160,7 +163,8 @@ class LogAgainstAList(RuleBasedStateMachine):
 
     @invariant()
     def agrees(self) -> None:
-        log, head = self.log, head_of(self.model)
+        log = self.log
+        head = head_of(self.model)
         assert log.base == head_of(self.model[: self.base])
         assert log.between(self.base + 1, log.last_index) == self.model[self.base :]
         assert (log.last_index, log.last_term) == (head.index, head.term)

@@ -29,7 +29,8 @@ class Clients:
     RETRY_US = 130_000
 
     def __init__(self, cluster: ScriptedCluster, network: RandomNetwork, count: int) -> None:
-        self.cluster, self.network = cluster, network
+        self.cluster = cluster
+        self.network = network
         self.stores = {name: ReplicatedState(decode_command) for name in cluster.names}
         self.waiting = list(range(1, count + 1))
         self.results: dict[int, Result] = {}

@@ -149,6 +149,7 @@ def test_larger_changes_would_not_be_safe() -> None:
 
 def test_the_released_names_of_fields_still_work() -> None:
     """Programs read them in the status of a replica."""
-    members, instance_id = membership_of("aB"), identity("a").instance_id
+    members = membership_of("aB")
+    instance_id = identity("a").instance_id
     assert [slot.incarnation for slot in members.slots] == [instance_id, None]
     assert identity("a").incarnation == instance_id

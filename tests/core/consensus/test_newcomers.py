@@ -103,7 +103,8 @@ def test_an_answer_counts_from_the_time_of_the_challenge() -> None:
     one = Leading()
     one.greet(STRANGER)
     one.beat()
-    asked_us, (_, challenge) = one.now_us, one.challenges[0]
+    asked_us = one.now_us
+    _, challenge = one.challenges[0]
     one.beats(150)
     one.prove(STRANGER, challenge)
     assert one.state.as_leader.newcomers["z"].proved_us == asked_us

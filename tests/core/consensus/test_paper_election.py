@@ -342,7 +342,8 @@ def test_an_answer_says_that_the_follower_lived_when_its_round_was_sent() -> Non
     """However late it arrives, it proves nothing about now."""
     one = Leading()
     one.time_out()
-    sent_us, late = one.now_us, one.answer()
+    sent_us = one.now_us
+    late = one.answer()
     while one.now_us < sent_us + 1_150_000:
         one.time_out()
     assert one.state.role is Role.LEADER

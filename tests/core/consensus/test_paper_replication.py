@@ -55,7 +55,8 @@ def test_a_follower_rejects_where_it_holds_no_entry_of_that_index_and_term(
 def test_the_leader_brings_every_log_of_figure_7_into_agreement(log: list[int], name: str) -> None:
     """Section 5.3: missing entries arrive, entries that conflict are replaced."""
     leaders_log = [1, 1, 4, 4, 5, 5, 6, 6, 6, 8]
-    leader, follower = OneServer(), OneServer()
+    leader = OneServer()
+    follower = OneServer()
     leader.follow("b", term=7, terms=leaders_log[:-1])
     follower.follow("c", term=7, terms=log)
     leader.win()

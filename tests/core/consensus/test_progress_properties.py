@@ -50,7 +50,8 @@ def test_progress_keeps_its_invariants_under_any_answers(
     log = state.log.between(1, state.log.last_index)
     for happening in happenings:
         progress = state.as_leader.progress[identity("b")]
-        match_before, round_before = progress.match_index, progress.acknowledged_round
+        match_before = progress.match_index
+        round_before = progress.acknowledged_round
         commit_before = state.commit_index
         if isinstance(happening, AppendEntriesResponse):
             one.receive("b", happening)

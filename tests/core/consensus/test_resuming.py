@@ -295,7 +295,8 @@ def test_a_leader_has_voted_for_itself() -> None:
 def test_acknowledgements_are_remembered_after_the_leadership() -> None:
     """By the leader that received them."""
     one = Leading()
-    term, last = one.state.current_term, one.state.log.last_index
+    term = one.state.current_term
+    last = one.state.log.last_index
     one.acknowledge("b")
     assert seen_of(one, "b")[::2] == (term, last)
     one.receive("c", AppendEntries(term + 1, 1, 1, 1, 0, ()))
@@ -336,7 +337,8 @@ def test_observations_are_kept_only_of_members() -> None:
     for life in range(2, 2 * MEMBERS_MAXIMUM + 3):
         new = identity("c", life)
         members = (*membership_of("ab").members, Member("c", "c:6000", new.instance_id))
-        entry, log = membership_entry(3, Membership(members)), one.state.log
+        entry = membership_entry(3, Membership(members))
+        log = one.state.log
         one.receive("b", AppendEntries(3, life, log.last_index, log.last_term, 1, (entry,)))
         one.receive(new, RequestVoteResponse(3, False))
         assert new in one.state.rollback.observed_states

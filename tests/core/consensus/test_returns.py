@@ -36,7 +36,8 @@ class Instance:
     """
 
     def __init__(self, cluster: ScriptedCluster, network: RandomNetwork, seed: int) -> None:
-        self.cluster, self.network = cluster, network
+        self.cluster = cluster
+        self.network = network
         self.random = Random(f"life {seed}")
         self.proposed = 0
         self.is_quiet = False

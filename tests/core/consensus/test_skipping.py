@@ -52,7 +52,8 @@ def test_a_new_leader_waits_until_a_truncated_skip_cannot_return() -> None:
     one = Leading("abcde", level=SKIPS, machine=1)
     one.propose(b"huge")
     one.persist()
-    index, term = one.state.log.last_index, one.state.current_term
+    index = one.state.log.last_index
+    term = one.state.current_term
     for name in "bcde":
         one.acknowledge(name, level=SKIPS)
     one.give(EntriesApplied(index - 1, has_failed=True))

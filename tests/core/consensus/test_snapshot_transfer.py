@@ -25,7 +25,8 @@ from raftudp.limits import (
 )
 from tests.core.consensus.one_server import identity
 
-SNAPSHOT, INDEX = 3, 70
+SNAPSHOT = 3
+INDEX = 70
 PIECE_BYTES = 1_000
 ROUND_US = 50_000
 """A round's number is also its time, in these units."""
@@ -47,7 +48,8 @@ class Ends:
 
     def send(self, pieces: int, round_: int) -> list[int]:
         """The numbers that the leader sends in this round, if this many pieces are made."""
-        transfer, numbers = self.transfer, []
+        transfer = self.transfer
+        numbers = []
         self.now_us = max(self.now_us, round_ * ROUND_US)
         transfer.find_losses(self.now_us)
         while transfer.has_more(pieces, self.ahead) and self.path.may_send(self.now_us):
@@ -95,7 +97,8 @@ class Channel(Ends):
     def __init__(self, seed: int, pieces: int, loss: float) -> None:
         super().__init__()
         self.random = Random(seed)
-        self.pieces, self.loss = pieces, loss
+        self.pieces = pieces
+        self.loss = loss
         self.under_way: list[list[int] | PiecesReceived] = []
         self.arrived: list[int] = []
         """The new pieces, in order of arrival."""
@@ -125,7 +128,8 @@ class Channel(Ends):
         arriving = self.under_way
         self.random.shuffle(arriving)
         late = len(arriving) // 4
-        self.under_way, arriving = arriving[:late], arriving[late:]
+        self.under_way = arriving[:late]
+        arriving = arriving[late:]
         for one in arriving:
             if isinstance(one, PiecesReceived):
                 self.transfer.acknowledged(one, self.now_us)
@@ -205,7 +209,8 @@ def test_only_the_lost_piece_is_sent_again_and_only_once() -> None:
 
 def test_no_piece_is_sent_that_the_follower_would_not_keep() -> None:
     """The first piece is lost again and again."""
-    ends, highest = Ends(), 0
+    ends = Ends()
+    highest = 0
     ends.ahead = SNAPSHOT_PIECES_AHEAD_MINIMUM
     for round_ in range(1, 200):
         numbers = ends.send(5_000, round_)

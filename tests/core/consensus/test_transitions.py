@@ -161,7 +161,8 @@ def test_a_recovery_makes_any_initialised_server_a_follower_of_a_new_term(
 ) -> None:
     """With its whole log, a membership of its one slot, no vote and no leader."""
     state = make()
-    term, entries = state.current_term, state.log.between(1, state.log.last_index)
+    term = state.current_term
+    entries = state.log.between(1, state.log.last_index)
     transitions.adopt_epoch(state, NEXT_EPOCH, OWN_MEMBER, 0)
     alone = membership_entry(term + 1, "a")
     assert state.log.between(1, state.log.last_index) == [*entries, alone]

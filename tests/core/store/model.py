@@ -63,8 +63,10 @@ class Model:
         if command.sequence - session.first_incomplete >= self.outstanding_maximum:
             return Result(Outcome.TOO_MANY_OUTSTANDING, index)
         if command.sequence not in session.results:
-            before, renewals = self.items, self.renewals
-            self.items, self.renewals = dict(before), dict(renewals)
+            before = self.items
+            renewals = self.renewals
+            self.items = dict(before)
+            self.renewals = dict(renewals)
             outcome = self._execute(command.operation, index)
             for key in renewals:
                 if self.items.get(key) != before[key] and self.renewals[key] == renewals[key]:

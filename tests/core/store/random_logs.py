@@ -28,7 +28,8 @@ from raftudp.formats.encoding.records import decode_command, encode_command
 from tests.core.store.model import Model
 
 CLIENTS = [bytes([number]) * 16 for number in range(4)]
-SESSIONS, OUTSTANDING = 3, 4
+SESSIONS = 3
+OUTSTANDING = 4
 COMMAND = 0
 """The kind of entries with whole commands."""
 

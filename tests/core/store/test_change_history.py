@@ -70,10 +70,13 @@ class ChangingStore:
 
     def change(self) -> None:
         """Make one revision, mostly with one change."""
-        random, store = self.random, self.store
-        state, revision = dict(self.states[-1]), len(self.states)
+        random = self.random
+        store = self.store
+        state = dict(self.states[-1])
+        revision = len(self.states)
         for _ in range(random.choice([1, 1, 1, 2, 9])):
-            key, kind = random.choice(self.busy), random.random()
+            key = random.choice(self.busy)
+            kind = random.random()
             if kind < 0.75:
                 state[key] = b"%d" % random.randrange(1_000)
                 store.put(key, state[key], revision)
@@ -142,7 +145,8 @@ def test_a_read_shows_one_revision(limits: HistoryLimits, may_miss: float, seeds
     def check(changing: ChangingStore) -> None:
         revision = changing.random.choice([-1, changing.random.randrange(len(changing.states))])
         revision %= len(changing.states)
-        (start, end), limit = changing.interval(), changing.random.choice([None, 0, 1, 3])
+        start, end = changing.interval()
+        limit = changing.random.choice([None, 0, 1, 3])
         steps = read_page(
             changing.store, GetRange(start, end, limit, False), Place(revision), 10_000
         )
@@ -163,9 +167,12 @@ def test_reading_on_gives_every_change_once_and_in_order(
     """
 
     def check(changing: ChangingStore) -> None:
-        store, interval = changing.store, changing.interval()
-        after, last = changing.random.randrange(len(changing.states)), store.changed_at
-        place, told = Place(after), []
+        store = changing.store
+        interval = changing.interval()
+        after = changing.random.randrange(len(changing.states))
+        last = store.changed_at
+        place = Place(after)
+        told = []
         while place.after < last:
             room = changing.random.choice([1, 100, 10_000])
             steps = read_events(store, [interval], place, with_previous=False, bytes_maximum=room)
@@ -185,8 +192,10 @@ def test_changes_with_one_revision_stay_together(limits: HistoryLimits, seeds: i
     """Neither a limit nor the end of a block separates them."""
 
     def check(changing: ChangingStore) -> None:
-        store, interval = changing.store, changing.interval()
-        after, last = changing.random.randrange(len(changing.states)), store.changed_at
+        store = changing.store
+        interval = changing.interval()
+        after = changing.random.randrange(len(changing.states))
+        last = store.changed_at
         while after < last:
             steps = read_changes(store, [interval], after, changing.random.choice([1, 100]))
             changes, reached = changing.interrupted(steps)
@@ -224,7 +233,8 @@ def test_the_latest_revision_is_kept_whole() -> None:
 @pytest.mark.parametrize("is_frozen", [False, True])
 def test_of_a_deleted_range_with_large_values_the_keys_are_kept(is_frozen: bool) -> None:
     """Watches get each deletion. The values are freed, except for a freeze that reads them."""
-    store, everything = KeyValueStore(HistoryLimits(2 * MIB, single_deletions=2)), (b"", b"z")
+    store = KeyValueStore(HistoryLimits(2 * MIB, single_deletions=2))
+    everything = (b"", b"z")
     keys = [b"k%04d" % number for number in range(2_000)]
     for key in keys:
         store.put(key, bytes(1_000), 1)
@@ -253,7 +263,8 @@ def test_of_a_deleted_range_with_large_values_the_keys_are_kept(is_frozen: bool)
 @pytest.mark.parametrize("prefix", [b"quiet", b"quiet/1", b"absent"])
 def test_a_quiet_watch_resumes_after_a_gigabyte_for_other_keys(prefix: bytes) -> None:
     """With the smallest default history, which has dropped nearly all of it."""
-    store, value = KeyValueStore(), bytes(MIB)
+    store = KeyValueStore()
+    value = bytes(MIB)
     store.put(b"quiet/1", b"", 1)
     for revision in range(2, 1_026):
         store.put(b"other", value, revision)
@@ -280,7 +291,8 @@ def test_a_search_costs_as_much_as_its_own_keys() -> None:
     for revision in range(1, 100_001):
         key = b"own" if revision % 25_000 == 0 else b"%d" % (revision * 7_919 % 50_000)
         store.put(key, b"%d" % revision, revision)
-    own, fetch = [(b"own", b"owo")], GetRange(b"own", b"", None, False)
+    own = [(b"own", b"owo")]
+    fetch = GetRange(b"own", b"", None, False)
     assert len(finish(read_changes(store, own, 0, 1_000))[0]) == 4
     assert sum(read_changes(store, own, 0, 1_000)) < 100
     assert sum(read_page(store, fetch, Place(1), 1_000)) < 100
@@ -301,7 +313,8 @@ def test_every_command_records_what_it_changed() -> None:
 
 def test_a_loaded_store_does_not_know_earlier_changes() -> None:
     """Its history begins at the snapshot, also after it replaced another store."""
-    machine, loaded = ReplicatedState(decode_command), ReplicatedState(decode_command)
+    machine = ReplicatedState(decode_command)
+    loaded = ReplicatedState(decode_command)
     frozen = machine.freeze()
     while (some := frozen.read()) is not None:
         loaded.load(some)

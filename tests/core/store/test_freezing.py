@@ -80,7 +80,8 @@ def test_loading_gives_the_state_at_the_freeze(
     """
     source = Log()
     source.take(*before)
-    frozen, digest = source.machine.freeze(), source.machine.digest()
+    frozen = source.machine.freeze()
+    digest = source.machine.digest()
     then = deepcopy((source.model, source.term, source.sessions_opened))
     slices: list[Slice] = []
     for log, reads in during:

@@ -128,7 +128,8 @@ def test_a_lock_can_be_released_during_a_restore(release: Operation) -> None:
 def test_only_keys_that_stay_can_be_deleted_during_a_restore() -> None:
     """The switch would undo any other change."""
     keys = [*lease(7, b"a"), c.Put(b"data", b""), c.Put(b"owner", b"")]
-    state, unlock = pending(keys, keys, Keeping(LeaseRule.LIVE, (b"own",))), k.DeleteRange(b"a")
+    state = pending(keys, keys, Keeping(LeaseRule.LIVE, (b"own",)))
+    unlock = k.DeleteRange(b"a")
     for refused in (
         c.Delete(b"data"),
         c.Transaction((), (), (b"a", b"data")),

@@ -33,7 +33,8 @@ def small_blocks() -> Iterator[None]:
 
 def filled(changed: list[tuple[bytes, bytes | None]]) -> tuple[KeyValueStore, dict[bytes, Item]]:
     """Return a store and a dict after the same changes. None deletes the key."""
-    store, model = KeyValueStore(), {}
+    store = KeyValueStore()
+    model = {}
     for revision, (key, value) in enumerate(changed, start=1):
         if value is None:
             assert store.delete(key, revision) == (model.pop(key, None) is not None)
@@ -49,7 +50,8 @@ OVERHEAD_BYTES = range_reads.ITEM_OVERHEAD_BYTES + REVISION_BYTES
 def page_of(
     store: KeyValueStore, prefix: bytes, after: bytes | None, limit: int, limit_bytes: int
 ) -> tuple[list[Item], bool]:
-    fetch, place = GetRange(*range_after(prefix, after), limit, False), Place(store.changed_at)
+    fetch = GetRange(*range_after(prefix, after), limit, False)
+    place = Place(store.changed_at)
     with patch.object(range_reads, "LIST_BYTES_MAXIMUM", limit_bytes):
         total, keys, records = finish(range_reads.read_page(store, fetch, place, counts=False))
     return [*map(item_of, keys, records, map(revision_of, records))], total > len(keys)

@@ -71,7 +71,9 @@ def test_a_snapshot_and_a_replay_give_the_same_state(
     with small_blocks():
         replayed = ReplicatedState(decode_command, TINY)
         apply_up_to(replayed, log, index)
-        digest, frozen, slices = replayed.digest(), replayed.freeze(), []
+        digest = replayed.digest()
+        frozen = replayed.freeze()
+        slices = []
         for last in range(index, len(log) + 1):
             apply_up_to(replayed, log, last)
             if data.draw(st.booleans()):
@@ -107,7 +109,8 @@ def test_the_history_has_earlier_states_and_all_changes(
             len(expected),
             *expected[:3],
         )
-    place, told = Place(0), []
+    place = Place(0)
+    told = []
     while place.after < machine.store.changed_at:
         events, place = events_of(
             machine.store, (key, end), place, with_previous=True, bytes_maximum=bytes_maximum
@@ -264,7 +267,8 @@ def test_no_command_compacts_a_negative_revision() -> None:
 
 
 def receipt_of(before: list[Operation], transaction: k.Txn) -> k.Receipt:
-    machine, log = ReplicatedState(decode_command), log_of([], [*before, transaction])
+    machine = ReplicatedState(decode_command)
+    log = log_of([], [*before, transaction])
     apply_up_to(machine, log, len(log))
     return machine.keyspace.receipt_at(len(log))
 

@@ -26,7 +26,8 @@ pytestmark = pytest.mark.parametrize("seed", range(6))
 
 
 def random_write(random: Random) -> Operation:
-    key, lease = random.choice([b"a", b"b", b"c", b"kept/a", LOCK]), random.randint(1, 3)
+    key = random.choice([b"a", b"b", b"c", b"kept/a", LOCK])
+    lease = random.randint(1, 3)
     ttl_ms = random.choice([LONG_TTL_MS, LONG_TTL_MS + 1, DAY_MS])
     writes: list[Operation] = [
         *(c.PutWithTtl(key, b"1", ttl_ms, None, None), c.RenewTtl(key, b"1", ttl_ms)),
@@ -40,7 +41,8 @@ def random_write(random: Random) -> Operation:
 
 def random_log(state: ReplicatedState, seed: int) -> Iterator[Operation]:
     """The caller applies each operation to `state`, before it takes the next one."""
-    random, backups = Random(seed), []
+    random = Random(seed)
+    backups = []
     for minute in range(1, 13):
         yield from (random_write(random) for _ in range(4))
         yield k.Tick(minute * MINUTE_US)
@@ -89,7 +91,9 @@ def test_a_store_that_went_through_snapshots_behaves_as_one_that_did_not(seed: i
 
 def test_a_long_time_counts_from_its_latest_renewal_or_recovery(seed: int) -> None:
     """A new leader subtracts this age. If it were too high, the key would end early."""
-    state, now_us, recovered_at = state_with(level=LASTING_TIMES), 0, 0
+    state = state_with(level=LASTING_TIMES)
+    now_us = 0
+    recovered_at = 0
     applied_us = {}
     for operation in random_log(state, seed):
         commit(state, operation)

@@ -84,7 +84,8 @@ def test_one_foreign_key_refuses_the_whole_command(foreign: bytes) -> None:
     machine = with_lease(
         [foreign, *(b"%b/%04d" % (p, n) for p in (b"own", b"x") for n in range(999))]
     )
-    within, before = (b"x/", b"own/1", b"own/"), items_of(machine)
+    within = (b"x/", b"own/1", b"own/")
+    before = items_of(machine)
     untaken = k.Txn((), (k.PutKey(b"own/a"),), (k.Txn((), (k.PutKey(b"own/b", b"", 7),)),), within)
     for operation in (leased_put(b"own/a", within), untaken, k.RevokeLease(7, within)):
         assert cost(machine, operation)[0] is k.Failure.LEASE_FORBIDDEN

@@ -11,7 +11,8 @@ from raftudp.limits import SIGN_OUTS_MAXIMUM
 def test_a_full_record_forgets_no_sign_out() -> None:
     """It stops growing, and the order of merging does not matter."""
     ended = tuple(range(2, 2 * SIGN_OUTS_MAXIMUM + 1, 2))
-    one, other = LoginRecord({("a", "f"): 2}, ended), LoginRecord({("a", "f"): 1}, (10**6,))
+    one = LoginRecord({("a", "f"): 2}, ended)
+    other = LoginRecord({("a", "f"): 1}, (10**6,))
     both = decode_logins(encode_logins(one.merged(other)))
     assert both == other.merged(one) and both.counter(["a"]) == 2
     assert len(both.signed_out) == SIGN_OUTS_MAXIMUM

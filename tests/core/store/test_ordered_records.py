@@ -39,7 +39,8 @@ def change(
 
 def filled(changed: list[tuple[bytes, bytes | None]]) -> tuple[OrderedRecords, dict[bytes, bytes]]:
     """Return records and a dict after the same changes. None deletes the key."""
-    records, model = OrderedRecords(), {}
+    records = OrderedRecords()
+    model = {}
     change(records, model, changed)
     return records, model
 
@@ -69,7 +70,8 @@ def test_following_pages_contain_everything(changed: list[tuple[bytes, bytes | N
     """No page is empty while keys are left, and together the pages contain each key once."""
     records, model = filled(changed)
     listed: list[tuple[bytes, bytes]] = []
-    after, has_more = None, True
+    after = None
+    has_more = True
     while has_more:
         page, of_page, has_more = records.page(after)
         assert len(page) <= 4
@@ -147,7 +149,8 @@ def test_the_garbage_collector_does_not_visit_records():
 
 def test_sorted_keys_are_found_together() -> None:
     """Also absent ones, the first of each block, and keys that are many blocks apart."""
-    records, keys = OrderedRecords(), [b"%05d" % number for number in range(5_000)]
+    records = OrderedRecords()
+    keys = [b"%05d" % number for number in range(5_000)]
     records.append(keys[10:-10:2], keys[10:-10:2])
     for wanted in ([], keys, keys[::1_500], records.lower_bounds):
         assert records.get_sorted(wanted) == [*map(records.get, wanted)]

@@ -103,7 +103,8 @@ def test_the_oldest_session_expires_if_results_take_too_much(
 )
 def test_exceptions_are_results(word: bytes, answer: tuple[CallStatus, bytes]) -> None:
     """They are the same on every replica: without the text, which may have an address."""
-    store, other = in_use(), in_use()
+    store = in_use()
+    other = in_use()
     for each in (store, other):
         assert each.call(1, word) == answer
         assert each.call(2, b"a") == (DONE, b"1")
@@ -166,7 +167,8 @@ def test_a_cancellation_is_an_exception_like_others() -> None:
 
 def test_the_state_of_the_machine_counts_in_the_digest() -> None:
     """So the simulator and `compare` find machines that differ."""
-    store, other = in_use(), in_use()
+    store = in_use()
+    other = in_use()
     assert store.machine.digest() == other.machine.digest()
     store.call(1, b"a")
     other.call(1, b"b")
@@ -288,7 +290,8 @@ def test_a_machine_that_differs_from_the_leader_is_found(
     machine: type[Words], with_state: bool, is_found: bool
 ) -> None:
     """Each comparison covers the commands since the one before."""
-    leader, follower = in_use(), in_use(machine)
+    leader = in_use()
+    follower = in_use(machine)
     for sequence in range(1, 5):
         follower.compare(leader, with_state=with_state)
         leader.compare(leader, with_state=with_state)
@@ -302,7 +305,8 @@ def test_a_machine_that_differs_from_the_leader_is_found(
 
 def test_a_replica_without_all_results_does_not_compare() -> None:
     """It has a snapshot from between two comparisons."""
-    leader, follower = in_use(), in_use()
+    leader = in_use()
+    follower = in_use()
     for one in (leader, follower):
         one.compare(leader, with_state=False)
         one.call(1, b"a")

@@ -106,7 +106,9 @@ def test_a_write_of_data_is_refused_for_good(operation: Operation) -> None:
 
 def test_locks_and_ended_access_go_on_and_outlast_the_switch() -> None:
     """The locks of the backup are dropped, and its endings are added."""
-    logins, mark, token = LOGIN_RECORD_PREFIX + b"a", TOKEN_MARK_PREFIX, TOKEN_RECORD_PREFIX
+    logins = LOGIN_RECORD_PREFIX + b"a"
+    mark = TOKEN_MARK_PREFIX
+    token = TOKEN_RECORD_PREFIX
     ended = [encode_logins(LoginRecord({}, sessions)) for sessions in ((1,), (2,), (1, 2))]
     locks = [c.PutWithTtl(key, b"then", 9_000, 0, 0) for key in (LOCK, LOCK + b"2")]
     saved = backup_of(state_with(*locks, c.Put(logins, ended[0]), c.Put(mark, b"1")))
@@ -126,7 +128,8 @@ def test_locks_and_ended_access_go_on_and_outlast_the_switch() -> None:
 def test_a_token_that_is_revoked_during_a_restore_stays_revoked(source: Source) -> None:
     """Also after a snapshot, and if the restore begins again. An earlier revocation is undone."""
     earlier, deleted, emptied = keys = [TOKEN_RECORD_PREFIX + name for name in (b"a", b"b", b"c")]
-    state, begin = state_with(*[c.Put(key, b"1") for key in keys]), BEGIN._replace(source=source)
+    state = state_with(*[c.Put(key, b"1") for key in keys])
+    begin = BEGIN._replace(source=source)
     saved = backup_of(state)
     run(state, c.Delete(earlier), begin, c.Delete(deleted), c.Put(emptied, b""))
     state = through_stream(read_all(state.freeze()), state.last_applied, RESTORES)
@@ -138,7 +141,8 @@ def test_the_revoked_tokens_are_in_the_digest_and_fit_into_a_snapshot() -> None:
     """A revocation beyond the limit is refused."""
     count = RESTORE_REVOKED_BYTES_MAXIMUM // KEY_BYTES_MAXIMUM
     keys = [(TOKEN_RECORD_PREFIX + b"%d" % n).ljust(KEY_BYTES_MAXIMUM) for n in range(count + 1)]
-    state, other = state_with(BEGIN), state_with(BEGIN)
+    state = state_with(BEGIN)
+    other = state_with(BEGIN)
     assert run(state, *map(c.Delete, keys)) == [Outcome.ABSENT] * count + [Outcome.RESTORING]
     run(other, *map(c.Delete, reversed(keys)))
     digest = state.digest()
@@ -194,7 +198,8 @@ def test_a_snapshot_has_the_restore_that_was_pending_at_the_freeze(end: Operatio
     """Dropped data is freed only when the snapshot no longer reads it."""
     state = state_with(c.Put(b"old", b""), BEGIN, block(0, b"a"))
     assert run(state, c.Put(b"refused", b"")) == [Outcome.RESTORING]
-    digest, frozen = state.digest(), state.freeze()
+    digest = state.digest()
+    frozen = state.freeze()
     run(state, end)
     assert not state.apply_small_writes(
         [(1, 0, encode_command(write(50, c.Put(b"a", b""))))], 0, 0

@@ -43,7 +43,8 @@ def test_log_indexes_from_before_the_level_stay_valid() -> None:
     """Clients hold them in expectations and positions. The log index of a later write is not."""
     before = Revisions().advanced(10, HIGH, 2)
     revisions = before.unified(20)
-    earlier, later = record_at(12, before), record_at(22, revisions)
+    earlier = record_at(12, before)
+    later = record_at(22, revisions)
     assert revisions.of_record(earlier) == revisions.of_index(12) == HIGH + 2
     assert revisions.is_of(12, earlier) and revisions.is_of(HIGH + 2, earlier)
     assert revisions.is_of(HIGH + 12, later) and not revisions.is_of(22, later)
@@ -73,14 +74,16 @@ def test_revision_0_means_absent(revisions: Revisions) -> None:
 @given(st.lists(st.tuples(st.integers(1, 5), st.integers(0, HIGH)), max_size=5), st.integers(0, 5))
 def test_positions_survive_advances(advances: list[tuple[int, int]], unified_at: int) -> None:
     """Revisions rise with the log, and each number in a gap belongs to the entry before the gap."""
-    revisions, index = Revisions(), 1
+    revisions = Revisions()
+    index = 1
     for number, (distance, minimum) in enumerate([*advances, (1, 0)]):
         if number == min(unified_at, len(advances)):
             revisions = revisions.unified(index := index + 1)
         revisions = revisions.advanced(index := index + distance, minimum, 1)
     assert Revisions.from_numbers(revisions.numbers()) == revisions
     for each in range(index + 2):
-        revision, following = revisions.of_index(each), revisions.of_index(each + 1)
+        revision = revisions.of_index(each)
+        following = revisions.of_index(each + 1)
         assert revision < following
         assert revisions.index_of(revision) == revisions.index_of(following - 1) == each
 

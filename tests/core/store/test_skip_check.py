@@ -42,10 +42,12 @@ def executed(random: Random) -> list[tuple[Command, Result]]:
 
 def checked(seed: int) -> tuple[bool, bool]:
     """Whether the check calls the skip safe, and whether the puts have the same results."""
-    log, store = executed(Random(seed)), in_use()
+    log = executed(Random(seed))
+    store = in_use()
     for command, _ in log[:BEFORE]:
         store.apply(command)
-    digest, check = store.machine.digest(), SkipCheck(store.machine)
+    digest = store.machine.digest()
+    check = SkipCheck(store.machine)
     for command, _ in log[BEFORE:]:
         check.apply_command(check.last_applied + 1, 1, encode_command(command))
     assert store.machine.digest() == digest

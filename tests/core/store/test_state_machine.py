@@ -73,7 +73,8 @@ class PutsFirst(ReplicatedState):
 @given(steps)
 def test_the_native_module_gives_the_same_state(log: list[Step]):
     """State and result are the same, whether the native module applies an entry or not."""
-    native, plain = Log(), Log()
+    native = Log()
+    plain = Log()
     native.machine = PutsFirst(decode_command)
     for step in log:
         native.take(step)
@@ -142,7 +143,8 @@ def test_the_native_module_applies_batches(
 @given(steps)
 def test_the_same_log_gives_the_same_digest(log: list[Step]):
     """Two replicas agree at every index, even if their bytes are different objects."""
-    first, second = Log(), Log()
+    first = Log()
+    second = Log()
     for step in log:
         first.take(step)
         second.take(step)
@@ -153,7 +155,8 @@ def test_the_same_log_gives_the_same_digest(log: list[Step]):
 @given(steps, st.integers(0, 59))
 def test_a_missing_entry_changes_the_digest(log: list[Step], place: int):
     """If one replica misses an entry, the digests differ."""
-    whole, holed = Log(), Log()
+    whole = Log()
+    holed = Log()
     for number, step in enumerate(log):
         before = whole.machine.digest()
         whole.take(step)
@@ -209,7 +212,8 @@ def test_joined_parts_at_the_bound_and_one_past_it(level: int, bound: int, reach
 def test_parts_of_an_interrupted_command_are_dropped(interruption: str):
     """After a new term or another kind of entry, old parts are not joined with later ones."""
     machine = machine_with_session()
-    old, new = write(1, Put(b"k", b"old")), write(1, Put(b"k", b"new"))
+    old = write(1, Put(b"k", b"old"))
+    new = write(1, Put(b"k", b"new"))
     first = encode_command(old)[:20]
     machine.apply_part(2, 1, first)
     term = 1
@@ -235,7 +239,8 @@ def test_incomplete_parts_change_the_digest():
 
 def test_result_of_finds_applied_writes():
     """`result_of` finds an applied command, but only in its own session."""
-    machine, opened_at = machine_with_session(), 1
+    machine = machine_with_session()
+    opened_at = 1
     apply(machine, write(1, Put(b"k", b"v")))
     assert machine.result_of(CLIENTS[0], opened_at, 1) == Result(Outcome.DONE, 2)
     assert machine.result_of(CLIENTS[0], opened_at, 2) is None

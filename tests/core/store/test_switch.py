@@ -77,7 +77,8 @@ def test_the_same_cluster_advances_only_if_it_is_behind_its_backup(lead: int) ->
 
 def test_a_recovery_advances_as_far_as_a_switch_at_that_time() -> None:
     """The steps for its own epoch are not added to those of the switch."""
-    clock, begin = 10**12, BEGIN._replace(epoch=5)
+    clock = 10**12
+    begin = BEGIN._replace(epoch=5)
     lost = state_with(begin, block(0, b"a"), SWITCH._replace(clock_revision=clock))
     survivor = state_with(begin)
     apply(survivor, c.Command(bytes(16), 0, 0, 0, k.AdvanceEpoch(clock + 2 * STEP, 2)))

@@ -21,7 +21,8 @@ from raftudp.core.store.user_machine.runner import MachineRunner
 from raftudp.formats.encoding.records import decode_command
 from tests.core.store.applying import apply, opening
 
-CLIENT, OTHER = b"c" * 16, b"o" * 16
+CLIENT = b"c" * 16
+OTHER = b"o" * 16
 
 
 class Words:

@@ -23,7 +23,8 @@ from raftudp.server.replica.compat.changes import decode_changes, encode_changes
 
 TRANSACTION_KEYS = 4_096
 
-small, numbers = st.binary(max_size=9), st.integers(0, INTEGER_MAXIMUM)
+small = st.binary(max_size=9)
+numbers = st.integers(0, INTEGER_MAXIMUM)
 leases = st.integers(-INTEGER_MAXIMUM, INTEGER_MAXIMUM)
 changes = st.lists(
     st.builds(

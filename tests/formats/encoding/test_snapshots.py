@@ -81,7 +81,8 @@ def plain(slices: list[Slice]) -> list[tuple[object, ...]]:
 
 
 def decode(stream: bytes, cuts: list[int] | None = None) -> tuple[SnapshotDecoder, list[Slice]]:
-    decoder, slices = SnapshotDecoder(), []
+    decoder = SnapshotDecoder()
+    slices = []
     edges = [0, *sorted(cuts or []), len(stream)]
     for begin, end in pairwise(edges):
         slices += decoder.feed(stream[begin:end])
@@ -141,7 +142,8 @@ def test_any_bytes_are_a_decode_error_or_wait(chunks: list[bytes]):
 
 def records_as(*values: object) -> bytes:
     """A stream of arbitrary values with correct lengths and a correct digest."""
-    digest, stream = hashlib.sha256(), b""
+    digest = hashlib.sha256()
+    stream = b""
     for value in values:
         encoded = cbor.encode(value)
         stream += len(encoded).to_bytes(4) + encoded
@@ -155,7 +157,8 @@ PARTS_FIELDS = (3, *NO_PARTS)
 
 
 def with_keys(*pairs: tuple[object, object]) -> bytes:
-    keys, records = [key for key, _ in pairs], [record for _, record in pairs]
+    keys = [key for key, _ in pairs]
+    records = [record for _, record in pairs]
     return records_as(HEAD_FIELDS, (2, tuple(keys), tuple(records)), PARTS_FIELDS)
 
 

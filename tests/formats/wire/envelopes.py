@@ -6,7 +6,8 @@ import zlib
 
 from raftudp.formats.wire.envelope import KeyRing
 
-KEY, OTHER_KEY = bytes(range(32)), bytes(range(1, 33))
+KEY = bytes(range(32))
+OTHER_KEY = bytes(range(1, 33))
 KEYS = KeyRing([KEY])
 
 

@@ -424,7 +424,8 @@ def test_actions_with_equal_fields_keep_their_codes_and_types(
     assert type(decode_request(sent).action) is type(action)
 
 
-ids, numbers = strategies.identifiers, st.integers(0, INTEGER_MAXIMUM)
+ids = strategies.identifiers
+numbers = st.integers(0, INTEGER_MAXIMUM)
 contents = st.binary(max_size=300)
 few = functools.partial(strategies.tuples_of, max_size=2)
 gets = few(st.builds(w.GetRequest, numbers, st.binary(max_size=40)))

@@ -28,7 +28,8 @@ from tests.formats.wire.envelopes import KEY, KEYS, OTHER_KEY, with_checksum
 
 REASONS = {"short", "version", "unknown-key", "unauthenticated", "replayed", "malformed"}
 PROCESS = b"p" * 16
-SENDER, RECEIVER = ServerId("ss-0", b"s" * 16), ServerId("ss-1", b"r" * 16)
+SENDER = ServerId("ss-0", b"s" * 16)
+RECEIVER = ServerId("ss-1", b"r" * 16)
 CLIENT = ServerId("", PROCESS)
 CLUSTER = Cluster(b"c" * 16, 3, b"e" * 16)
 
@@ -88,7 +89,8 @@ def test_encrypted_datagrams_are_decrypted(
     body: bytes,
 ):
     """Kind, identities, cluster, epoch, process, counter and body are decrypted correctly."""
-    encryptor, decryptor = DatagramEncryptor(keys, PROCESS), DatagramDecryptor(keys)
+    encryptor = DatagramEncryptor(keys, PROCESS)
+    decryptor = DatagramDecryptor(keys)
     for counter in range(2):
         datagram = encryptor.encrypt(kind, sender, receiver, cluster, body)
         assert decryptor.decrypt(datagram) == DecryptedDatagram(
@@ -98,7 +100,8 @@ def test_encrypted_datagrams_are_decrypted(
 
 def test_a_client_has_no_name():
     """Clients send to a process without a name or instance ID, and are answered in the same way."""
-    encryptor, decryptor = DatagramEncryptor(KEYS, PROCESS), DatagramDecryptor(KEYS)
+    encryptor = DatagramEncryptor(KEYS, PROCESS)
+    decryptor = DatagramDecryptor(KEYS)
     request = encryptor.encrypt(Kind.REQUEST, CLIENT, ServerId("", ANY_INSTANCE), None, b"?")
     answer = encryptor.encrypt(Kind.ANSWER, SENDER, CLIENT, CLUSTER, b"!")
     assert decryptor.decrypt(request).sender == CLIENT
@@ -113,7 +116,8 @@ def test_the_body_is_encrypted():
 @modes
 def test_a_change_of_any_byte_is_refused(keys: KeyRing | None):
     """A change of any byte is detected, whether the prefix is cached or not."""
-    encryptor, decryptor = DatagramEncryptor(keys, PROCESS), DatagramDecryptor(keys)
+    encryptor = DatagramEncryptor(keys, PROCESS)
+    decryptor = DatagramDecryptor(keys)
     decryptor.decrypt(encrypt(encryptor))
     datagram = encrypt(encryptor)
     for place in range(len(datagram)):
@@ -150,7 +154,8 @@ def test_any_bytes_are_refused_with_a_reason(keys: KeyRing | None, data: bytes, 
 @modes
 def test_a_replay_is_refused(keys: KeyRing | None):
     """A datagram is accepted once. Each repetition is rejected."""
-    encryptor, decryptor = DatagramEncryptor(keys, PROCESS), DatagramDecryptor(keys)
+    encryptor = DatagramEncryptor(keys, PROCESS)
+    decryptor = DatagramDecryptor(keys)
     datagram = encrypt(encryptor)
     decryptor.decrypt(datagram)
     assert reason_of(decryptor, datagram) == "replayed"
@@ -160,7 +165,8 @@ def test_a_replay_is_refused(keys: KeyRing | None):
 
 def test_a_replay_under_another_prefix_is_refused():
     """All datagrams of a process share one counter and one replay window."""
-    encryptor, decryptor = DatagramEncryptor(KEYS, PROCESS), DatagramDecryptor(KEYS)
+    encryptor = DatagramEncryptor(KEYS, PROCESS)
+    decryptor = DatagramDecryptor(KEYS)
     datagrams = [encrypt(encryptor), encryptor.encrypt(Kind.ANSWER, SENDER, CLIENT, CLUSTER, b"")]
     assert [decryptor.decrypt(datagram).counter for datagram in datagrams] == [0, 1]
     assert [reason_of(decryptor, datagram) for datagram in datagrams] == ["replayed"] * 2
@@ -168,7 +174,8 @@ def test_a_replay_under_another_prefix_is_refused():
 
 def test_reordering_within_the_window_and_not_beyond():
     """Late datagrams are accepted within the window and rejected beyond it."""
-    encryptor, decryptor = DatagramEncryptor(KEYS, PROCESS), DatagramDecryptor(KEYS)
+    encryptor = DatagramEncryptor(KEYS, PROCESS)
+    decryptor = DatagramDecryptor(KEYS)
     datagrams = [encrypt(encryptor) for _ in range(REPLAY_WINDOW_BITS + 1)]
     decryptor.decrypt(datagrams[-1])
     assert decryptor.decrypt(datagrams[1]).counter == 1
@@ -200,7 +207,8 @@ def test_keys_rotate_without_a_stop():
         KeyRing([OTHER_KEY, KEY]),
         KeyRing([OTHER_KEY]),
     ]
-    encryptor, decryptor = DatagramEncryptor(rings[0], PROCESS), DatagramDecryptor(rings[0])
+    encryptor = DatagramEncryptor(rings[0], PROCESS)
+    decryptor = DatagramDecryptor(rings[0])
     opened = [encrypt(encryptor)]
     decryptor.decrypt(opened[0])
     for earlier, later in pairwise(rings):
@@ -218,10 +226,8 @@ def test_keys_rotate_without_a_stop():
 
 def test_the_counter_goes_on_across_keys():
     """No key is used twice with the same nonce, even if an old key is used again."""
-    encryptor, decryptor = (
-        DatagramEncryptor(KEYS, PROCESS),
-        DatagramDecryptor(KeyRing([KEY, OTHER_KEY])),
-    )
+    encryptor = DatagramEncryptor(KEYS, PROCESS)
+    decryptor = DatagramDecryptor(KeyRing([KEY, OTHER_KEY]))
     counters = []
     for key in (KEY, OTHER_KEY, KEY):
         encryptor.replace_keys(KeyRing([key]))
@@ -244,7 +250,8 @@ def test_forged_datagrams_do_not_displace_stored_processes(
 ):
     """Forged datagrams from many processes do not displace the stored process."""
     limit_processes(monkeypatch, 1)
-    encryptor, decryptor = DatagramEncryptor(KEYS, PROCESS), DatagramDecryptor(KEYS)
+    encryptor = DatagramEncryptor(KEYS, PROCESS)
+    decryptor = DatagramDecryptor(KEYS)
     datagram = encrypt(encryptor)
     decryptor.decrypt(datagram)
     for number in range(100):
@@ -277,7 +284,8 @@ def test_the_longest_silent_process_is_dropped(monkeypatch: pytest.MonkeyPatch):
 def test_the_number_of_cached_prefixes_is_limited(monkeypatch: pytest.MonkeyPatch):
     """Sending to more and more receivers works, and memory use stays limited."""
     limit_processes(monkeypatch, 2)
-    encryptor, decryptor = DatagramEncryptor(KEYS, PROCESS), DatagramDecryptor(KEYS)
+    encryptor = DatagramEncryptor(KEYS, PROCESS)
+    decryptor = DatagramDecryptor(KEYS)
     for number in range(200):
         receiver = ServerId("", number.to_bytes(16))
         datagram = encryptor.encrypt(Kind.ANSWER, SENDER, receiver, CLUSTER, b"")

@@ -86,10 +86,13 @@ def carry(
     bodies: list[bytes], first_transfer: int, is_lost: Callable[[object], bool]
 ) -> tuple[list[bytes], list[Part]]:
     """Send until all is acknowledged. Returns the messages that arrived, and all parts sent."""
-    sender, receiver, now_us = PartSender(BODY_BYTES_MINIMUM), PartReceiver(), 0
+    sender = PartSender(BODY_BYTES_MINIMUM)
+    receiver = PartReceiver()
+    now_us = 0
     for transfer, body in enumerate(bodies, first_transfer):
         sender.add(transfer, body, now_us)
-    arrived, sent = [], []
+    arrived = []
+    sent = []
     while sender:
         parts = parts_of(sender, now_us)
         sent += parts
@@ -176,7 +179,9 @@ def test_after_a_shrink_a_message_is_sent_again_and_its_copies_are_counted(
     sent_bytes: int, earlier_copies: int
 ):
     """The large parts may still arrive, but they make a copy only if all of them were sent."""
-    sender, receiver, body = PartSender(1_400), PartReceiver(), body_of(9_000)
+    sender = PartSender(1_400)
+    receiver = PartReceiver()
+    body = body_of(9_000)
     message = sender.add(PACED, body, 0)
     large = sender.take_parts(0, sent_bytes)
     assert sender.resize(BODY_BYTES_MINIMUM, lambda: PACED + 1, 1) == {PACED: PACED + 1}
@@ -215,7 +220,8 @@ def test_a_cancelled_message_leaves_the_window_to_the_next_one():
 
 def test_a_message_that_an_old_receiver_has_dropped_ends_although_others_arrive():
     """Its acknowledgements list only the first gaps, so they never show the later parts."""
-    sender, receiver = PartSender(BODY_BYTES_MINIMUM), PartReceiver()
+    sender = PartSender(BODY_BYTES_MINIMUM)
+    receiver = PartReceiver()
     dropped = sender.add(1, bytes(70 * PART_BYTES), 0)
     tail = dropped.part(68), dropped.part(69)
     for number, now_us in enumerate(range(0, 2 * TRANSFER_SILENCE_US, 5 * ROUND_TRIP_US), 2):
@@ -235,7 +241,8 @@ def test_a_message_that_an_old_receiver_has_dropped_ends_although_others_arrive(
 
 def test_an_old_sender_may_use_a_number_again_later():
     """An old replica counts from 1 again when its process starts another instance."""
-    receiver, (part,) = PartReceiver(), cut(b"answer", 10)
+    receiver = PartReceiver()
+    (part,) = cut(b"answer", 10)
     times = 0, ROUND_TRIP_US, TRANSFER_SILENCE_US
     assert [receiver.receive(PROCESS, part, t) for t in times] == [b"answer", None, b"answer"]
 
@@ -250,7 +257,9 @@ def test_on_loopback_the_parts_in_flight_fit_into_the_usual_socket_buffer():
 @pytest.mark.parametrize("buffer_bytes", [212_992, 8_000_000])
 def test_on_loopback_more_is_in_flight_only_if_the_socket_buffer_takes_it(buffer_bytes: int):
     """A large buffer needs few round trips, and a small one loses little."""
-    sender, receiver, body = PartSender(59_900), PartReceiver(), bytes(1_000_000)
+    sender = PartSender(59_900)
+    receiver = PartReceiver()
+    body = bytes(1_000_000)
     now_us = rounds = lost_bytes = 0
     for transfer in range(PACED, PACED + 100):
         sender.add(transfer, body, now_us)
@@ -259,7 +268,8 @@ def test_on_loopback_more_is_in_flight_only_if_the_socket_buffer_takes_it(buffer
             for part in parts[: buffer_bytes // 59_900]:
                 receiver.receive(PROCESS, part, now_us)
             lost_bytes += sum(len(part.data) for part in parts[buffer_bytes // 59_900 :])
-            now_us, rounds = now_us + 500, rounds + 1
+            now_us = now_us + 500
+            rounds = rounds + 1
             for acknowledgement in receiver.acknowledgements(PROCESS, [transfer]):
                 sender.acknowledge(acknowledgement, now_us)
     assert lost_bytes < 0.02 * 100 * len(body)
@@ -268,7 +278,8 @@ def test_on_loopback_more_is_in_flight_only_if_the_socket_buffer_takes_it(buffer
 
 def test_the_memory_for_incomplete_messages_is_limited_for_each_sender_and_in_all():
     """Messages beyond the limits wait, until others are complete or silent for long."""
-    receiver, size = PartReceiver(), 1 << 20
+    receiver = PartReceiver()
+    size = 1 << 20
     first = OutgoingParts(PACED, bytes(size), PART_BYTES).part(0)
     for transfer in range(PACED, PACED + 100):
         receiver.receive(PROCESS, first._replace(transfer=transfer), 0)

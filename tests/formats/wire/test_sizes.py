@@ -182,7 +182,8 @@ def test_the_largest_command():
     assert len(encoded) <= COMMAND_BYTES_MAXIMUM
     key = operation.key
     compare = k.Compare(key, b"", k.Target.VALUE, k.Relation.EQUAL, value)
-    put, read = k.PutKey(key, value, GREATEST, False, False), k.GetRange(key, b"", None, False)
+    put = k.PutKey(key, value, GREATEST, False, False)
+    read = k.GetRange(key, b"", None, False)
     transaction = Command(ID, GREATEST, GREATEST, GREATEST, k.Txn((compare,), (put,), (read,)))
     assert len(encode_command(transaction)) <= COMMAND_BYTES_MAXIMUM
 

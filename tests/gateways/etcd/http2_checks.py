@@ -25,7 +25,8 @@ class Echo:
         self._known: set[Stream] = set()
 
     def exchange(self, data: bytes, now_s: float = 0.0) -> bytes:
-        http2, output = self.http2, b""
+        http2 = self.http2
+        output = b""
         http2.receive(data)
         while http2.has_frames:
             http2.parse(now_s)
@@ -52,14 +53,20 @@ class Echo:
 
 def check_frames(data: bytes) -> None:
     """Nothing is raised, and the server's frames are whole, in order, and end with an error."""
-    server, cut = Echo(4, 1_024), sum(data[-1:])
+    server = Echo(4, 1_024)
+    cut = sum(data[-1:])
     output = server.exchange(raw.PREFACE + raw.settings() + data[:cut]) + server.exchange(
         data[cut:]
     )
-    begun, ended, was_reset, kind = set(), set(), set(), None
+    begun = set()
+    ended = set()
+    was_reset = set()
+    kind = None
     while output:
         assert kind != raw.GOAWAY, "it is the last frame"
-        length, kind, flags = int.from_bytes(output[:3]), output[3], output[4]
+        length = int.from_bytes(output[:3])
+        kind = output[3]
+        flags = output[4]
         stream = int.from_bytes(output[5:9])
         assert length <= min(raw.FRAME_BYTES, len(output) - 9) and stream not in was_reset
         if kind in (raw.HEADERS, raw.DATA):
@@ -76,7 +83,8 @@ def check_frames(data: bytes) -> None:
 
 def check_blocks(data: bytes) -> None:
     """The decoder agrees with that of `hpack`, also about the table after each block."""
-    own, other = Decoder(), hpack.Decoder(2**30)
+    own = Decoder()
+    other = hpack.Decoder(2**30)
     for block in data.split(b"\xff\0\xff"):
         wanted = None
         with suppress(hpack.HPACKError):
@@ -113,7 +121,8 @@ TEXTS = st.sampled_from([b"", b"a", b":path", b"te", b"x" * 130, b"e" * 1_400]) 
 @st.composite
 def blocks(draw: st.DrawFn) -> bytes:
     """Valid blocks of one connection, with the separator of `check_blocks`."""
-    encoder, found = hpack.Encoder(), []
+    encoder = hpack.Encoder()
+    found = []
     for fields in draw(st.lists(st.lists(st.tuples(TEXTS, TEXTS, st.booleans()), max_size=5))):
         if draw(st.booleans()):
             encoder.header_table_size = draw(st.sampled_from([0, 40, 200, 4_096]))

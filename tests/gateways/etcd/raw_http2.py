@@ -25,7 +25,9 @@ PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, PRIORITY, RST_STREAM, SETTINGS = range(5)
 PUSH_PROMISE, PING, GOAWAY, WINDOW_UPDATE, CONTINUATION = range(5, 10)
 END_STREAM = ACK = 1
-END_HEADERS, PADDED, HAS_PRIORITY = 4, 8, 32
+END_HEADERS = 4
+PADDED = 8
+HAS_PRIORITY = 32
 TABLE_SIZE, ENABLE_PUSH, MAX_STREAMS, INITIAL_WINDOW, MAX_FRAME, MAX_HEADER_LIST = range(1, 7)
 DEFAULT_WINDOW = 65_535
 LARGEST_WINDOW = 2**31 - 1
@@ -75,7 +77,8 @@ def integer(value: int, bits: int, first: int = 0) -> bytes:
     limit = 2**bits - 1
     if value < limit:
         return bytes([first | value])
-    result, value = [first | limit], value - limit
+    result = [first | limit]
+    value = value - limit
     while value >= 128:
         result.append(value % 128 + 128)
         value //= 128
@@ -126,7 +129,8 @@ def put(key: bytes, value: bytes = b"") -> bytes:
     return message(pb.PutRequest(key=key, value=value))
 
 
-PUT, WATCH = grpc_fields("KV/Put"), grpc_fields("Watch/Watch")
+PUT = grpc_fields("KV/Put")
+WATCH = grpc_fields("Watch/Watch")
 READ = message(pb.RangeRequest(key=b"a"))
 CREATE = message(pb.WatchRequest(create_request={"key": b"a"}))
 
@@ -162,7 +166,8 @@ class Response:
 
     def messages(self, kind: Any) -> list[Any]:
         """Those that are complete."""
-        found, at = [], 0
+        found = []
+        at = 0
         while (end := at + 5 + int.from_bytes(self.body[at + 1 : at + 5])) <= len(self.body):
             assert self.body[at] == 0, "the gateway does not compress"
             found.append(kind.FromString(bytes(self.body[at + 5 : end])))
@@ -230,7 +235,8 @@ class RawClient:
         def room() -> int:
             return min(initial + self.credit[stream], DEFAULT_WINDOW + self.credit[0], FRAME_BYTES)
 
-        at, response = 0, self.responses[stream]
+        at = 0
+        response = self.responses[stream]
         while at < len(data):
             self.until(lambda: room() > 0 or response.has_ended)
             if response.has_ended:

@@ -137,7 +137,8 @@ def test_rights_end_on_an_open_connection(
     monkeypatch.setattr(authentication, "RECORD_AGE_US_MAXIMUM", 0)
     served = raw.serve(world, users_file=users)
     tokens = {"token": world.add_token("job", write=["a"]), "user": log_in(served)}
-    client, token = RawClient(world, served), tokens.get(kind)
+    client = RawClient(world, served)
+    token = tokens.get(kind)
     for connection in served.connections.open:
         monkeypatch.setattr(connection, "certificate_name", None if token else "app")
     in_json = raw.json_fields("POST /v3/kv/put", {"authorization": token}), b'{"key": "YQ=="}'
@@ -216,7 +217,8 @@ def test_a_call_that_waits_for_a_slot_is_checked_again(
     monkeypatch.setattr(call_limits, "FEW_CALLS", 0)
     monkeypatch.setattr(authentication, "RECORD_AGE_US_MAXIMUM", 0)
     monkeypatch.setattr(known_caller, "CHECK_AGE_US_MAXIMUM", 0)
-    token, client = world.add_token("app", write=[""]), RawClient(world, served := raw.serve(world))
+    token = world.add_token("app", write=[""])
+    client = RawClient(world, served := raw.serve(world))
     served.client.before = pause = Pause(is_put_of(b"a"))
     streams = together(client, *(put(key, token=token) for key in (b"a", b"b", b"c")))
     assert statuses(client, streams[2:]) == [8]
@@ -229,7 +231,8 @@ def test_a_quiet_connection_passes_a_crowd_in_its_batch(
     world: GatewayWorld, served: Served, client: RawClient
 ) -> None:
     """Its call is the last one of the batch, but runs in the next event-loop iteration."""
-    quiet, batches = RawClient(world, served), served.connections.api._batches
+    quiet = RawClient(world, served)
+    batches = served.connections.api._batches
     opened = asyncio.Event()
 
     def count() -> int:
@@ -255,7 +258,8 @@ def test_an_operation_without_a_task_ends_once(
     world: GatewayWorld, served: Served, end: str
 ) -> None:
     """It is not sent afterwards, and a late cancellation does not end another one."""
-    client, outcomes = served.client, list[object]()
+    client = served.client
+    outcomes = list[object]()
     cancel = AsyncClient._begin_for(client, PlainPut(b"a", b""), 5, outcomes.append)
     if end == "close":
         world.run(client.close())
@@ -300,7 +304,8 @@ def test_earlier_calls_delay_neither_renewals_nor_a_quiet_connection(
     world: GatewayWorld, served: Served, idle_s: int, lasting_calls: int, pays: bool
 ) -> None:
     """Among a thousand busy connections, a turn for much work comes only after seconds."""
-    others, client = {*served.connections.open}, RawClient(world, served)
+    others = {*served.connections.open}
+    client = RawClient(world, served)
     assert client.works()
     (connection,) = served.connections.open - others
     turns = connection.urgent_share.turns

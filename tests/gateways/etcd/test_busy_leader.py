@@ -27,7 +27,11 @@ from tests.gateways.etcd.grpc_caller import Http2, framed
 from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
 from tests.gateways.http.world import GatewayWorld, Served
 
-OWN, ENDING, FOREIGN, ABSENT, LONG = 1, 2, 3, 4, 5
+OWN = 1
+ENDING = 2
+FOREIGN = 3
+ABSENT = 4
+LONG = 5
 
 
 @pytest.fixture
@@ -74,7 +78,8 @@ class Renewing:
         self.caller.send(self.call, requests, ends=ends)
 
     def receive(self) -> tuple[int, int]:
-        bodies, call = self.caller.bodies, self.call
+        bodies = self.caller.bodies
+        call = self.call
         self.caller.until(lambda: bodies[call] or b"grpc-status" in self.caller.headers[call])
         end = 5 + int.from_bytes(bodies[call][1:5])
         answer = pb.LeaseKeepAliveResponse.FromString(bodies[call][5:end])
@@ -183,7 +188,8 @@ def test_a_busy_leader_is_still_a_leader(
 ) -> None:
     """Go's client requires one for its renewals. Reads that time out must not end its stream."""
     monkeypatch.setattr(open_streams, "LEADER_INTERVAL_S", 0.01)
-    served, late = world.gateway(api=etcd_api(EtcdSettings())), []
+    served = world.gateway(api=etcd_api(EtcdSettings()))
+    late = []
 
     async def time_out(operation: Any) -> None:
         if isinstance(operation, ReadRange) and not operation.stale:

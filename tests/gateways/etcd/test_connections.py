@@ -49,7 +49,8 @@ def test_a_slow_reader_that_goes_away_leaves_nothing(world: GatewayWorld) -> Non
     """The gateway does not read from its socket at that time, but notices it."""
     served = serve(world, LARGE_URL)
     served("GET /livez", headers={"Connection": "close"})
-    tasks, slow = asyncio.all_tasks(world.loop), Http2(world, served)
+    tasks = asyncio.all_tasks(world.loop)
+    slow = Http2(world, served)
     slow.begin(MEMBERS)
     world.until(served.has_full_socket)
     slow.socket.close()
@@ -68,7 +69,8 @@ def test_a_slow_reader_of_json(world: GatewayWorld) -> None:
 def test_bytes_may_arrive_one_by_one(world: GatewayWorld) -> None:
     """The first byte of HTTP/2 is also that of POST."""
     served = serve(world)
-    caller, call = Http2(world, served), served.connect(b"P")
+    caller = Http2(world, served)
+    call = served.connect(b"P")
     for byte in caller.http2.data_to_send()[:30]:
         caller.socket.send(bytes([byte]))
         served("GET /livez")
@@ -149,7 +151,8 @@ def test_only_an_idle_connection_makes_room(
     """One with a running call stays, although it is older."""
     monkeypatch.setattr(connections, "HTTP_CONNECTIONS_MAXIMUM", 2)
     served = serve(world)
-    busy, idle = Http2(world, served), Http2(world, served)
+    busy = Http2(world, served)
+    idle = Http2(world, served)
     call = busy.begin(MEMBERS, b"", ends=False)
     for caller in (busy, idle):
         caller.urls(caller.begin(MEMBERS))
@@ -182,7 +185,8 @@ def test_the_log_says_once_why_the_gateway_waits(
 ) -> None:
     """The gateway keeps asking the cluster."""
     monkeypatch.setattr(api, "INTERVAL_S", 0)
-    served, attempts = serve(world), []
+    served = serve(world)
+    attempts = []
     served.client.before = failing(
         NoAnswer("no answer", "silent"), lambda _: not attempts.append(1)
     )
@@ -202,7 +206,8 @@ def test_a_bug_ends_only_its_call(world: GatewayWorld) -> None:
         await silent(operation)
 
     served.client.before = fail_for_the_key
-    request, token = framed(pb.PutRequest(key=b"unlucky")), {"token": ADMINISTRATOR_TOKEN}
+    request = framed(pb.PutRequest(key=b"unlucky"))
+    token = {"token": ADMINISTRATOR_TOKEN}
     status = caller.status(caller.begin("KV/Put", request, headers=token))
     assert status == (13, "raftudp: a bug. Report it with the gateway's log")
     assert "detail" in world.take_failure()

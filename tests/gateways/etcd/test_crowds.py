@@ -153,7 +153,8 @@ def test_calls_beyond_the_limit_wait(world: GatewayWorld, monkeypatch: pytest.Mo
     """
     monkeypatch.setattr(call_limits, "ETCD_GATEWAY_CALLS_MAXIMUM", 10 - call_limits.FEW_CALLS)
     monkeypatch.setattr(call_limits, "ETCD_WAITING_BYTES_MAXIMUM", 2 * call_limits.CALL_BYTES)
-    served, begun = serve(world), []
+    served = serve(world)
+    begun = []
 
     async def hold_puts(operation: object) -> None:
         if isinstance(operation, PlainPut):
@@ -162,7 +163,8 @@ def test_calls_beyond_the_limit_wait(world: GatewayWorld, monkeypatch: pytest.Mo
         raise NoAnswer("no answer", "silent")
 
     served.client.before = hold_puts
-    crowd, other = Http2(world, served), Http2(world, served)
+    crowd = Http2(world, served)
+    other = Http2(world, served)
     puts = [framed(pb.PutRequest(key=b"%d" % number)) for number in range(13)]
     calls = [crowd.begin("KV/Put", put, headers={"token": ADMINISTRATOR_TOKEN}) for put in puts]
     assert crowd.status(calls[12]) == (8, "etcdserver: too many requests")

@@ -26,7 +26,8 @@ from tests.gateways.http.world import GatewayWorld, Served
 from tests.in_memory_async_client import InMemoryAsyncClient, failing, no_fault
 
 SILENT = failing(NoAnswer("no answer", "silent"), lambda _: True)
-ALL, REFUSED = (b"",), None
+ALL = (b"",)
+REFUSED = None
 
 
 @pytest.fixture(autouse=True)
@@ -158,7 +159,8 @@ def test_a_login_does_not_return_with_its_password(
     gateways = [serve(world, users_file=users) for _ in range(2)]
     http = world.gateway(users_file=users)
     for _ in range(2):
-        login, cookie = log_in(gateways[0]), browser(http, basic("app:hunter2"))
+        login = log_in(gateways[0])
+        cookie = browser(http, basic("app:hunter2"))
         assert {error_of_put(each, login) for each in gateways} == {None}
         rewrite(users, between, *gateways, http)
         rewrite(users, APP, *gateways, http)
@@ -188,9 +190,11 @@ def test_a_late_gateway_does_not_end_the_logins_of_a_new_password(
     world: GatewayWorld, users: Path
 ) -> None:
     """Gateways get a changed file at different times."""
-    copy, changed = users.with_name("copy"), APP.replace("password_file", "password")
+    copy = users.with_name("copy")
+    changed = APP.replace("password_file", "password")
     copy.write_text(APP)
-    early, late = serve(world, users_file=users), serve(world, users_file=copy)
+    early = serve(world, users_file=users)
+    late = serve(world, users_file=copy)
     log_in(late)
     rewrite(users, changed, early)
     login = log_in(early, password="password")
@@ -236,8 +240,10 @@ def test_running_gateways_write_back_what_the_cluster_has_lost(
 
 def test_a_sign_out_ends_the_copies_of_a_cookie(world: GatewayWorld) -> None:
     """At all gateways, and with its watches. Other browsers stay signed in."""
-    first, second = world.gateway(), world.gateway()
-    cookie, other = browser(first), browser(first)
+    first = world.gateway()
+    second = world.gateway()
+    cookie = browser(first)
+    other = browser(first)
     watch = second.begin("GET /v1/watch?prefix=a", b"", cookie)
     watch.until(lambda: watch.answers)
     assert first("DELETE /v1/session", b"", cookie).status == 200
@@ -263,7 +269,8 @@ def test_a_sign_out_without_a_cluster(world: GatewayWorld) -> None:
 
 def test_a_sign_out_whose_token_cannot_be_checked(world: GatewayWorld) -> None:
     """The browser loses its cookie. Only a gateway that has read the token can end the session."""
-    http, token = world.gateway(), world.add_token("app", read=[""])
+    http = world.gateway()
+    token = world.add_token("app", read=[""])
     cookie = browser(http, {"Authorization": f"Bearer {token}"})
     for each, status in ((world.gateway(), 200), (http, 401)):
         each.client.before = SILENT

@@ -114,8 +114,10 @@ def test_unread_events_count(
     """Others get theirs. The slow caller misses none, or loses its stream in the end."""
     monkeypatch.setattr(shared_state, "ETCD_EVENT_BYTES_MINIMUM", 0)
     served = Gateway(world, MIB, []).served
-    slow, reader = with_window(world, served, 100), with_window(world, served, MIB)
-    names, streams = [b"%d" % number for number in range(12)], range(1, 24, 2)
+    slow = with_window(world, served, 100)
+    reader = with_window(world, served, MIB)
+    names = [b"%d" % number for number in range(12)]
+    streams = range(1, 24, 2)
     for name, stream in zip(names, streams, strict=True):
         key = name + b"/1"
         fields: Any = {"create_request": {"key": key}} if call == "Watch" else {"name": name}
@@ -198,7 +200,8 @@ def test_watches_in_http_1_cannot_have_all_connections(
 ) -> None:
     """Each takes one."""
     monkeypatch.setattr(stream_limits, "HTTP_CONNECTIONS_MAXIMUM", 4)
-    served, headers = raw.serve(world), {"Authorization": raw.ADMINISTRATOR_TOKEN}
+    served = raw.serve(world)
+    headers = {"Authorization": raw.ADMINISTRATOR_TOKEN}
     for status in (200, 200, 200, 429):
         call = served.begin("POST /v3/watch", {"create_request": {"key": "YQ=="}}, headers)
         call.until(lambda call=call: call.answers and call.answers[0].status)

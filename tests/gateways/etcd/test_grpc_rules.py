@@ -50,7 +50,8 @@ def is_cancelled_in_time(response: Response) -> bool:
 
 def test_the_form_of_an_answer(client: RawClient) -> None:
     """The status is in the trailers. An error before the first message needs only one block."""
-    answer, error = client.call(), client.call(PUT, put(b""))
+    answer = client.call()
+    error = client.call(PUT, put(b""))
     for response in (answer, error):
         assert response.headers[":status"] == "200" and response.is_complete
         assert response.headers["content-type"].startswith("application/grpc")
@@ -241,7 +242,8 @@ def test_other_paths_answer_as_with_http_1(
     served: Served, client: RawClient, request_line: str
 ) -> None:
     """Also with an error."""
-    response, wanted = client.call(json_fields(request_line), b""), served(request_line)
+    response = client.call(json_fields(request_line), b"")
+    wanted = served(request_line)
     assert (int(response.headers[":status"]), response.body) == (wanted.status, wanted.body)
     assert response.headers["content-type"] == wanted.headers["content-type"]
     assert int(response.headers.get("content-length", len(wanted.body))) == len(wanted.body)

@@ -67,7 +67,8 @@ class Pair:
             if data and room <= 0:
                 return
             self.client.send_data(stream, data[:room], end_stream=len(data) <= room)
-            self.unsent[stream], size = data[room:], size - room
+            self.unsent[stream] = data[room:]
+            size = size - room
             if len(data) <= room:
                 del self.unsent[stream]
 
@@ -130,7 +131,8 @@ def feed(http2: Http2Connection, *frames: bytes) -> bytes:
 
 def test_what_was_read_is_given_back_while_other_streams_wait() -> None:
     """They must not use up the window before the client learns of that part."""
-    http2, data = started(100), bytes(16_000)
+    http2 = started(100)
+    data = bytes(16_000)
     for stream in range(1, 2 * (WINDOW_BYTES // (4 * len(data))), 2):
         output = feed(http2, raw.headers(stream), 4 * raw.frame(raw.DATA, 0, stream, data))
         if stream == 1:
@@ -140,7 +142,8 @@ def test_what_was_read_is_given_back_while_other_streams_wait() -> None:
 
 def test_a_reset_for_each_of_thousands_of_lasting_streams_is_no_flood() -> None:
     """Go's client sends them when the server has ended all its watches."""
-    http2, streams = started(1_024), range(1, 10_000, 2)
+    http2 = started(1_024)
+    streams = range(1, 10_000, 2)
     http2.allow_streams(len(streams))
     feed(http2, *map(raw.headers, streams))
     for stream in http2.take_changed():

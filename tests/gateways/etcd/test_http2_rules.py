@@ -163,7 +163,8 @@ def test_a_stream_is_not_used_twice(world: GatewayWorld, client: RawClient) -> N
 def test_equal_blocks_can_mean_different_headers(world: GatewayWorld, client: RawClient) -> None:
     """An index names another field after each new entry, and each block adds its entries."""
     names = {"KV/Put": put(b"a", b"1"), "KV/DeleteRange": READ}
-    rest, stream = block(PUT[:2] + PUT[3:]), 1
+    rest = block(PUT[:2] + PUT[3:])
+    stream = 1
     for name, body in [*names.items()] * 3:
         for path in (block([grpc_fields(name)[2]], b"\x40"), b"\xbe", b"\xbe"):
             client.send(frame(HEADERS, END_HEADERS, stream, path + rest))
@@ -200,7 +201,8 @@ def test_more_streams_than_allowed_before_the_settings(world: GatewayWorld, serv
     start += [frame(DATA, END_STREAM, one, put(b"%d" % one)) for one in streams]
     client = RawClient(world, served, b"".join(start))
     for stream in streams:
-        response, is_stored = client.response(stream), world.store.value(b"%d" % stream) == b""
+        response = client.response(stream)
+        is_stored = world.store.value(b"%d" % stream) == b""
         assert response.status == 0 if is_stored else response.reset == Error.REFUSED_STREAM
     assert sum(client.responses[one].status == 0 for one in streams) >= ETCD_CALLS_MAXIMUM
     client.grant(0, DEFAULT_WINDOW)
@@ -259,7 +261,8 @@ def test_a_gateway_that_stops_answers_its_running_calls(
 ) -> None:
     """6.8: a call that crosses GOAWAY is answered, or the client learns that it may repeat it."""
     pause = served.client.after = Pause(lambda operation: "running" in repr(operation))
-    idle, running = RawClient(world, served), client.begin(PUT, put(b"running"))
+    idle = RawClient(world, served)
+    running = client.begin(PUT, put(b"running"))
     client.until(lambda: pause.is_reached)
     stopping = world.loop.create_task(served.connections.close(600))
     assert idle.error() == Error.NONE

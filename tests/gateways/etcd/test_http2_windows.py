@@ -172,7 +172,8 @@ def test_requests_larger_than_the_windows(world: GatewayWorld, client: RawClient
 
 def test_padding_counts_for_the_windows_and_is_given_back(client: RawClient) -> None:
     """6.1: a stream would stall otherwise."""
-    data, stream = put(b"a", bytes(300)), client.begin(PUT, b"", ends=False)
+    data = put(b"a", bytes(300))
+    stream = client.begin(PUT, b"", ends=False)
     initial = client.settings.get(INITIAL_WINDOW, DEFAULT_WINDOW)
     for byte in data:
         client.until(lambda: initial + client.credit[stream] >= 257)
@@ -209,7 +210,8 @@ def test_a_client_that_ignores_the_window(served: Served, client: RawClient) -> 
 def test_requests_without_a_token_stay_within_the_window(client: RawClient) -> None:
     """Otherwise anybody could fill the memory with thousands of requests that never end."""
     assert client.works()
-    window, part = client.credit[0], put(b"a", bytes(16_000))[:15_000]
+    window = client.credit[0]
+    part = put(b"a", bytes(16_000))[:15_000]
     for _ in range(window * 3 // 4 // len(part)):
         client.begin(grpc_fields("Cluster/MemberList"), part, ends=False)
     assert client.works()

@@ -27,7 +27,8 @@ def test_a_hash_depends_on_the_keys_and_not_on_the_pages() -> None:
 
 def test_callers_share_a_hash(world: GatewayWorld, served: Served) -> None:
     """The store is read once for them all, and again after a change."""
-    hashes, reads = served.connections.api.shared.key_hashes, []
+    hashes = served.connections.api.shared.key_hashes
+    reads = []
 
     async def record(operation: Any) -> None:
         if operation.fetch.end:

@@ -50,8 +50,10 @@ ITEMS = st.builds(
 @given(st.lists(ITEMS | st.just(KeyValue(b"short", b"record", 1, 1, 1, 0)), max_size=4))
 def test_keys_are_encoded_as_protobuf_does_it(items: list[KeyValue]) -> None:
     """In Python, in the native module, and in JSON."""
-    keys, records = (*[one.key for one in items],), (*[record_of(1, one) for one in items],)
-    kvs, field = [item._asdict() for item in items], field_of(pb.RangeResponse, "kvs")
+    keys = (*[one.key for one in items],)
+    records = (*[record_of(1, one) for one in items],)
+    kvs = [item._asdict() for item in items]
+    field = field_of(pb.RangeResponse, "kvs")
     encoded = pb.RangeResponse(kvs=kvs).SerializeToString()
     assert encode_key_values(2, keys, records) == PROTOBUF.items(field, keys, records) == encoded
     others = {"header": {"revision": 3}, "more": True, "count": 9}
@@ -91,7 +93,8 @@ def test_ranges_that_arrive_while_an_equal_one_runs_share_the_next_request() -> 
         return number
 
     async def main() -> list[int]:
-        reads, tasks = SharedReads(ask, wait_s=3_600), []
+        reads = SharedReads(ask, wait_s=3_600)
+        tasks = []
         for request in "aaab":
             tasks.append(asyncio.create_task(reads.read(request)))
             await settle()
@@ -107,7 +110,8 @@ def keys_of(items: Any) -> list[bytes]:
 
 def test_a_crowd_of_slow_readers_waits_in_order(world: GatewayWorld) -> None:
     """All of them get their keys. Small answers never wait."""
-    served, results = Gateway(world, 2 * MIB, [100 * KIB] * 8), []
+    served = Gateway(world, 2 * MIB, [100 * KIB] * 8)
+    results = []
     for count in range(1, 7):
         results.append(served.range())
         world.until(lambda n=count: served.memory.used // (800 * KIB) == min(n, 2))
@@ -194,7 +198,8 @@ def test_a_write_whose_answer_can_never_fit_is_not_reported_as_refused(world: Ga
 
 def test_a_range_that_loses_its_revision_begins_again(world: GatewayWorld) -> None:
     """It has each key once."""
-    served, lost = Gateway(world, 8 * MIB, [600 * KIB] * 3), []
+    served = Gateway(world, 8 * MIB, [600 * KIB] * 3)
+    lost = []
 
     async def lose_revision(operation: object) -> None:
         # The gateway also reads by itself, every second.

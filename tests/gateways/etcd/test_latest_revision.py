@@ -19,7 +19,8 @@ def test_a_watch_starts_with_the_known_revision_only_in_the_same_cluster(
     cluster_id: bytes, expected: tuple[int, int]
 ) -> None:
     """The news of another cluster cancels all watches, so it must come before the new one."""
-    revisions, news = [7, 50], []
+    revisions = [7, 50]
+    news = []
 
     async def revision() -> int:
         return revisions.pop()
@@ -32,7 +33,8 @@ def test_a_watch_starts_with_the_known_revision_only_in_the_same_cluster(
         )
         latest = LatestRevision(served, lambda: news.append(client.cluster_id))
         await latest.refresh(requires_leader=False)
-        latest.is_late, client.cluster_id = True, cluster_id
+        latest.is_late = True
+        client.cluster_id = cluster_id
         await latest.refresh(requires_leader=False)
         return latest.revision, len(news)
 

@@ -116,7 +116,8 @@ def test_a_late_cleanup_keeps_the_key_of_an_earlier_call_that_has_won(
 ) -> None:
     """Two calls wait with one lease. The later one gives up just before the holder leaves."""
     hold(client, 1)
-    earlier, later = wait(client, served, 2), wait(client, served, 2)
+    earlier = wait(client, served, 2)
+    later = wait(client, served, 2)
     served.client.before = pause = Pause(has_step(DeleteRange))
     served.client.after = done = Pause(has_step(DeleteRange))
     client.send(reset(later))
@@ -151,7 +152,8 @@ def test_waits_and_cleanups_outlast_a_lost_quorum(
 ) -> None:
     """One caller gives up meanwhile, and the other one gets the lock afterwards."""
     hold(client, 1)
-    second, third = wait(client, served, 2), wait(client, served, 3)
+    second = wait(client, served, 2)
+    third = wait(client, served, 3)
     served.client.before = failing(NoAnswer("no answer", "silent"), lambda _: True)
     client.send(reset(second))
     client.until(lambda: waiting(served) == 1)

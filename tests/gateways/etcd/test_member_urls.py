@@ -28,7 +28,9 @@ NAMES = {
     "localhost": ["127.0.0.1", "::1"],
     "here.test": ["127.0.1.1"],
 }
-ONE, TWO, LOCAL = "http://10.0.0.1:2379", "http://10.0.0.2:2379", "http://127.0.0.1:2380"
+ONE = "http://10.0.0.1:2379"
+TWO = "http://10.0.0.2:2379"
+LOCAL = "http://127.0.0.1:2380"
 
 
 @pytest.fixture(autouse=True)
@@ -87,7 +89,9 @@ def test_a_gateway_announces_only_what_its_certificate_names(
     tmp_path: Path, certified: list[str], host: str | None
 ) -> None:
     """Callers could use no other address. A name that the gateways share is the last choice."""
-    key, now, nobody = Ed25519PrivateKey.generate(), datetime(2030, 1, 1, tzinfo=UTC), x509.Name([])
+    key = Ed25519PrivateKey.generate()
+    now = datetime(2030, 1, 1, tzinfo=UTC)
+    nobody = x509.Name([])
     alternatives = x509.SubjectAlternativeName(
         x509.IPAddress(ip_address(one)) if one[0].isdigit() else x509.DNSName(one)
         for one in certified

@@ -87,7 +87,9 @@ def test_hundreds_of_small_calls_need_no_turns(
     takes_turns: bool,
 ) -> None:
     """Turns would divide their batches. Calls with more work do take them."""
-    held, shares, queue = [], [], Share.queue
+    held = []
+    shares = []
+    queue = Share.queue
 
     async def hold(operation: object) -> None:
         if isinstance(operation, PlainPut | Txn):

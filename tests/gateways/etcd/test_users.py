@@ -50,7 +50,8 @@ def test_a_user_logs_in_and_has_its_rights(world: GatewayWorld, users: Path) -> 
 def test_a_login_in_json_over_http2(world: GatewayWorld, users: Path) -> None:
     """curl and Go's client for HTTP choose that version with TLS."""
     served = serve(world, users_file=users)
-    client, fields = RawClient(world, served), json_fields("POST /v3/auth/authenticate")
+    client = RawClient(world, served)
+    fields = json_fields("POST /v3/auth/authenticate")
     for name, password in (("app", "hunter2"), ("administrator", ADMINISTRATOR_TOKEN)):
         answer = client.call(fields, json.dumps({"name": name, "password": password}).encode())
         assert error_of_put(served, json.loads(answer.body)["token"]) is None
@@ -61,7 +62,8 @@ def test_a_login_holds_at_other_gateways_until_the_password_changes(
     world: GatewayWorld, users: Path
 ) -> None:
     """A broken file changes nothing. Another signing key gives another login."""
-    first, second = serve(world, users_file=users), serve(world, users_file=users)
+    first = serve(world, users_file=users)
+    second = serve(world, users_file=users)
     login = log_in(first)
     assert log_in(serve(world, token="b" * 16, users_file=users)) != login
     stream = Watches(world, second, token=login)
@@ -81,7 +83,9 @@ def test_logins_follow_a_change_of_the_cluster_key(
 ) -> None:
     """While the file has both keys, logins of both hold."""
     monkeypatch.setattr(key_file, "CHECK_US", 0)
-    keys, old, new = users.with_name("key"), "1" * 64, "2" * 64
+    keys = users.with_name("key")
+    old = "1" * 64
+    new = "2" * 64
     keys.write_text(old)
     running = LoginKeys(keys, bytes)
     (before,) = running.logins("app", b"")
@@ -109,7 +113,8 @@ def test_open_streams_follow_the_file(world: GatewayWorld, users: Path, last: st
 
 def test_a_user_hides_a_token_with_its_name(world: GatewayWorld, users: Path) -> None:
     """Other tokens keep working."""
-    hidden, other = world.add_token("app", write=[""]), world.add_token("other", write=[""])
+    hidden = world.add_token("app", write=[""])
+    other = world.add_token("other", write=[""])
     served = serve(world, users_file=users)
     world.until(lambda: world.lines("user_hides_token"))
     assert (error_of_put(served, hidden), log_in(served, "app", hidden)) == (INVALID, WRONG)
@@ -164,7 +169,8 @@ def test_the_gateway_takes_users(world: GatewayWorld, users: Path) -> None:
     """A cookie ends with the password, and can't be exchanged for a newer one."""
     text = '[users."é é"]\npassword_hash = "{}"\nwrite = ["a"]'
     users.write_text(text.format(passwords.new_hash("a:b")), "utf-8")
-    http, right = world.gateway(users_file=users), basic("é é:a:b")
+    http = world.gateway(users_file=users)
+    right = basic("é é:a:b")
     assert [http(f"PUT /v1/keys/{key}", b"", right).status for key in "ab"] == [200, 403]
     for wrong in (basic("é é:a"), basic("other:a:b"), {"Authorization": "Basic ?"}):
         assert http("PUT /v1/keys/a", b"", wrong).status == 401

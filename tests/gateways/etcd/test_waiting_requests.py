@@ -48,9 +48,11 @@ def test_the_leader_resigns_behind_large_campaigns(
 def test_streams_return_the_window_of_their_last_request(client: RawClient, call: str) -> None:
     """The requests have 4.8 MB together, mostly in a field that the gateway does not know."""
     unknown = b"\x7a\x80\x7d" + bytes(16_000)
-    fields, request = dict(WATCH), pb.WatchRequest(create_request={"key": b"a"})
+    fields = dict(WATCH)
+    request = pb.WatchRequest(create_request={"key": b"a"})
     if call == "Observe":
-        fields[":path"], request = "/v3electionpb.Election/Observe", pb.LeaderRequest(name=b"n")
+        fields[":path"] = "/v3electionpb.Election/Observe"
+        request = pb.LeaderRequest(name=b"n")
     request.MergeFromString(unknown)
     streams = [client.begin([*fields.items()], message(request)) for _ in range(300)]
     assert client.works()

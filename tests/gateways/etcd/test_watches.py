@@ -65,7 +65,8 @@ def test_an_event_is_encoded_once_for_each_form(
     world: GatewayWorld, served: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Streams, ranges, filters and fragments make no difference. JSON and `prev_kv` do."""
-    encode, calls = watch_events.encode_event, Counter[tuple[bool, bool, bool]]()
+    encode = watch_events.encode_event
+    calls = Counter[tuple[bool, bool, bool]]()
 
     def counting(change: Any, before: Any, *, is_json: bool) -> bytes:
         calls[change.value is None, before is not None, is_json] += 1
@@ -78,7 +79,8 @@ def test_an_event_is_encoded_once_for_each_form(
     for stream in streams:
         for kind in kinds:
             stream.create(b"a", **kind)
-    body, token = {"create_request": {"key": "YQ=="}}, {"Authorization": ADMINISTRATOR_TOKEN}
+    body = {"create_request": {"key": "YQ=="}}
+    token = {"Authorization": ADMINISTRATOR_TOKEN}
     in_json = [served.begin("POST /v3/watch", body, token) for _ in range(2)]
     world.until(lambda: served.connections.api.shared.watch_quota.used == 12)
 
@@ -190,7 +192,8 @@ def test_only_streams_that_require_a_leader_end_without_one(
     world: GatewayWorld, served: Served
 ) -> None:
     """That holds for quiet streams of renewals too."""
-    strict, caller = Watches(world, served, hasleader="true"), Http2(world, served)
+    strict = Watches(world, served, hasleader="true")
+    caller = Http2(world, served)
     strict.create(b"a")
     headers = {"token": world.add_token("app", [""], [""])}
     request = framed(pb.LeaseKeepAliveRequest(ID=5))
@@ -222,7 +225,8 @@ def test_watches_stay_in_the_feed_while_the_cluster_fails(
     world: GatewayWorld, served: Served
 ) -> None:
     """Otherwise each would read by itself afterwards."""
-    stream, failed = Watches(world, served), []
+    stream = Watches(world, served)
+    failed = []
     stream.create(b"a")
 
     async def fail(operation: Any) -> None:
@@ -246,7 +250,9 @@ def test_a_slow_caller_misses_nothing_and_takes_little_memory(
     world: GatewayWorld, served: Served
 ) -> None:
     """Its watches have different ranges, so each reads by itself when it is behind."""
-    slow, count, values = Watches(world, served), 8, [bytes([n]) * 100_000 for n in range(40)]
+    slow = Watches(world, served)
+    count = 8
+    values = [bytes([n]) * 100_000 for n in range(40)]
     for number in range(count):
         slow.create(b"a", range_end=b"b%d" % number)
     feed = served.connections.api.shared.feed
@@ -267,10 +273,12 @@ def test_a_slow_caller_misses_nothing_and_takes_little_memory(
 
 def test_many_watches_far_behind_take_little_memory(world: GatewayWorld, served: Served) -> None:
     """Their reads begin together, while the stream still has room. Most of them don't fit."""
-    slow, count = Watches(world, served), 30
+    slow = Watches(world, served)
+    count = 30
     start = slow.create(b"other").header.revision + 1
     world.store.write(Put(b"a", bytes(300_000)))
-    shared, answered = served.connections.api.shared, []
+    shared = served.connections.api.shared
+    answered = []
     world.until(lambda: shared.feed.revision >= start)
 
     async def record(operation: Any) -> None:

@@ -27,7 +27,8 @@ class Watches:
         return response
 
     def receive(self) -> Proto:
-        bodies, call = self.caller.bodies, self.call
+        bodies = self.caller.bodies
+        call = self.call
 
         def end() -> int:
             return 5 + int.from_bytes(bodies[call][1:5])

@@ -118,7 +118,8 @@ def test_a_token_that_cannot_be_checked(
     http: Served, world: GatewayWorld, request_line: str
 ) -> None:
     """A proxy has repeated the request, and its caller sees only the last answer."""
-    token, other = world.add_token("app", ["a"], ["a"]), world.gateway()
+    token = world.add_token("app", ["a"], ["a"])
+    other = world.gateway()
     assert http(request_line, b"", NAMED, token).status == 200
     other.client.before = failing(NotDone("no leader"), lambda _: True)
     again = other(request_line, b"", NAMED, token)
@@ -137,7 +138,8 @@ def test_a_lock_that_cannot_be_renewed_for_a_retry(http: Served) -> None:
 
 def test_a_retry_whose_body_has_no_room(http: Served, world: GatewayWorld) -> None:
     """The gateway can't find out whether it is a retry."""
-    other, large = world.gateway(), bytes(HTTP_SMALL_BYTES + 1)
+    other = world.gateway()
+    large = bytes(HTTP_SMALL_BYTES + 1)
     assert http("PUT /v1/keys/a", large, NAMED).status == 200
     assert Reservation(other.gateway.body_memory, "greedy").resize(HTTP_BUFFER_BYTES_MAXIMUM)
     retry = other.begin("PUT /v1/keys/a", large, NAMED)
@@ -207,7 +209,8 @@ def test_a_waiting_attempt_runs_after_the_first_has_failed(
     http: Served, world: GatewayWorld
 ) -> None:
     """The first one has certainly changed nothing."""
-    pause, other = Pause(is_put), world.gateway()
+    pause = Pause(is_put)
+    other = world.gateway()
 
     async def refuse_late(operation: Any) -> None:
         await pause(operation)

@@ -149,7 +149,8 @@ def test_a_read_during_a_recovery_is_repeated(http: Served, world: GatewayWorld)
 
     http("PUT /v1/keys/a", b"old")
     http.client.after = recover
-    first, second = http("GET /v1/keys/a"), http("GET /v1/keys/a")
+    first = http("GET /v1/keys/a")
+    second = http("GET /v1/keys/a")
     assert (first.body, first.headers["etag"]) == (b"new", second.headers["etag"])
 
 

@@ -152,7 +152,8 @@ def test_the_rights_are_checked_inside_the_command(
     http: Served, world: GatewayWorld, lease: str, request_line: str
 ) -> None:
     """Another caller adds its key just before the command arrives."""
-    paused, token = world.gateway(), world.add_token("app", write=["app/"])
+    paused = world.gateway()
+    token = world.add_token("app", write=["app/"])
     pause = paused.client.before = Pause(lambda each: isinstance(each, RevokeLease | Txn))
     late = paused.begin(request_line.format(lease), token=token)
     world.until(lambda: pause.is_reached)

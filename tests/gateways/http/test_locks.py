@@ -42,7 +42,8 @@ def test_a_late_renewal_does_not_shorten_a_lock(
     http: Served, world: GatewayWorld, is_held_back: Any
 ) -> None:
     """Its gateway is paused before it reads the lock, or just before it writes."""
-    token, paused = http("POST /v1/locks/job?ttl=2")["token"], world.gateway()
+    token = http("POST /v1/locks/job?ttl=2")["token"]
+    paused = world.gateway()
     pause = paused.client.before = Pause(is_held_back)
     late = paused.begin(f"PUT /v1/locks/job?token={token}&ttl=2")
     world.until(lambda: pause.is_reached)
@@ -106,7 +107,8 @@ def test_a_short_wait_does_not_limit_a_slow_cluster(http: Served) -> None:
 
 def test_a_late_release_leaves_the_next_holder_alone(http: Served, world: GatewayWorld) -> None:
     """Its gateway is paused after it has read the lock."""
-    token, paused = http("POST /v1/locks/job")["token"], world.gateway()
+    token = http("POST /v1/locks/job")["token"]
+    paused = world.gateway()
     pause = paused.client.before = Pause(lambda each: isinstance(each, Transaction))
     late = paused.begin(f"DELETE /v1/locks/job?token={token}")
     world.until(lambda: pause.is_reached)
@@ -127,7 +129,8 @@ def test_a_lock_without_a_time_to_live_is_not_renewed(http: Served, world: Gatew
 
 def test_a_renewal_that_others_always_overtake(http: Served, world: GatewayWorld) -> None:
     """It gives up, but does not say that the lock is lost."""
-    token, other = http("POST /v1/locks/job")["token"], world.gateway()
+    token = http("POST /v1/locks/job")["token"]
+    other = world.gateway()
 
     async def renew_first(operation: Any) -> None:
         if sets_a_ttl(operation):

@@ -19,7 +19,9 @@ class Authority:
 
     def __init__(self, directory: Path, name: str, parent: Authority | None = None) -> None:
         """With a `parent` it is an intermediate one, and its certificate follows each it issues."""
-        self._directory, self._name, self._parent = directory, name, parent
+        self._directory = directory
+        self._name = name
+        self._parent = parent
         self._key = ec.generate_private_key(ec.SECP256R1())
         self.file, _ = self.issue(name)
 
@@ -44,7 +46,8 @@ class Authority:
             .add_extension(x509.SubjectAlternativeName([address]), critical=False)
             .sign(signer._key, hashes.SHA256())
         )
-        pem, form = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8
+        pem = serialization.Encoding.PEM
+        form = serialization.PrivateFormat.PKCS8
         files = self._directory / f"{name}.crt", self._directory / f"{name}.key"
         chain = self.file.read_bytes() if self._parent and not is_authority else b""
         files[0].write_bytes(certificate.public_bytes(pem) + chain)
@@ -53,7 +56,8 @@ class Authority:
 
     def revoke(self, *files: Path, is_der: bool = False) -> bytes:
         """A list of these certificates. It is past its next update, which must not matter."""
-        then, name = datetime(2020, 1, 1, tzinfo=UTC), f"CN={self._name}"
+        then = datetime(2020, 1, 1, tzinfo=UTC)
+        name = f"CN={self._name}"
         serials = [x509.load_pem_x509_certificate(one.read_bytes()).serial_number for one in files]
         entries = [x509.RevokedCertificateBuilder(serial, then).build() for serial in serials]
         signed = x509.CertificateRevocationListBuilder(

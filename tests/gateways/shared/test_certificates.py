@@ -34,7 +34,8 @@ def gateway(tmp_path: Path) -> Gateway:
 @pytest.mark.parametrize("version", VERSIONS)
 def test_a_new_pair_is_used_when_it_is_complete(gateway: Gateway, version: ssl.TLSVersion) -> None:
     """Until then, the old one is served, and its expiry is shown."""
-    caller, before = Caller(None, version), [file.read_text() for file in gateway.pair]
+    caller = Caller(None, version)
+    before = [file.read_text() for file in gateway.pair]
     gateway.old.issue("server", (-10, 80))
     after = [file.read_text() for file in gateway.pair]
 
@@ -249,7 +250,8 @@ def test_no_report_outlasts_its_reason(
     world: GatewayWorld, http: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Not that of an earlier process either, even if the first attempt to delete it fails."""
-    key, client = CERTIFICATE_REPORT_PREFIX + b"host:1/refused/users_file", http.gateway.client
+    key = CERTIFICATE_REPORT_PREFIX + b"host:1/refused/users_file"
+    client = http.gateway.client
     world.run(client.put(key, b"{}"))
     reports = ProblemReports("host:1", http.gateway)
     with monkeypatch.context() as patch:

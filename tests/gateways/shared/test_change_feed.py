@@ -37,7 +37,8 @@ class Reader(FeedReader):
 
     def __init__(self, feed: ChangeFeed, revision: int) -> None:
         super().__init__(feed, (b"a", b""), revision)
-        self.replicas, self.has_room = Replicas(), True
+        self.replicas = Replicas()
+        self.has_room = True
         self.batches: list[Batch] = []
         self.got: list[int] = []
 

@@ -55,7 +55,8 @@ def test_a_body_counts_with_its_real_size(
 ) -> None:
     """Small chunked bodies pass while a large one has used up the memory. Large ones wait."""
     monkeypatch.setattr("raftudp.gateways.shared.gateway.HTTP_BUFFER_BYTES_MAXIMUM", 1)
-    http, large = world.gateway(), bytes(HTTP_SMALL_BYTES + 1)
+    http = world.gateway()
+    large = bytes(HTTP_SMALL_BYTES + 1)
     pause = http.client.before = Pause(lambda _: True)
     first = http.begin("PUT /v1/keys/large", large)
     world.until(lambda: pause.is_reached)

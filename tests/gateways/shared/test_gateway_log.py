@@ -25,7 +25,8 @@ def test_the_audit_line_of_a_change_is_the_one_of_structlog(
     tmp_path: Path, log_format: str, level: str, count: int, keys: tuple[bytes, ...]
 ) -> None:
     """No key and no address can end the line or add a field."""
-    change, began = ("app", '::1", "a": "\n', "put", "not done"), datetime.now(UTC)
+    change = ("app", '::1", "a": "\n', "put", "not done")
+    began = datetime.now(UTC)
     with (tmp_path / "log").open("w") as file:
         log = GatewayLog(log_format, level, file.fileno())
         log.audit(*change, keys=[*map(text_or_base64, keys)], bytes=7)
@@ -42,7 +43,9 @@ def test_the_audit_line_of_a_change_is_the_one_of_structlog(
 
 def test_answers_are_counted_as_the_library_counts() -> None:
     """The same series with the same values, also at the bounds of buckets."""
-    ours, theirs, answers = CollectorRegistry(), CollectorRegistry(), Answers()
+    ours = CollectorRegistry()
+    theirs = CollectorRegistry()
+    answers = Answers()
     ours.register(answers)
     labels = ("route", "method", "status")
     requests = Counter("raftudp_http_requests", "", labels, registry=theirs)

@@ -96,7 +96,8 @@ def test_a_pause_refuses_nothing(world: GatewayWorld, reader: Reader) -> None:
 def test_a_request_is_refused_when_its_time_is_over(world: GatewayWorld, reader: Reader) -> None:
     http = world.gateway()
     reader.pause()
-    put, lock = http.begin("PUT /v1/keys/a"), http.begin("POST /v1/locks/job?wait=30")
+    put = http.begin("PUT /v1/keys/a")
+    lock = http.begin("POST /v1/locks/job?wait=30")
     let_pass(world, 15)
     assert put.answer().status == 503
     assert fails_readiness(http)
@@ -129,7 +130,8 @@ def test_the_wait_for_the_log_is_part_of_the_wait_for_a_lock(
 ) -> None:
     http = world.gateway()
     http("POST /v1/locks/job?ttl=600")
-    new_lock, deadlines_s = http.client.lock, []
+    new_lock = http.client.lock
+    deadlines_s = []
 
     def lock_without_waiting(name: str, *, timeout: float, **options: Any) -> AsyncLock:
         """Record the deadline, and don't wait for it."""

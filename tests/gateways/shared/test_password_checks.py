@@ -30,7 +30,8 @@ class Callers:
     """Attempts for one user. The slow hash is a quick one, which runs in the event loop."""
 
     def __init__(self, world: GatewayWorld, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.world, self.checks = world, PasswordChecks()
+        self.world = world
+        self.checks = PasswordChecks()
         self.hashed: list[bytes] = []
         self._tasks: list[asyncio.Task[bool]] = []
         world.loop.time = lambda: world.skipped_s

@@ -15,8 +15,10 @@ def test_a_call_outlasts_the_check_that_it_joined(
     world: GatewayWorld, outage_s: int, status: int
 ) -> None:
     """But it does not wait longer than its own timeout."""
-    token, served = world.add_token("app", read=[""]), world.gateway(timeout_s=1_000)
-    end_s, asked = world.loop.time() + outage_s, []
+    token = world.add_token("app", read=[""])
+    served = world.gateway(timeout_s=1_000)
+    end_s = world.loop.time() + outage_s
+    asked = []
 
     async def outage(operation: object) -> None:
         asked.append(operation)

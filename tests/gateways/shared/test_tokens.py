@@ -86,7 +86,8 @@ def test_a_damaged_record_is_not_rotated(client: Any) -> None:
 
 def test_a_token_ends_at_its_second() -> None:
     """One without an end never does."""
-    ending, lasting = TokenHash(b"", 60), TokenHash(b"")
+    ending = TokenHash(b"", 60)
+    lasting = TokenHash(b"")
     assert ending.has_expired(60) and not ending.has_expired(59.9) and not lasting.has_expired(60)
     assert (ending.expires, lasting.expires) == ("1970-01-01T00:01:00Z", None)
 

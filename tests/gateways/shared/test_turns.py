@@ -15,7 +15,9 @@ def test_an_iteration_does_a_bounded_amount_of_work() -> None:
     """Whether it is one long work or many short ones. A small caller does not wait for them."""
 
     async def main() -> None:
-        turns, iterations, done = Turns(), Iterations(), Counter[int]()
+        turns = Turns()
+        iterations = Iterations()
+        done = Counter[int]()
 
         async def work(share: Share, count: int) -> None:
             for _ in range(count):
@@ -40,7 +42,8 @@ def test_a_caller_that_has_gone_uses_no_budget() -> None:
     """Those behind it go on in the next iteration."""
 
     async def main() -> None:
-        share, iterations = Share(Turns()), Iterations()
+        share = Share(Turns())
+        iterations = Iterations()
         await share.take(ITERATION_WORK)
         gone = [asyncio.create_task(share.take(ITERATION_WORK)) for _ in range(100)]
         await asyncio.sleep(0)

@@ -72,7 +72,8 @@ def test_a_bad_file_is_explained(tmp_path: Path, text: str, advice: str) -> None
 
 def test_the_commands_make_a_hash_and_check_a_file(tmp_path: Path) -> None:
     """Here the name and the password are as long as they can be."""
-    name, password = "a" * USER_NAME_BYTES_MAXIMUM, "b" * PASSWORD_BYTES_MAXIMUM
+    name = "a" * USER_NAME_BYTES_MAXIMUM
+    password = "b" * PASSWORD_BYTES_MAXIMUM
     made = CliRunner().invoke(access, ["hash"], input=f"{password}\r\n").output.strip()
     read = hashed_password(made)
     assert slow_hash(password.encode(), read.salt) == read.secret

@@ -19,8 +19,10 @@ class Gateway:
     """The files of a gateway that trusts the authority `old`."""
 
     def __init__(self, directory: Path, **options: Any) -> None:
-        self.old, self.new = Authority(directory, "old"), Authority(directory, "new")
-        self.pair, self.bundle = self.old.issue("server"), directory / "bundle"
+        self.old = Authority(directory, "old")
+        self.new = Authority(directory, "new")
+        self.pair = self.old.issue("server")
+        self.bundle = directory / "bundle"
         settings = GatewaySettings(
             (),
             None,
@@ -60,7 +62,8 @@ class Caller:
 
     def __init__(self, pair: tuple[Path, Path] | None, version: ssl.TLSVersion = VERSIONS[1]):
         self._context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        self._context.check_hostname, self._context.verify_mode = False, ssl.CERT_NONE
+        self._context.check_hostname = False
+        self._context.verify_mode = ssl.CERT_NONE
         self._context.maximum_version = version
         self._context.set_alpn_protocols(["h2"])
         if pair is not None:
@@ -69,7 +72,9 @@ class Caller:
 
     def connect(self, gateway: Gateway) -> ssl.SSLObject:
         """Returns the gateway's end. Raises SSLError."""
-        up, down, session = ssl.MemoryBIO(), ssl.MemoryBIO(), self.end and self.end.session
+        up = ssl.MemoryBIO()
+        down = ssl.MemoryBIO()
+        session = self.end and self.end.session
         self.end = self._context.wrap_bio(down, up, session=session)
         theirs = gateway.certificate.context.wrap_bio(up, down, server_side=True)
         for end in (self.end, theirs) * 3:

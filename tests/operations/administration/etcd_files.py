@@ -46,7 +46,8 @@ def lease_record(lease: int, ttl_s: int) -> tuple[bytes, bytes]:
 
 
 def _leaf(pairs: Pairs, flags: int = 0) -> tuple[int, int, bytes]:
-    table, data = b"", b""
+    table = b""
+    data = b""
     for number, (key, value) in enumerate(pairs):
         distance = 16 * (len(pairs) - number) + len(data)
         table += struct.pack("<4I", flags, distance, len(key), len(value))
@@ -55,7 +56,8 @@ def _leaf(pairs: Pairs, flags: int = 0) -> tuple[int, int, bytes]:
 
 
 def _branch(children: Sequence[tuple[bytes, int]]) -> tuple[int, int, bytes]:
-    table, data = b"", b""
+    table = b""
+    data = b""
     for number, (key, page) in enumerate(children):
         table += struct.pack("<IIQ", 16 * (len(children) - number) + len(data), len(key), page)
         data += key
@@ -67,7 +69,8 @@ def member_file(changes: Pairs, others: Mapping[bytes, Pairs] | None = None) -> 
     pages = bytearray(2 * PAGE_BYTES)
 
     def add(kind: int, count: int, body: bytes) -> int:
-        page, further = len(pages) // PAGE_BYTES, (15 + len(body)) // PAGE_BYTES
+        page = len(pages) // PAGE_BYTES
+        further = (15 + len(body)) // PAGE_BYTES
         data = struct.pack("<QHHI", page, kind, count, further) + body
         pages.extend(data.ljust((1 + further) * PAGE_BYTES, b"\0"))
         return page

@@ -19,7 +19,8 @@ class Server:
     """It starts empty."""
 
     def __init__(self, name: str, address: str) -> None:
-        self.name, self.address = name, address
+        self.name = name
+        self.address = address
         self.is_up = self.is_open = True
         self.durability = "memory"
         self.is_outdated = False

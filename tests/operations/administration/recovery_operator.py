@@ -29,8 +29,10 @@ class Operator(FakeServers):
         super().__init__(path, ((f"ss-{n}", f"host-ss-{n}:1") for n in range(size)))
         self.membership = Membership(tuple(server.member for server in self.servers.values()))
         for server in self.servers.values():
-            server.cluster, server.membership = FIRST, self.membership
-            server.state, server.log = "quorum-lost", (2, 10)
+            server.cluster = FIRST
+            server.membership = self.membership
+            server.state = "quorum-lost"
+            server.log = (2, 10)
         self.wipe(*empty)
         self.told: list[tuple[str, Cluster]] = []
         self.shown: list[Sequence[str]] = []
@@ -89,7 +91,8 @@ class Operator(FakeServers):
     def colleague(self) -> Operator:
         """Another administrator of the same cluster."""
         other = Operator(self.path)
-        other.servers, other.by_address = self.servers, self.by_address
+        other.servers = self.servers
+        other.by_address = self.by_address
         return other
 
     def recover(
@@ -122,7 +125,8 @@ class StoppingMarker(FileMarker):
 
     def replace(self, expected: MarkerContent, content: MarkerContent) -> bool:
         self.operator.step()
-        before, self.before_replace = self.before_replace, lambda: None
+        before = self.before_replace
+        self.before_replace = lambda: None
         before()
         is_done = super().replace(expected, content)
         self.operator.step()

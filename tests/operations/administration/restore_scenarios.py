@@ -49,7 +49,9 @@ def save(
 
 def restored(place: Path, present: list[Operation], **options: object) -> tuple[dict, str]:
     """The values afterwards, and all that was shown."""
-    target, confirm, told = cluster_with(present), Asked(), []
+    target = cluster_with(present)
+    confirm = Asked()
+    told = []
     (place / "saved").unlink(missing_ok=True)
     done = run_restore(place, target, confirm, tell=told.append, **options)
     return values(target), "\n".join([*told, *confirm.lines, *done.next_steps])

@@ -100,7 +100,8 @@ class Target:
         if isinstance(command, BeginRestore):
             if command.expects_empty and command.machine and self.machine:
                 return RestoreResult(Outcome.DIFFERENT, 0)
-            command, self._pieces = command._replace(machine="", machine_version=0), []
+            command = command._replace(machine="", machine_version=0)
+            self._pieces = []
         elif isinstance(command, RestoreBlock):
             self._pieces = [one for one in command.slices if isinstance(one, MachineSlice)]
             command = command._replace(slices=command.slices[len(self._pieces) :])
@@ -130,7 +131,8 @@ class Target:
             self.on_wait()
         if self.is_locked:
             raise LockHeld("held")
-        self.is_locked, self.held_lock = True, SimpleNamespace(left_s=1)
+        self.is_locked = True
+        self.held_lock = SimpleNamespace(left_s=1)
         self.steps.append("lock")
         try:
             yield self.held_lock
@@ -167,7 +169,8 @@ class Target:
         """All of the present data in one block."""
         if self.state.restore is not None and self.state.restore.is_closed:
             raise RestoreInProgress("a restore is running")
-        index, encoder = self.state.last_applied, SnapshotEncoder()
+        index = self.state.last_applied
+        encoder = SnapshotEncoder()
         frozen = self.state.freeze(only_data=True)
         slices = [one for one in iter(frozen.read, None) if not hasattr(one, "sessions")]
         frozen.release()
@@ -248,7 +251,8 @@ def stream_at_level_6(cluster: Cluster, saved: Sequence[KeyValue]) -> bytes:
     def times(ttl_ms: int, count: int) -> list[bytes]:
         return [(3).to_bytes(8) + ttl_ms.to_bytes(8)] * count
 
-    keys, encoder = [item.key for item in saved], SnapshotEncoder()
+    keys = [item.key for item in saved]
+    encoder = SnapshotEncoder()
     expiring = [key for key in keys if key in [one.key for one in (TTL, *SAVED[3:6])]]
     slices: list[Slice] = [
         RecordsSlice(keys, [record_of(3, item) for item in saved]),

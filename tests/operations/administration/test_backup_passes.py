@@ -25,7 +25,8 @@ from tests.operations.administration.restore_target import CREATED
 
 def decoded_keys(monkeypatch: pytest.MonkeyPatch) -> list[bytes]:
     """Gets each key of a backup whenever it is decoded."""
-    decoded, decode = list[bytes](), SnapshotDecoder._keys_from
+    decoded = list[bytes]()
+    decode = SnapshotDecoder._keys_from
 
     def counting(decoder, fields, head):
         decoded.extend(fields[0])

@@ -236,7 +236,8 @@ def running_cluster(servers: Servers, epoch: int = 1) -> Cluster:
     cluster = Cluster(b"o" * 16, epoch, b"p" * 16)
     members = tuple(Member(n, a, servers[n].instance_id, b"v" * 16) for n, a in EXPECTED)
     for server in servers.servers.values():
-        server.cluster, server.membership = cluster, Membership(members)
+        server.cluster = cluster
+        server.membership = Membership(members)
     return cluster
 
 
@@ -398,7 +399,8 @@ def test_few_servers_without_disks_are_warned_of(
 def test_two_runs_at_once_create_one_cluster(servers: Servers) -> None:
     """The run that finds another marker file continues with that cluster."""
     interrupted(servers, tell=0)
-    content, marker = servers.marked(), FileMarker(servers.path)
+    content = servers.marked()
+    marker = FileMarker(servers.path)
     reads = iter([None])
     with patch.object(marker, "read", lambda: next(reads, servers.marked())):
         created = create_cluster(EXPECTED, marker, servers, servers.settings)
@@ -443,7 +445,8 @@ def test_a_creation_continues_with_members_that_were_replaced(servers: Servers) 
     for name in ("ss-1", "ss-2"):
         returned = servers[name]
         returned.lose_memory()
-        returned.cluster, returned.commit_index = content.cluster, 7
+        returned.cluster = content.cluster
+        returned.commit_index = 7
     created = servers.run_init()
     assert created.cluster == content.cluster
     assert servers.state() is MarkerState.CREATED

@@ -76,7 +76,8 @@ BRANCH = 5 * PAGE_BYTES
 
 def read(source: bytes | BackupSource) -> tuple[BackupFacts, list[KeyValue]]:
     with open_backup(InMemory("db", source) if isinstance(source, bytes) else source) as backup:
-        keys, leases = [], {}
+        keys = []
+        leases = {}
         for one in backup.slices():
             if isinstance(one, RecordsSlice):
                 keys += map(key_value_of, *one)
@@ -166,7 +167,8 @@ def test_any_damage_gives_keys_or_one_error(damage: list[tuple[int, int, bytes]]
 
 def test_keys_beyond_the_limits_are_named(tmp_path: Path) -> None:
     """Keys at the limits are no reason, and neither are those that were replaced or deleted."""
-    large, long = bytes(VALUE_BYTES_MAXIMUM + 1), b"k" * (KEY_BYTES_MAXIMUM + 1)
+    large = bytes(VALUE_BYTES_MAXIMUM + 1)
+    long = b"k" * (KEY_BYTES_MAXIMUM + 1)
     changes = [put(2, b"shrunk", large), put(3, b"shrunk", large[1:]), put(4, long[1:])]
     changes += [put(5, b"raftudp/a"), deletion(6, b"raftudp/a"), put(7, b"raftudp0")]
     changes += [put(8, b"large\x1b", large), put(9, long)]
@@ -239,7 +241,8 @@ def test_a_compressed_file_or_a_named_pipe_gets_advice(tmp_path: Path) -> None:
 def test_a_restore_keeps_tokens_and_corrects_revisions(tmp_path: Path) -> None:
     """A key that `import` has copied gets its numbers. A second run changes nothing."""
     held = [Item(b"orphan", b"", 6), Item(b"z", b"new", 9)]
-    target, told = Target([*held, Item(TOKEN_RECORD_PREFIX + b"a", b"", 1)]), list[str]()
+    target = Target([*held, Item(TOKEN_RECORD_PREFIX + b"a", b"", 1)])
+    told = list[str]()
     run_restore(prepare(tmp_path), target, tell=told.append, leases=LeaseRule.LIVE)
     assert [target.held[item.key] for item in KEYS] == KEYS and len(target.held) == 4
     assert target.state.revision >= 7 + ETCD_LEAD

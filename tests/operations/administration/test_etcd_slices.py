@@ -35,14 +35,17 @@ def test_a_long_history_gives_the_latest_state(
 ) -> None:
     """Changes of one key may be in one batch for the index, or in several."""
     monkeypatch.setattr(snapshot, "ETCD_INDEX_CACHE_BYTES", batch_bytes)
-    chance, changes, expected = random.Random(1), [], dict[bytes, KeyValue]()
+    chance = random.Random(1)
+    changes = []
+    expected = dict[bytes, KeyValue]()
     for revision in range(2, 1_000):
         key = b"%d" % chance.randrange(150) + b"k" * chance.choice([0, 200])
         if chance.random() < 0.3:
             changes.append(deletion(revision, key))
             expected.pop(key, None)
         else:
-            value, lease = chance.randbytes(chance.choice([0, 9, 2_000])), chance.randint(-1, 1)
+            value = chance.randbytes(chance.choice([0, 9, 2_000]))
+            lease = chance.randint(-1, 1)
             changes.append(put(revision, key, value, lease))
             expected[key] = KeyValue(key, value, 2, revision, 3, lease)
     leases = [lease_record(-1, 5), lease_record(1, 5)]

@@ -47,7 +47,9 @@ def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def test_the_preview_says_what_stays_and_what_comes_back(place: Path) -> None:
     """A second run changes nothing, and does not call the data equal."""
-    target, confirm, told = cluster_with(PRESENT), Asked(), []
+    target = cluster_with(PRESENT)
+    confirm = Asked()
+    told = []
     run_restore(place, target, confirm, keep=(b"sync",))
     assert confirm.lines[1:-2] == [
         "- add 2 keys: event, timed",
@@ -102,7 +104,8 @@ def test_kept_keys_count_for_the_data_limit(place: Path) -> None:
 @pytest.mark.parametrize("rule", [LeaseRule.LIVE, LeaseRule.NONE])
 def test_the_preview_agrees_with_the_switch(place: Path, rule: LeaseRule) -> None:
     """For random keys, leases and prefixes."""
-    random, keys = Random(1), [b"%c/%d" % (name, end) for name in b"ab" for end in range(4)]
+    random = Random(1)
+    keys = [b"%c/%d" % (name, end) for name in b"ab" for end in range(4)]
 
     def drawn() -> Target:
         operations = [Put(key, bytes(random.randrange(2))) for key in random.sample(keys, 4)]
@@ -111,9 +114,11 @@ def test_the_preview_agrees_with_the_switch(place: Path, rule: LeaseRule) -> Non
         return cluster_with(operations)
 
     for number in range(25):
-        target, keeping = drawn(), Keeping(rule, random.choice([(), (b"a",)]))
+        target = drawn()
+        keeping = Keeping(rule, random.choice([(), (b"a",)]))
         files = save(target, place / "present"), save(drawn(), place / "backup")
-        found, before = BackupComparison(*files, keeping=keeping), target.held
+        found = BackupComparison(*files, keeping=keeping)
+        before = target.held
         run_restore(place, target, Asked(), place / str(number), leases=rule, keep=keeping.prefixes)
         after = target.held
         assert found.added.keys == len(after.keys() - before)

@@ -48,7 +48,8 @@ def directory(tmp_path: Path) -> Path:
 
 
 def saved_keys(directory: Path) -> list[bytes]:
-    before, saved = contents(directory), InMemory("backup")
+    before = contents(directory)
+    saved = InMemory("backup")
     back_up_directory(directory, saved, MachineChoice())
     assert contents(directory) == before
     return [item.key for item in items(saved)]
@@ -126,7 +127,8 @@ def test_a_skipped_command_is_not_executed() -> None:
 @pytest.mark.parametrize(("sizes", "step"), [([1] * 600, 1), ([COMMAND_BYTES_MAXIMUM] * 3, 99_999)])
 def test_entries_can_be_split_anywhere(sizes: list[int], step: int) -> None:
     """The bytes after them are returned."""
-    entries, decoder = [command(1, bytes(size)) for size in sizes], TailDecoder()
+    entries = [command(1, bytes(size)) for size in sizes]
+    decoder = TailDecoder()
     data = b"".join(encode_tail(entries, 7)) + b"snapshot"
     rest = b"".join(decoder.feed(data[at : at + step]) for at in range(0, len(data), step))
     assert (decoder.entries, decoder.base_index, rest) == (entries, 7, b"snapshot")

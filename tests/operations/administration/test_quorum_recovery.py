@@ -201,14 +201,18 @@ def test_a_recovery_whose_epoch_has_lost_its_quorum_can_be_replaced(tmp_path: Pa
 
     def lose_the_survivor() -> None:
         learner = operator["ss-1"]
-        learner.cluster, learner.membership = operator["ss-0"].cluster, operator["ss-0"].membership
-        learner.state, learner.log = "quorum-lost", (2, 5)
+        learner.cluster = operator["ss-0"].cluster
+        learner.membership = operator["ss-0"].membership
+        learner.state = "quorum-lost"
+        learner.log = (2, 5)
         operator["ss-0"].lose_memory()
 
-    operator.on_told, operator.can_open = lose_the_survivor, False
+    operator.on_told = lose_the_survivor
+    operator.can_open = False
     with pytest.raises(RecoveryError, match="is not open to clients yet"):
         operator.recover("ss-0")
-    operator.on_told, operator.can_open = lambda: None, True
+    operator.on_told = lambda: None
+    operator.can_open = True
     assert operator.recover("ss-1").cluster.epoch == 3
 
 
@@ -392,7 +396,8 @@ def test_a_quorum_that_comes_back_while_the_id_is_typed_is_not_recovered(lost: O
 
     def come_back() -> None:
         silent.is_up = True
-        silent.cluster, silent.membership = FIRST, lost.membership
+        silent.cluster = FIRST
+        silent.membership = lost.membership
 
     lost.on_confirm = come_back
     with pytest.raises(
@@ -421,7 +426,8 @@ def test_only_the_most_recent_data_is_used(
 ) -> None:
     """The last term counts first, then the index. The text has the command for that server."""
     operator = Operator(tmp_path / "marker", 4, empty=["ss-2", "ss-3"])
-    operator["ss-0"].log, operator["ss-1"].log = mine, theirs
+    operator["ss-0"].log = mine
+    operator["ss-1"].log = theirs
     with pytest.raises(RecoveryError, match="--from ss-1") as caught:
         operator.recover("ss-0")
     assert f"{operator.path} --key-file '{Path('key file').absolute()}'" in str(caught.value)
@@ -434,7 +440,9 @@ def test_the_highest_epoch_goes_before_the_longest_log(lost: Operator) -> None:
     """A server in an older epoch has outdated data."""
     lost.recover()
     straggler = lost["ss-1"]
-    straggler.cluster, straggler.membership, straggler.log = FIRST, lost.membership, (9, 99)
+    straggler.cluster = FIRST
+    straggler.membership = lost.membership
+    straggler.log = (9, 99)
     lost["ss-0"].membership = Membership((lost["ss-0"].member, lost["ss-2"].member))
     lost["ss-2"].lose_memory()
     with pytest.raises(RecoveryError, match="--from ss-0"):
@@ -526,7 +534,8 @@ def test_a_recovery_can_be_finished_after_its_server_was_removed(
     recovered = lost.recover()
     others = Membership((lost["ss-1"].member, lost["ss-2"].member))
     for name in ("ss-1", "ss-2"):
-        lost[name].cluster, lost[name].membership = recovered.cluster, others
+        lost[name].cluster = recovered.cluster
+        lost[name].membership = others
     lost["ss-0"].lose_memory()
     lost.mark(state=state)
     lost.opened.clear()

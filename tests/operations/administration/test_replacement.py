@@ -65,7 +65,8 @@ def test_an_older_state_is_run_restore(place: Path) -> None:
 
     The administrator sees all three kinds of changes.
     """
-    target, confirm = Target(PRESENT, cluster=CLUSTER), Asked()
+    target = Target(PRESENT, cluster=CLUSTER)
+    confirm = Asked()
     run_restore(place, target, confirm)
     assert values(list(target.held.values())) == values(ITEMS)
     assert confirm.cluster_id == CLUSTER.cluster_id
@@ -89,7 +90,8 @@ def test_nothing_changes_without_confirmation(place: Path) -> None:
 
 def test_the_present_data_is_saved_or_nothing_changes(place: Path) -> None:
     """An earlier saved state is never overwritten, because it may still be needed."""
-    target, confirm = Target(PRESENT, cluster=CLUSTER), Asked()
+    target = Target(PRESENT, cluster=CLUSTER)
+    confirm = Asked()
     (place / "saved").write_text("earlier")
     with pytest.raises(BackupError, match=r"Nothing was changed.*saved exists"):
         run_restore(place, target, confirm)
@@ -131,7 +133,8 @@ def interrupted(place: Path) -> Target:
 
 def test_the_same_command_finishes_an_interrupted_restore(place: Path) -> None:
     """The file that the first run has saved stays."""
-    target, saved = interrupted(place), (place / "saved").read_bytes()
+    target = interrupted(place)
+    saved = (place / "saved").read_bytes()
     run_restore(place, target, Asked())
     assert values(list(target.held.values())) == values(ITEMS)
     assert (place / "saved").read_bytes() == saved
@@ -154,7 +157,8 @@ def test_a_backup_of_the_present_data_ends_an_interrupted_restore(place: Path) -
 @pytest.mark.parametrize("is_file", [True, False])
 def test_every_replaced_write_is_saved(place: Path, is_file: bool) -> None:
     """During the question, and up to the begin."""
-    target, output = Target(PRESENT, cluster=CLUSTER), io.BytesIO()
+    target = Target(PRESENT, cluster=CLUSTER)
+    output = io.BytesIO()
     target.before[BeginRestore] = lambda: target.apply(Put(b"last", b"2"))
     confirm = Asked(meanwhile=lambda: target.apply(Put(b"late", b"1")))
     run_restore(place, target, confirm, None if is_file else StandardOutput(output))
@@ -166,7 +170,9 @@ def test_every_replaced_write_is_saved(place: Path, is_file: bool) -> None:
 @pytest.mark.parametrize("fault", ["folder", "name", "cut", "replaced"])
 def test_a_lasting_failure_lets_writes_go_on(place: Path, fault: str) -> None:
     """The present data can't be saved after all, or the backup is no longer the checked one."""
-    target, file, folder = Target(PRESENT, cluster=CLUSTER), place / "backup", place / "folder"
+    target = Target(PRESENT, cluster=CLUSTER)
+    file = place / "backup"
+    folder = place / "folder"
     folder.mkdir()
     target.before[BeginRestore] = {
         "folder": folder.rmdir,
@@ -189,7 +195,8 @@ def test_the_same_state_asks_nothing(place: Path) -> None:
 
 def test_the_comparison_does_not_depend_on_the_slices(place: Path) -> None:
     """Random keys, values and times to live, in slices of random lengths."""
-    random, facts = Random(1), backup_file.verify(place / "backup")
+    random = Random(1)
+    facts = backup_file.verify(place / "backup")
 
     def drawn() -> tuple[dict[bytes, tuple[bytes, bool]], SimpleNamespace]:
         keys = sorted(bytes([key]) for key in random.sample(range(20), random.randrange(20)))
@@ -221,7 +228,8 @@ def cluster_with(place: Path, present: Sequence[KeyValue], origin: Cluster = CLU
 def test_leases_and_times_to_live_are_compared_and_locks_are_not(place: Path) -> None:
     """A key that has lost its lease has changed. The lock of a running process stays."""
     lock = SAVED[3]._replace(value=b"78 other")
-    target, confirm = cluster_with(place, [LEASED._replace(lease=0), PLAIN, lock, TOKEN]), Asked()
+    target = cluster_with(place, [LEASED._replace(lease=0), PLAIN, lock, TOKEN])
+    confirm = Asked()
     run_restore(place, target, confirm, leases=LeaseRule.BACKUP)
     assert confirm.lines[1:3] == ["- add 1 key: a-ttl", "- change 1 key: b-lease"]
     assert (target.held[lock.key], target.held[PLAIN.key]) == (lock, PLAIN)
@@ -245,7 +253,8 @@ def test_equal_keys_get_the_numbers_of_another_cluster(place: Path) -> None:
     """They are not shown as changes. The revisions rise only after the confirmation."""
     high = TOKEN._replace(mod_revision=MINIMUM)
     other = PLAIN._replace(key=b"other")
-    target, confirm = cluster_with(place, [PLAIN, other, high], HERE), Asked()
+    target = cluster_with(place, [PLAIN, other, high], HERE)
+    confirm = Asked()
     run_restore(place, target, confirm, leases=LeaseRule.BACKUP)
     assert confirm.lines[1:3] == ["- add 2 keys: a-ttl, b-lease", "- delete 1 key: other"]
     assert target.held[PLAIN.key].mod_revision >= MINIMUM + 2 * STEP

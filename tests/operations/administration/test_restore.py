@@ -314,7 +314,8 @@ def test_members_that_are_too_old_get_nothing(place: Path) -> None:
 
 def test_an_old_member_does_not_stop_a_cluster_that_has_the_level(place: Path) -> None:
     """It has returned after the first restore began. Its own `restore` could not finish that."""
-    target, told = Target(), []
+    target = Target()
+    told = []
     target.figures |= {"level": FLOOR, "level_supported": ONE_REVISION}
     run_restore(place, target, tell=told.append)
     assert len(target.held) == len(ITEMS) and "Upgrade or stop ss-0" in told[0]

@@ -79,7 +79,8 @@ def test_inspect_shows_what_a_new_cluster_does_not_get(place: Path) -> None:
 
 def test_time_passes_during_the_question(place: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     save(place, LEASES)
-    ages_ms, target = [0], cluster_with(IN_USE)
+    ages_ms = [0]
+    target = cluster_with(IN_USE)
     monkeypatch.setattr(BackupFacts, "age_ms", lambda _: ages_ms[-1])
     done = run_restore(place, target, Asked(meanwhile=lambda: ages_ms.append(1_000 * HOUR_S)))
     assert [*target.held] == [b"day"] and done.keys == 1
@@ -91,7 +92,8 @@ def test_time_passes_during_the_question(place: Path, monkeypatch: pytest.Monkey
 )
 def test_a_resumed_restore_has_the_same_result(place: Path, options: dict, added: dict) -> None:
     save(place, [*LEASES, *patroni(b"old"), Put(b"/other", b"")], hours=2)
-    target, told = Target(), []
+    target = Target()
+    told = []
     target.before[SwitchRestore] = NoAnswer("silent", "silent")
     with pytest.raises(BackupError):
         run_restore(place, target, **options)
@@ -104,7 +106,8 @@ def test_a_resumed_restore_has_the_same_result(place: Path, options: dict, added
 
 @pytest.mark.parametrize("folder", [b"/service/db/", b"/db/", b"/a/b/citus/0/"])
 def test_patroni_keeps_its_keys_in_any_namespace(place: Path, folder: bytes) -> None:
-    old, new = patroni(b"old", folder), patroni(b"new", folder)
+    old = patroni(b"old", folder)
+    new = patroni(b"new", folder)
     save(place, old)
     after, shown = restored(place, new + IN_USE)
     assert after == dict(new) and "--include patroni" in shown and "failover" not in shown
@@ -141,13 +144,15 @@ def test_a_key_that_no_prefix_separates_is_restored(place: Path, is_own: bool) -
     save(place, [*patroni(b"old"), *map(Put, others, others.values())], is_own=is_own)
     assert restored(place, [])[0] == others | guard()
     (place / "saved").unlink(missing_ok=True)
-    target, latest = cluster_with(patroni(b"new") + IN_USE), patroni(b"latest")
+    target = cluster_with(patroni(b"new") + IN_USE)
+    latest = patroni(b"latest")
     run_restore(place, target, Asked(meanwhile=lambda: target.apply(latest[1])))
     assert values(target) == others | dict(latest)
 
 
 def test_a_key_that_patroni_creates_during_the_question_stays(place: Path) -> None:
-    other, new = Put(b"/service/db/notes", b""), Put(b"/service/db/history", b"[]")
+    other = Put(b"/service/db/notes", b"")
+    new = Put(b"/service/db/history", b"[]")
     save(place, [*patroni(b"old"), other])
     target = cluster_with(patroni(b"new") + IN_USE)
     run_restore(place, target, Asked(meanwhile=lambda: target.apply(new)))
@@ -204,14 +209,16 @@ def test_keep_has_priority_over_include(place: Path) -> None:
 
 @pytest.mark.parametrize("value", [LEASE_OBJECT, b"k8s:enc:aescbc:v1:"])
 def test_kubernetes_keeps_its_lease_objects(place: Path, value: bytes) -> None:
-    key, pod = b"/own/leases/kube-system/kube-scheduler", b"/own/pods/default/a"
+    key = b"/own/leases/kube-system/kube-scheduler"
+    pod = b"/own/pods/default/a"
     save(place, [Put(key, value + b"old"), Put(pod, b"")])
     assert restored(place, [Put(key, value)])[0] == {key: value, pod: b""}
 
 
 def test_a_snapshot_of_etcd_leaves_holders_and_leaders_alone(place: Path) -> None:
     """An empty cluster gets all of it."""
-    old, new = patroni(b"old"), patroni(b"new")
+    old = patroni(b"old")
+    new = patroni(b"new")
     changes = [etcd_files.put(at, *one) for at, one in enumerate([*old, (b"lock/1", b"", 1)], 4)]
     leases = {b"lease": [etcd_files.lease_record(1, 60)]}
     (place / "backup").write_bytes(etcd_files.member_file(changes, leases))

@@ -82,7 +82,9 @@ class Events:
         if sys.version_info < (3, 12):
             yield
             return
-        monitoring, events, numbers = sys.monitoring, sys.monitoring.events, itertools.count()
+        monitoring = sys.monitoring
+        events = sys.monitoring.events
+        numbers = itertools.count()
         tool = monitoring.PROFILER_ID
 
         def note(_code: object, _offset: int, _target: int = 0) -> None:
@@ -153,11 +155,14 @@ class MeteredCluster:
     # ---- what a store has at the start. It is put there directly, which is much faster.
 
     def _fill(self, node: Node) -> None:
-        state, source = node.state, million_keys()
-        records, decode = state.store.records, state._decode
+        state = node.state
+        source = million_keys()
+        records = state.store.records
+        decode = state._decode
         records.blocks = [untracked(block.copy()) for block in source.blocks]
         records.lower_bounds = source.lower_bounds.copy()
-        records.key_count, records.size_bytes = len(source), source.size_bytes
+        records.key_count = len(source)
+        records.size_bytes = source.size_bytes
 
         def noting_decode(data: bytes) -> Command:
             command = decode(data)
@@ -220,7 +225,8 @@ class MeteredCluster:
 
     def write(self, caller: Caller, operations: Sequence[Operation]) -> w.Write:
         """The next commands of a caller, which has all earlier results."""
-        first, session = caller.sequence + 1, (caller.client_id, caller.opened_at)
+        first = caller.sequence + 1
+        session = (caller.client_id, caller.opened_at)
         caller.sequence += len(operations)
         numbered = enumerate(operations, first)
         return self._write([Command(*session, number, first, one) for number, one in numbered])
@@ -270,7 +276,8 @@ class MeteredCluster:
         self.post([(origin, request) for origin, request, _ in sent], node)
 
         def results() -> list[Any]:
-            missing, end_us = wanted.copy(), self.cluster.now_us + PATIENCE_US
+            missing = wanted.copy()
+            end_us = self.cluster.now_us + PATIENCE_US
 
             def is_done() -> bool:
                 while missing and missing[-1] in self.results:
@@ -300,7 +307,8 @@ class MeteredCluster:
 
     def post(self, requests: Sequence[tuple[Origin, w.Request]], node: Node | None = None) -> None:
         """Large requests become parts. Their last parts arrive together, as late as possible."""
-        inbox, last = self._inboxes[(node or self.leader).name], []
+        inbox = self._inboxes[(node or self.leader).name]
+        last = []
         size = self._body_bytes - PART_BYTES_OVERHEAD
         for origin, request in requests:
             self.seen.update((type(request), type(getattr(request, "action", None))))
@@ -308,7 +316,8 @@ class MeteredCluster:
             body = encode_request(request)
             datagrams = [decode_request(body)]  # it must be within the limits
             if len(body) > self._body_bytes:
-                transfer, count = PACED + next(self._numbers), -(-len(body) // size)
+                transfer = PACED + next(self._numbers)
+                count = -(-len(body) // size)
                 datagrams = [
                     w.Part(transfer, at, count, len(body), body[at * size : (at + 1) * size])
                     for at in range(count)
@@ -321,7 +330,8 @@ class MeteredCluster:
         inbox.extend(last)
 
     def _receive(self, node: Node) -> None:
-        answers, node.answers = node.answers, []
+        answers = node.answers
+        node.answers = []
         transfers: dict[Origin, set[int]] = {}
         for origin, answer in answers:
             if not isinstance(answer, w.Part):
@@ -388,16 +398,19 @@ class MeteredCluster:
         )
 
     def _iterate(self, node: Node) -> None:
-        inbox, cluster = self._inboxes[node.name], self.cluster
+        inbox = self._inboxes[node.name]
+        cluster = self.cluster
         batch = [inbox.popleft() for _ in range(min(len(inbox), DATAGRAMS_PER_WAKEUP))]
         messages = [one for one in batch if isinstance(one, AddressedMessage)]
         requests = join_runs([one for one in batch if isinstance(one, ReceivedRequest)], 1)
         outgoing_bytes = node.replica.service.sender.large_messages.outgoing_bytes
         before = Events.read()
         node.replica.handle(messages, requests, cluster.now_us)
-        events, work = Events.read() - before, node.replica.budget.work
+        events = Events.read() - before
+        work = node.replica.budget.work
         node.check_announced(cluster.now_us)
-        sent, node.addressed_messages = node.addressed_messages, []
+        sent = node.addressed_messages
+        node.addressed_messages = []
         self.check(node.replica.budget, events, raft_work(messages) + raft_work(sent))
         if not self.is_time_stopped:
             cluster.now_us += 20 + WORK_US * work // len(cluster.nodes)

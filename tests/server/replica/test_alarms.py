@@ -16,7 +16,9 @@ from tests.in_memory_cluster import InMemoryClient, Node
 
 
 def test_one_registration_gives_the_deadline_and_the_call() -> None:
-    schedule, first, second = Schedule(), Alarm(lambda: NEVER), Alarm(lambda: 9)
+    schedule = Schedule()
+    first = Alarm(lambda: NEVER)
+    second = Alarm(lambda: 9)
     schedule.answers.add(first, lambda *_: 1)
     schedule.answers.add(second, lambda allowance, _: allowance)
     second.set(5)
@@ -29,7 +31,8 @@ def test_one_registration_gives_the_deadline_and_the_call() -> None:
 
 
 def test_each_alarm_is_registered_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    created, create = [], Alarm.__init__
+    created = []
+    create = Alarm.__init__
     monkeypatch.setattr(Alarm, "__init__", lambda one, due: created.append(one) or create(one, due))
     replica = Node("ss-0", (("ss-0", "host:1"),)).replica
     intake = replica.service.intake  # its own alarm stands for those of its two queues
@@ -60,12 +63,14 @@ def test_a_forgotten_alarm_is_found(
     client: InMemoryClient, leader: Node, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     """Before any time has passed."""
-    forgotten, set_alarm = attrgetter(name)(leader.replica.service), Alarm.set
+    forgotten = attrgetter(name)(leader.replica.service)
+    set_alarm = Alarm.set
     monkeypatch.setattr(Alarm, "set", lambda one, *at: one is forgotten or set_alarm(one, *at))
 
     def use_all_parts() -> None:
         revision = client.result(PutWithTtl(b"k", bytes(5_000), 10_000, None, None)).revision
-        watch, wait = watch_of(1, b"k", Place(revision), 1_000), LockWait(2, b"k", revision, 1_000)
+        watch = watch_of(1, b"k", Place(revision), 1_000)
+        wait = LockWait(2, b"k", revision, 1_000)
         client.send(leader, watch, wait, Read(False, (GetRequest(3, b"k"),)))
 
     with pytest.raises(Violation, match="has no alarm"):

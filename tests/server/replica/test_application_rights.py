@@ -126,13 +126,15 @@ def test_lists_leave_out_the_keys_of_the_system(
     cluster: InMemoryCluster, application: InMemoryClient, limit: int
 ) -> None:
     """They have all other keys, and no page is empty."""
-    keys, more = [None], True
+    keys = [None]
+    more = True
     while more:
         (page,) = application.send(
             cluster.leader(), old_wire.List(1, False, b"raftudp/", keys[-1], limit)
         )
         assert page.items
-        keys, more = keys + [item.key for item in page.items], page.more
+        keys = keys + [item.key for item in page.items]
+        more = page.more
     assert keys[1:] == [b"raftudp/a", b"raftudp/z"]
 
 
@@ -140,7 +142,8 @@ def test_watches_leave_out_the_keys_of_the_system(
     cluster: InMemoryCluster, client: InMemoryClient, application: InMemoryClient
 ) -> None:
     """Also if an administrator waits for the same changes."""
-    leader, watch = cluster.leader(), old_wire.WatchRequest(1, b"", application.opened_at, 5000)
+    leader = cluster.leader()
+    watch = old_wire.WatchRequest(1, b"", application.opened_at, 5000)
     assert client.send(leader, watch) == application.send(leader, watch) == []
     both = c.Transaction((), ((b"public", b"x"), (SECRET, b"x")), ())
     answers = client.send(leader, client.write(leader, {6: both}))

@@ -29,7 +29,8 @@ from tests.in_memory_cluster import InMemoryCluster, Node, only
 
 BLOCK_BYTES = 200
 TIMEOUT_US = 3_000_000
-TOKEN, OTHER = b"a" * 16, b"b" * 16
+TOKEN = b"a" * 16
+OTHER = b"b" * 16
 
 
 @pytest.fixture(autouse=True)
@@ -70,7 +71,8 @@ class Scene:
 
     def rest(self, number: int = 0) -> ReplicatedState:
         """All blocks from this one on."""
-        machine, decoder = ReplicatedState(decode_command), SnapshotDecoder()
+        machine = ReplicatedState(decode_command)
+        decoder = SnapshotDecoder()
         while not decoder.is_complete:
             block = self.block(number)
             if not block.data:
@@ -161,7 +163,8 @@ def test_one_client_at_a_time() -> None:
 
 def test_a_stalled_download_gives_way_only_to_a_new_restore() -> None:
     """A killed restore must not block its repetition. Two slow clients must not stop each other."""
-    state, silence_us = ReplicatedState(decode_command), module.SILENCE_US
+    state = ReplicatedState(decode_command)
+    silence_us = module.SILENCE_US
     backups = module.Backups(state)
     assert backups.begin(TOKEN, 0)
     assert not backups.begin(OTHER, silence_us)

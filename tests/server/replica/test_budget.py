@@ -98,7 +98,9 @@ def test_a_large_step_of_background_work_is_paid_back() -> None:
 def test_small_writes_come_between_long_commands() -> None:
     """The long ones enter the log a few at a time, and all are executed."""
     cluster = small_shares(3)
-    busy, other, leader = cluster.connect(), cluster.connect(), cluster.leader()
+    busy = cluster.connect()
+    other = cluster.connect()
+    leader = cluster.leader()
     for number in range(10):
         busy.execute(set_all(b"%d" % number))
     assert leader.replica.load.waiting >= 8
@@ -106,7 +108,8 @@ def test_small_writes_come_between_long_commands() -> None:
     assert leader.replica.service.log_work.work < UNAPPLIED_SHARES_MAXIMUM * SHARE + work
     other.execute(Put(b"small", b""))
     cluster.run(ELECTION_US // 10)
-    (small,), long = results_of(other.take(leader)), results_of(busy.take(leader))
+    (small,) = results_of(other.take(leader))
+    long = results_of(busy.take(leader))
     assert [one.sequence for one in long] == [*range(1, 11)]
     assert sum(one.revision < small.revision for one in long) <= 2
 
@@ -134,9 +137,12 @@ READERS: dict[str, tuple[w.Request, Callable[[Any], Sequence[bytes]]]] = {
 @pytest.mark.parametrize("name", READERS)
 def test_no_read_sees_half_a_command(name: str) -> None:
     """Whenever it arrives, and also if the command begins between its steps."""
-    cluster, (request, values_of) = small_shares(), READERS[name]
-    client, leader = with_old_keys(cluster), cluster.leader()
-    readers, answers = [InMemoryClient(cluster) for _ in range(120)], []
+    cluster = small_shares()
+    request, values_of = READERS[name]
+    client = with_old_keys(cluster)
+    leader = cluster.leader()
+    readers = [InMemoryClient(cluster) for _ in range(120)]
+    answers = []
     for number, reader in enumerate(readers):
         answers += reader.send(leader, request)
         if number == 30:
@@ -151,7 +157,8 @@ def test_no_read_sees_half_a_command(name: str) -> None:
 def test_no_page_is_read_from_a_replaced_store() -> None:
     """That store is being freed. The client asks again."""
     cluster = small_shares()
-    client, leader = with_old_keys(cluster), cluster.leader()
+    client = with_old_keys(cluster)
+    leader = cluster.leader()
     service = leader.replica.service
     wanted = old_wire.ListPages(1, True, b"key", None, 1_000, 100_000)
     pages = range_requests.series(service.reads._state_machine, client.origin, wanted)
@@ -164,13 +171,12 @@ def test_no_page_is_read_from_a_replaced_store() -> None:
 def test_no_page_of_a_list_has_half_a_command() -> None:
     """Pages are read outside the turns."""
     cluster = small_shares()
-    client, leader = with_old_keys(cluster), cluster.leader()
+    client = with_old_keys(cluster)
+    leader = cluster.leader()
     pages = leader.replica.service.sender.large_messages
     begin(client, set_all(b"new"))
-    service, asked = (
-        leader.replica.service,
-        old_wire.ListPages(1, True, b"key", None, 1_000, 100_000),
-    )
+    service = leader.replica.service
+    asked = old_wire.ListPages(1, True, b"key", None, 1_000, 100_000)
     origin, request = service.sender.translator.translate(client.origin, asked, cluster.now_us)
     reads = range_requests.series(service.reads._state_machine, origin, request)
     pages.send_pages(origin, 1, reads, cluster.now_us)
@@ -183,7 +189,9 @@ def test_no_page_of_a_list_has_half_a_command() -> None:
 def test_watches_get_a_long_command_as_a_whole(is_waiting: bool) -> None:
     """Both kinds."""
     cluster = small_shares()
-    client, leader, watcher = with_old_keys(cluster), cluster.leader(), InMemoryClient(cluster)
+    client = with_old_keys(cluster)
+    leader = cluster.leader()
+    watcher = InMemoryClient(cluster)
     after = leader.replica.last_applied
     watches = (
         old_wire.WatchRequest(1, b"key", after, 5_000),
@@ -203,7 +211,9 @@ def test_watches_get_a_long_command_as_a_whole(is_waiting: bool) -> None:
 def test_a_lock_that_is_free_only_inside_a_command_is_not_offered() -> None:
     """The command deletes the key first, and writes it again last."""
     cluster = small_shares()
-    client, leader, waiter = with_old_keys(cluster), cluster.leader(), InMemoryClient(cluster)
+    client = with_old_keys(cluster)
+    leader = cluster.leader()
+    waiter = InMemoryClient(cluster)
     assigns = [k.PutKey(key, b"new", 0, False, False) for key in reversed(KEYS)]
     begin(client, k.Txn((), (k.DeleteRange(KEYS[0], b""), *assigns), ()))
     assert leader.state.get(KEYS[0]) is None
@@ -217,11 +227,13 @@ def test_a_lock_that_is_free_only_inside_a_command_is_not_offered() -> None:
 def test_a_backup_and_a_digest_begin_between_commands() -> None:
     """Both are requested in the middle of one, and another long one follows at once."""
     cluster = small_shares()
-    client, leader = with_old_keys(cluster), cluster.leader()
+    client = with_old_keys(cluster)
+    leader = cluster.leader()
     administrator = InMemoryClient(cluster)
     index = begin(client, set_all(b"new"))
     client.execute(set_all(b"2nd"))
-    early, late = admin_wire.DigestRequest(1, index - 1), admin_wire.DigestRequest(2, index)
+    early = admin_wire.DigestRequest(1, index - 1)
+    late = admin_wire.DigestRequest(2, index)
     administrator.send(leader, early, late)
     iterate_until(cluster, lambda: leader.replica.last_applied == index)
     digest = leader.state.digest()
@@ -246,7 +258,8 @@ def test_a_digest_that_is_requested_just_before_a_command_ends(
 ) -> None:
     """It names the index before that command. Applying must not wait for it afterwards."""
     cluster = small_shares()
-    client, leader = with_old_keys(cluster), cluster.leader()
+    client = with_old_keys(cluster)
+    leader = cluster.leader()
     index = begin(client, set_all(b"new"))
     client.execute(Put(b"other", b""))
     apply_batch = Applier._apply_batch
@@ -256,7 +269,8 @@ def test_a_digest_that_is_requested_just_before_a_command_ends(
         apply_batch(applier, first, entries, *rest)
 
     monkeypatch.setattr(Applier, "_apply_batch", never_in_vain)
-    administrator, request = InMemoryClient(cluster), admin_wire.DigestRequest(1, index - 1)
+    administrator = InMemoryClient(cluster)
+    request = admin_wire.DigestRequest(1, index - 1)
     while leader.replica.last_applied < index:
         administrator.send(leader, request)
     iterate_until(cluster, lambda: leader.state.get(b"other"))
@@ -266,9 +280,12 @@ def test_a_digest_that_is_requested_just_before_a_command_ends(
 def test_the_bytes_of_puts_count_when_they_are_applied() -> None:
     """Also in the native module. A follower gets more of them at once than a share has room for."""
     cluster = InMemoryCluster(3, body_bytes=60_000).create_cluster()
-    client, follower = cluster.connect(), cluster.follower()
+    client = cluster.connect()
+    follower = cluster.follower()
     cluster.run(ELECTION_US)
-    first, count, value = follower.replica.last_applied, 1_000, bytes(8_000)
+    first = follower.replica.last_applied
+    count = 1_000
+    value = bytes(8_000)
     entries = [
         Entry(1, EntryKind.COMMAND, client.encoded(number, Put(b"key", value)))
         for number in range(1, count + 1)
@@ -295,7 +312,9 @@ def fall_behind(client: InMemoryClient, follower: Node) -> None:
 def test_a_snapshot_begins_between_commands() -> None:
     """A follower needs one in the middle of a long command, and another one follows at once."""
     cluster = small_shares(3, Compaction(entries=4))
-    client, follower, leader = with_old_keys(cluster), cluster.follower(), cluster.leader()
+    client = with_old_keys(cluster)
+    follower = cluster.follower()
+    leader = cluster.leader()
     fall_behind(client, follower)
     cluster.run(30 * ELECTION_US)  # the leader drops the snapshot that it made meanwhile
     begin(client, set_all(b"new"))
@@ -304,7 +323,8 @@ def test_a_snapshot_begins_between_commands() -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(leader.replica._committed._applier, "apply", lambda *_: None)
         iterate_until(cluster, lambda: leader.replica._snapshots.awaits_pause)
-    state, old_store = follower.state, follower.state.store
+    state = follower.state
+    old_store = follower.state.store
     iterate_until(cluster, lambda: state.store is not old_store and not state.is_half_applied)
     assert {state.get(key).value for key in KEYS} in ({b"new"}, {b"2nd"})
     cluster.run(ELECTION_US)
@@ -315,8 +335,11 @@ def test_a_snapshot_begins_between_commands() -> None:
 def test_a_snapshot_replaces_the_store_in_the_middle_of_work(activity: str) -> None:
     """Neither the rest of a command nor the rest of a read is done on the new store."""
     cluster = small_shares(3, Compaction(entries=4))
-    client, follower, leader = with_old_keys(cluster), cluster.follower(), cluster.leader()
-    state, reader = follower.state, InMemoryClient(cluster)
+    client = with_old_keys(cluster)
+    follower = cluster.follower()
+    leader = cluster.leader()
+    state = follower.state
+    reader = InMemoryClient(cluster)
     if activity == "command":
         client.execute(set_all(b"new"))
         iterate_until(cluster, lambda: state.is_half_applied)
@@ -327,7 +350,8 @@ def test_a_snapshot_replaces_the_store_in_the_middle_of_work(activity: str) -> N
     fall_behind(client, follower)
     cluster.cut_off.clear()
     follower.replica.budget.share = 1
-    old_store, waiting = state.store, 0
+    old_store = state.store
+    waiting = 0
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(follower.replica._committed._applier, "apply", lambda *_: None)
         for _ in range(10_000):
@@ -337,15 +361,18 @@ def test_a_snapshot_replaces_the_store_in_the_middle_of_work(activity: str) -> N
                 one for one in leader.addressed_messages if one.receiver == follower.identity
             ]
             cluster.deliver()
-            waiting, was_applying = follower.replica.load.waiting, state.is_half_applied
+            waiting = follower.replica.load.waiting
+            was_applying = state.is_half_applied
             follower.iterate(messages, [], cluster.now_us)
-            answers, follower.addressed_messages = follower.addressed_messages, []
+            answers = follower.addressed_messages
+            follower.addressed_messages = []
             leader.iterate(answers, [], cluster.now_us)
             if state.store is not old_store:
                 break
     assert state.store is not old_store and (was_applying if activity == "command" else waiting)
     assert not follower.replica.load.waiting
-    cluster.nodes[follower.name], follower.replica.budget.share = follower, SHARE
+    cluster.nodes[follower.name] = follower
+    follower.replica.budget.share = SHARE
     client.execute(Put(b"last", b""))
     cluster.run(ELECTION_US // 10)
     assert state.digest() == leader.state.digest()
@@ -363,7 +390,9 @@ def send_together(node: Node, now_us: int, *requests: tuple[InMemoryClient, w.Re
 def test_small_requests_and_renewals_do_not_wait_behind_a_crowd() -> None:
     """They are answered in the iteration in which they arrive."""
     cluster = small_shares()
-    busy, other, leader = cluster.connect(), cluster.connect(), cluster.leader()
+    busy = cluster.connect()
+    other = cluster.connect()
+    leader = cluster.leader()
     other.execute(k.GrantLease(7, 10_000))
     gets = w.Read(False, tuple(w.GetRequest(number, b"a") for number in range(1_000)))
     busy.send(leader, gets, gets._replace(stale=True))
@@ -382,7 +411,8 @@ def test_small_requests_and_renewals_do_not_wait_behind_a_crowd() -> None:
 def test_a_replica_that_leads_again_takes_long_commands() -> None:
     """One that it refused as a follower does not count as work in its log."""
     cluster = small_shares(3)
-    client, first = cluster.connect(), cluster.leader()
+    client = cluster.connect()
+    first = cluster.leader()
     cluster.cut_off = {first.name}
     for sequence in range(100, 160):
         client.send(first, client.write(first, {sequence: Put(b"lost", b"")}))
@@ -395,7 +425,9 @@ def test_a_replica_that_leads_again_takes_long_commands() -> None:
 def test_renewals_do_not_stop_other_reads() -> None:
     """Also if there are more of them than an iteration can answer."""
     cluster = small_shares()
-    busy, other, leader = cluster.connect(), cluster.connect(), cluster.leader()
+    busy = cluster.connect()
+    other = cluster.connect()
+    leader = cluster.leader()
     busy.send(leader, *[w.renewal_of(lease_name(7))] * 50)
     assert other.get(leader, b"a") is None
     assert leader.replica.service.reads.alarm.due_us == NOW
@@ -404,7 +436,9 @@ def test_renewals_do_not_stop_other_reads() -> None:
 def crowded() -> tuple[InMemoryCluster, InMemoryClient, w.Write]:
     """A long command of the client waits outside the log, behind that of another."""
     cluster = small_shares(3)
-    other, client, leader = cluster.connect(), cluster.connect(), cluster.leader()
+    other = cluster.connect()
+    client = cluster.connect()
+    leader = cluster.leader()
     write = client.write(leader, {1: Put(b"short", b""), 2: set_all(b"mine")})
     send_together(leader, cluster.now_us, (other, other.write(leader, {1: set_all(b"other")})))
     send_together(leader, cluster.now_us, (client, write))
@@ -441,7 +475,8 @@ def test_a_write_that_waits_is_dropped_if_it_is_not_repeated() -> None:
 def test_a_write_that_was_refused_after_waiting_is_never_executed() -> None:
     """The leader steps down meanwhile, and is elected again. What it had proposed is unknown."""
     cluster, client, write = crowded()
-    leader, administrator = cluster.leader(), InMemoryClient(cluster)
+    leader = cluster.leader()
+    administrator = InMemoryClient(cluster)
     cluster.cut_off.add(leader.name)
     while leader.replica.latest_status.role is Role.LEADER:
         cluster.run(ELECTION_US // 10)
@@ -463,7 +498,8 @@ def test_a_full_queue_drops_a_write_without_a_refusal(monkeypatch: pytest.Monkey
     """It may be the repetition of a write that is in the log."""
     monkeypatch.setattr(intake, "WAITING_WORK_MAXIMUM", 32)
     cluster = small_shares(3)
-    client, leader = cluster.connect(), cluster.leader()
+    client = cluster.connect()
+    leader = cluster.leader()
     writes = [
         client.write(leader, {n: Put(b"a", b""), n + 1: Put(b"b", b"")}) for n in range(1, 41, 2)
     ]

@@ -6,7 +6,8 @@ import pytest
 
 from raftudp.server.replica.snapshots.compaction import Compaction
 
-SMALL, LARGE = [10] * 200, [1_000] * 9
+SMALL = [10] * 200
+LARGE = [1_000] * 9
 
 
 @pytest.mark.parametrize(

@@ -344,7 +344,8 @@ def test_ranges_at_an_old_revision(cluster: MeteredCluster) -> None:
 def test_series_of_pages_at_an_old_revision(cluster: MeteredCluster) -> None:
     """Each page undoes many changes, in steps."""
     revision = cluster.add_history(map(key, range(MANY)))
-    fetch, most = key_commands.GetRange(b"k", b"l", 3_000, False), limits.LIST_PAGES_BYTES_MAXIMUM
+    fetch = key_commands.GetRange(b"k", b"l", 3_000, False)
+    most = limits.LIST_PAGES_BYTES_MAXIMUM
     for for_etcd in (False, True):
         last = each(cluster, wire.RangePages(0, False, fetch, revision, None, for_etcd, most), FEW)
         assert {(one.page.keys[-1], one.revision) for one in last} == {(key(2_999), revision)}
@@ -495,7 +496,8 @@ def test_a_watch_from_before_the_history(start: Start) -> None:
 
 def watches(cluster: MeteredCluster, prefixes: Sequence[bytes], number: int = 0) -> Any:
     """They wait for the longest time."""
-    after, wait_ms = cluster.leader.replica.last_applied, limits.WATCH_WAIT_MS_MAXIMUM
+    after = cluster.leader.replica.last_applied
+    wait_ms = limits.WATCH_WAIT_MS_MAXIMUM
     results = cluster.send([old_wire.WatchRequest(number, one, after, wait_ms) for one in prefixes])
     cluster.settle()
     return results
@@ -722,7 +724,8 @@ def test_deletions_of_prefixes(cluster: MeteredCluster) -> None:
 )
 def test_short_commands_of_etcd(start: Start) -> None:
     """Full Writes of each kind."""
-    cluster, numbers = start(), range(1, COMMANDS_PER_REQUEST_MAXIMUM + 1)
+    cluster = start()
+    numbers = range(1, COMMANDS_PER_REQUEST_MAXIMUM + 1)
     for operations, failure in (
         (
             [key_commands.GrantLease(number, HOUR_MS) for number in numbers],
@@ -782,7 +785,8 @@ def test_the_end_of_a_restore(start: Start) -> None:
 def largest_blocks() -> list[restore_commands.RestoreBlock]:
     """Keys that the store has, each with a lease and a time to live, and the most slices."""
     numbers = range(1, 1 + limits.RESTORE_BLOCK_RECORDS_MAXIMUM)
-    keys, times = [*map(key, numbers)], [HOUR_MS.to_bytes(16)] * len(numbers)
+    keys = [*map(key, numbers)]
+    times = [HOUR_MS.to_bytes(16)] * len(numbers)
     records = [record_of(1, KeyValue(b"", bytes(128), 1, 1, 1, lease)) for lease in numbers]
     singles = names(b"n", limits.RESTORE_BLOCK_SLICES_MAXIMUM)
     return [
@@ -814,11 +818,10 @@ def test_a_restore(start: Start) -> None:
 
 def begin_keeping_switch(cluster: MeteredCluster, *prefixes: bytes) -> Callable[[], list[Any]]:
     cluster.administer(admin_wire.RaiseLevel(LEVEL_SUPPORTED))
-    keeping, sender = (
-        restore_commands.Keeping(restore_commands.LeaseRule.LIVE, prefixes),
-        [cluster.administrator],
-    )
-    blocks, state = largest_blocks(), cluster.leader.state
+    keeping = restore_commands.Keeping(restore_commands.LeaseRule.LIVE, prefixes)
+    sender = [cluster.administrator]
+    blocks = largest_blocks()
+    state = cluster.leader.state
     for one in (
         restore_commands.BeginRestore(
             1, "", restore_commands.Source.SAME_CLUSTER, 0, 0, False, keeping=keeping
@@ -836,7 +839,8 @@ def begin_keeping_switch(cluster: MeteredCluster, *prefixes: bytes) -> Callable[
 @row(restore_commands.SwitchRestore)
 def test_a_switch_that_keeps_many_keys(start: Start) -> None:
     """By a huge lease, among many other leases, and by the most prefixes."""
-    cluster, most = start(), limits.RESTORE_KEPT_PREFIXES_MAXIMUM
+    cluster = start()
+    most = limits.RESTORE_KEPT_PREFIXES_MAXIMUM
     cluster.add_keys(held := names(b"n", MANY // 5), lease=1)
     cluster.add_times([*map(lease_name, range(1, MANY // 5))], HOUR_MS, are_leases=True)
     results = begin_keeping_switch(cluster, *(key(100 * number)[:-2] for number in range(most)))
@@ -847,7 +851,8 @@ def test_a_switch_that_keeps_many_keys(start: Start) -> None:
 @row(commands.RenewTtl, key_commands.KeepLease, wire.RenewLeases, wire.Read, wire.LifetimeRequest)
 def test_renewals_during_a_switch(start: Start) -> None:
     """A crowd gets each kind of early answer, while the sessions have many results."""
-    cluster, lock = start(CROWD), limits.LOCK_PREFIX + b"large"
+    cluster = start(CROWD)
+    lock = limits.LOCK_PREFIX + b"large"
     add_sessions(cluster, full_count=500)
     taken, _ = cluster.execute(
         [
@@ -855,7 +860,8 @@ def test_renewals_during_a_switch(start: Start) -> None:
             key_commands.GrantLease(1, HOUR_MS),
         ]
     )
-    results, before = begin_keeping_switch(cluster, key(0)[:-5]), cluster.store
+    results = begin_keeping_switch(cluster, key(0)[:-5])
+    before = cluster.store
     renewals = cluster.ask(cluster.writes([commands.RenewTtl(lock, taken.revision, HOUR_MS)] * FEW))
     assert outcomes(renewals) == {Outcome.DONE}
     assert not any(
@@ -930,7 +936,8 @@ def test_many_times_to_live_end_at_once(start: Start) -> None:
 @row(key_commands.Tick, key_commands.LogRenewal, wire.RenewLeases)
 def test_many_long_leases_are_renewed_after_a_tick(start: Start) -> None:
     """Each needs a log entry."""
-    cluster, size = start(), wire.RENEWALS_MAXIMUM
+    cluster = start()
+    size = wire.RENEWALS_MAXIMUM
     leases = [*map(lease_name, range(1, 1 + 50 * size))]
     cluster.add_times(leases, HOUR_MS, are_leases=True)
     cluster.run_until(lambda: cluster.store.clock.reading_us)
@@ -1020,7 +1027,8 @@ class Talkative:
 
     def apply(self, command: bytes) -> bytes:
         if command == b"too much":
-            had_memory, Talkative.has_memory = Talkative.has_memory, False
+            had_memory = Talkative.has_memory
+            Talkative.has_memory = False
             if not had_memory:
                 raise MemoryError
         return bytes(limits.CALL_RESULT_BYTES_MAXIMUM)

@@ -94,9 +94,11 @@ def test_a_full_store_takes_only_what_adds_no_data() -> None:
 
 def test_the_keys_of_the_gateway_have_a_reserve() -> None:
     """Records of requests can't use up the room for tokens and sign-in codes."""
-    writer, value = Writer(), bytes(SYSTEM_RESERVE_BYTES // 5)
+    writer = Writer()
+    value = bytes(SYSTEM_RESERVE_BYTES // 5)
     writer.fill()
-    done, full = Outcome.DONE, RefusalReason.STORE_FULL
+    done = Outcome.DONE
+    full = RefusalReason.STORE_FULL
     records = [writer.write(Put(REQUEST_RECORD_PREFIX + b"%d" % n, value)) for n in range(3)]
     assert records == [done, done, full]
     assert writer.write(CompareAndSet(TOKEN_RECORD_PREFIX + b"a", None, value)) is done
@@ -158,7 +160,8 @@ def test_pending_deletes_take_no_room() -> None:
 def test_a_new_leader_counts_what_it_has_in_its_log() -> None:
     """The previous leader accepted these writes, and they are not applied yet."""
     writer = Writer()
-    cluster, before = writer.replicas, writer.leader
+    cluster = writer.replicas
+    before = writer.leader
     first, second = (node for node in cluster.nodes.values() if node is not before)
     keys = writer.fill()
     for number in range(keys):
@@ -204,7 +207,8 @@ def test_a_leader_that_is_elected_again_counts_the_log_again() -> None:
     limit.begin_iteration(leads=True)
     assert limit.admits((bytes(16), 1, 1), put)
     limit.forget_all()
-    log.last_log_index, log.size_bytes = 100, LIMIT
+    log.last_log_index = 100
+    log.size_bytes = LIMIT
     limit.begin_iteration(leads=True)
     assert not limit.admits((bytes(16), 1, 2), put)
 
@@ -292,7 +296,8 @@ def test_each_change_of_the_fullness_is_logged_once() -> None:
 
 def test_access_can_be_ended_in_a_full_store() -> None:
     """Records of logins can't use up the room that the removal of a token needs."""
-    writer, value = Writer(), bytes(SYSTEM_RESERVE_BYTES // 3)
+    writer = Writer()
+    value = bytes(SYSTEM_RESERVE_BYTES // 3)
     writer.fill()
     records = [writer.write(Put(LOGIN_RECORD_PREFIX + key, value)) for key in (b"a", b"b")]
     assert records == [Outcome.DONE, RefusalReason.STORE_FULL]
@@ -300,7 +305,8 @@ def test_access_can_be_ended_in_a_full_store() -> None:
 
 
 def test_only_a_deletion_makes_room_in_a_transaction() -> None:
-    state, put = state_with(Put(b"a", VALUE)), PutKey(b"b", VALUE)
+    state = state_with(Put(b"a", VALUE))
+    put = PutKey(b"b", VALUE)
     assert state.growth_of(Txn((), (DeleteRange(b"a"), put))) <= 0
     for step in (GetRange(b"a"), PutKey(b"a", keeps_value=True)):
         assert state.growth_of(Txn((), (step, put))) >= len(VALUE)

@@ -19,7 +19,9 @@ class Scene:
     """Three replicas with 20 keys, which take several steps to read."""
 
     def __init__(self, cluster: InMemoryCluster) -> None:
-        self.replicas, self.client, self.leader = cluster, cluster.connect(), cluster.leader()
+        self.replicas = cluster
+        self.client = cluster.connect()
+        self.leader = cluster.leader()
         self.put(20)
         cluster.run(1_000_000)
 

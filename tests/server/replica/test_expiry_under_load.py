@@ -42,9 +42,12 @@ def test_the_delay_in_a_flood_is_bounded(
     kind: str, level: int, callers: int, batch: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(metered_cluster, "WORK_US", 8)  # a slow machine needs fewer writes
-    cluster, numbers = MeteredCluster(callers, level=level), itertools.count(1)
+    cluster = MeteredCluster(callers, level=level)
+    numbers = itertools.count(1)
     ends: deque[tuple[int, TimesToLive, bytes]] = deque()
-    begin, check, delays_us = TtlExpiry._begin, cluster.check, []
+    begin = TtlExpiry._begin
+    check = cluster.check
+    delays_us = []
 
     def note_begin(expiry: TtlExpiry, name: bytes, now_us: int) -> None:
         begin(expiry, name, now_us)
@@ -98,7 +101,8 @@ def test_late_expiry_slows_only_the_writes_that_add_to_it(burst: MeteredCluster)
 
 
 def test_a_large_lease_ends_although_slowed_writes_fill_the_log() -> None:
-    state, log_work = enabled(), LogWork(ITERATION_SHARE_WORK)
+    state = enabled()
+    log_work = LogWork(ITERATION_SHARE_WORK)
     execute(state, GrantLease(1, TTL_MS), *(Txn((), (PutKey(key(n), b"", 1),)) for n in range(200)))
     while log_work.has_room:
         log_work.add(ITERATION_SHARE_WORK)

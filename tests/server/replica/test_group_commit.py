@@ -33,7 +33,8 @@ class Leader:
     """Has begun a round with each of these lists of clients."""
 
     def __init__(self, *rounds: Iterable[int]) -> None:
-        self.group, self.now_us = GroupCommit(), 0
+        self.group = GroupCommit()
+        self.now_us = 0
         for clients in rounds:
             assert self.arrive(*map(write_of, clients))
 
@@ -43,7 +44,8 @@ class Leader:
 
 
 def test_a_round_waits_for_all_but_two_busy_clients_and_keeps_their_order() -> None:
-    leader, writes = Leader(range(8), range(8)), [write_of(n) for n in (99, 5, 4, 3, 2, 1, 0)]
+    leader = Leader(range(8), range(8))
+    writes = [write_of(n) for n in (99, 5, 4, 3, 2, 1, 0)]
     assert [leader.arrive(write) for write in writes] == [[]] * 6 + [writes]
     assert leader.group.due_us == NEVER
     assert leader.arrive(*writes) == writes  # the earlier group does not come again
@@ -72,13 +74,15 @@ def test_nobody_waits_for_clients_that_write_now_and_then(pause_us: int) -> None
 )
 def test_the_handover_of_a_lock_begins_the_round(operation: Operation) -> None:
     plain = write_of(1, Txn((), (PutKey(b"k", b"v"),)))
-    leader, writes = Leader(range(8), range(8)), [plain, write_of(2, operation)]
+    leader = Leader(range(8), range(8))
+    writes = [plain, write_of(2, operation)]
     assert [leader.arrive(write) for write in writes] == [[], writes]
 
 
 @pytest.mark.parametrize("cut", [0, 20, -1])
 def test_a_malformed_write_is_passed_on(cut: int) -> None:
-    leader, write = Leader(range(8), range(8)), write_of(1, Txn((), (DeleteRange(b"k"),)), cut)
+    leader = Leader(range(8), range(8))
+    write = write_of(1, Txn((), (DeleteRange(b"k"),)), cut)
     assert (leader.arrive(write) or leader.arrive(after_us=WAIT_US_MAXIMUM)) == [write]
 
 
@@ -106,7 +110,8 @@ def test_a_full_group_begins_the_round() -> None:
 
 
 def test_other_requests_do_not_wait() -> None:
-    leader, hello = Leader(range(8), range(8)), write_of(1)._replace(request=Hello(1))
+    leader = Leader(range(8), range(8))
+    hello = write_of(1)._replace(request=Hello(1))
     assert leader.arrive(write_of(1), hello) == [hello]
     assert [*leader.arrive(hello)] == [hello]
     assert leader.arrive(hello, after_us=WAIT_US_MAXIMUM) == [write_of(1), hello]

@@ -47,7 +47,8 @@ class Store:
         return answer
 
     def page(self, first: bytes, revision: int = 0) -> w.RangePage:
-        fetch, entries = k.GetRange(first, b"l", None, False), 0 if revision else None
+        fetch = k.GetRange(first, b"l", None, False)
+        entries = 0 if revision else None
         return self.ask(w.RangePages(NEW, False, fetch, revision, entries, True, 0))
 
     def watch(self, prefix: bytes, after: int) -> w.WatchPage:
@@ -115,7 +116,8 @@ def test_compact_does_not_stop_a_list_that_has_begun(store: Store, is_finished: 
 
 def test_the_end_of_one_list_does_not_stop_an_equal_one(store: Store) -> None:
     """The callers of a server have the same process, and often the same range and revision."""
-    slow, fast = store.page(b"k"), store.page(b"a")
+    slow = store.page(b"k")
+    fast = store.page(b"a")
     store.page(b"k49", fast.revision)
     store.write(1)
     store.compact(30 * SECOND)

@@ -124,7 +124,8 @@ def test_a_recovery_ends_watches(has_advance: bool) -> None:
     revisions have advanced, which it causes itself. Usually the recovery has advanced them.
     """
     client = upgraded(ONE_REVISION)
-    cluster, leader = client.replicas, client.replicas.leader()
+    cluster = client.replicas
+    leader = client.replicas.leader()
     watcher = InMemoryClient(cluster)
     watch = old_wire.EventsRequest(
         1, b"a", b"", Place(leader.replica.last_applied), False, False, 9_000
@@ -175,7 +176,8 @@ def test_a_watch_is_told_if_a_deletion_is_too_large_for_it(
     cluster: InMemoryCluster, client: InMemoryClient, leader: Node, count: int, key_bytes: int
 ) -> None:
     """The answer has the form that older clients take for lost changes."""
-    store, after = leader.state.store, leader.replica.last_applied
+    store = leader.state.store
+    after = leader.replica.last_applied
     for number in range(count):
         store.records.put((b"%d" % number).ljust(key_bytes), after.to_bytes(8))
     assert not client.send(leader, old_wire.WatchRequest(1, b"", after, 1_000))
@@ -258,7 +260,8 @@ def test_another_command_with_a_used_number_gets_the_first_receipt(
     client: InMemoryClient, leader: Node, first: k.KeyspaceWrite
 ) -> None:
     """Only a faulty client sends this. The receipt does not fit it, and the leader must go on."""
-    other, sequence = k.Txn(success=(k.GetRange(b"a"), k.Txn(), k.Txn())), next(client.sequences)
+    other = k.Txn(success=(k.GetRange(b"a"), k.Txn(), k.Txn()))
+    sequence = next(client.sequences)
     receipts = [
         decode_result(answer.data)[0]
         for operation in (first, other)

@@ -13,7 +13,9 @@ from tests.in_memory_cluster import ELECTION_US, InMemoryCluster
 def test_it_serves_nobody_and_is_not_ready() -> None:
     """It has gone back while it was cut off. The leader goes on, and does not count on it."""
     cluster = InMemoryCluster(3).run_version(LEVEL_SUPPORTED - 1).create_cluster()
-    client, leader, old = cluster.connect(), cluster.leader(), cluster.follower()
+    client = cluster.connect()
+    leader = cluster.leader()
+    old = cluster.follower()
     client.result(Put(b"a", b"1"))
     cluster.run_version(LEVEL_SUPPORTED).run(ELECTION_US)
     state = old.replica._server._state

@@ -43,8 +43,10 @@ from tests.in_memory_cluster import (
 from tests.server.replica.watched_store import SECOND, WatchedStore
 
 KEY = b"raftudp/lock/a"
-TAKEN, FREE = Put(KEY, b"1 me"), Delete(KEY)
-ATTEMPT, RELEASE = PutWithTtl(KEY, b"me", 10_000, 0, 1), Transaction((), (), (KEY,))
+TAKEN = Put(KEY, b"1 me")
+FREE = Delete(KEY)
+ATTEMPT = PutWithTtl(KEY, b"me", 10_000, 0, 1)
+RELEASE = Transaction((), (), (KEY,))
 
 
 class Leader(WatchedStore):
@@ -176,7 +178,8 @@ def test_a_leader_has_room_for_a_limited_number_of_clients() -> None:
 
 def test_only_the_leader_has_queues(cluster: InMemoryCluster, client: InMemoryClient) -> None:
     """Another replica lets the client try. A leader that is cut off sends its clients away."""
-    leader, follower = cluster.leader(), cluster.follower()
+    leader = cluster.leader()
+    follower = cluster.follower()
     client.execute(TAKEN)
     cluster.run(ELECTION_US)
     after = leader.replica.last_applied

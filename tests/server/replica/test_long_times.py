@@ -36,8 +36,10 @@ class TimingLeader:
     """One term, without Raft. Each term has its own clock, which begins at 0."""
 
     def __init__(self, state: ReplicatedState, *, unapplied: int = 0, epoch: int = 0) -> None:
-        self.state, self.now_us = state, 0
-        self.keys, self.leases = TtlExpiry(state, LogWork(1)), LeaseExpiry(state, LogWork(1))
+        self.state = state
+        self.now_us = 0
+        self.keys = TtlExpiry(state, LogWork(1))
+        self.leases = LeaseExpiry(state, LogWork(1))
         self.ticks = Ticks(state, (self.keys, self.leases))
         self.proposed: list[bytes] = []
         for expiry in (self.keys, self.leases):
@@ -210,7 +212,8 @@ def test_each_term_counts_only_its_own_time(cluster: InMemoryCluster) -> None:
     cluster.write(QUOTA)
     cluster.run(SECOND)
     for _ in range(3):
-        earlier, began_us = cluster.leader(), cluster.now_us
+        earlier = cluster.leader()
+        began_us = cluster.now_us
         reading_us = earlier.state.store.clock.reading_us
         cluster.cut_off.add(earlier.name)
         cluster.run(ELECTION_US)
@@ -237,7 +240,9 @@ def test_an_idle_leader_ticks_once_it_has_a_long_time_and_the_level(
 def test_an_idle_leader_logs_a_renewal_at_once() -> None:
     """Its holder would otherwise get no confirmation, and give the lease up."""
     cluster = one_replica()
-    client, leader, renewal = cluster.connect(), cluster.leader(), renewal_of(lease_name(7))
+    client = cluster.connect()
+    leader = cluster.leader()
+    renewal = renewal_of(lease_name(7))
     client.execute(GrantLease(7, HOUR_MS))
     cluster.run(TICK_INTERVAL_US + SECOND)
     client.send(leader, renewal)

@@ -93,7 +93,8 @@ def test_clients_that_wait_for_a_lock_get_rising_places(client: InMemoryClient) 
 
 def test_a_watch_continues_across_an_advance(client: InMemoryClient, leader: Node) -> None:
     """As in `restore --replace`. A replica that lacks the advance answers once it has it."""
-    cluster, follower = client.replicas, client.replicas.follower()
+    cluster = client.replicas
+    follower = client.replicas.follower()
     start = get(client, b"")[1]
     first = client.result(Put(b"a", b"")).revision
     deleted = client.result(Delete(b"a")).revision
@@ -131,7 +132,8 @@ def test_numbers_from_before_the_level_keep_working() -> None:
     leader = client.replicas.leader()
     client.execute(k.AdvanceRevision(HIGH))
     client.execute(Put(b"a", b""), Put(b"b", b""))
-    held, other = leader.replica.last_applied - 1, leader.replica.last_applied
+    held = leader.replica.last_applied - 1
+    other = leader.replica.last_applied
     client.result(Delete(b"absent"))
     position = get(client, b"a")[1]
     assert held < other < position < STEP
@@ -199,7 +201,8 @@ def test_revisions_rise_through_a_second_recovery(client: InMemoryClient) -> Non
 def test_unconfirmed_writes_of_the_survivor_get_a_new_revision(level: int) -> None:
     """The survivor was a leader that was cut off. Its successor gave their revisions to others."""
     client = upgraded(level)
-    cluster, other = client.replicas, client.replicas.connect()
+    cluster = client.replicas
+    other = client.replicas.connect()
     confirmed = client.result(Put(b"confirmed", b"")).revision
     client.execute(k.GrantLease(7, 900_000))
     survivor = cluster.leader()

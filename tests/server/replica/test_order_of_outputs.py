@@ -41,7 +41,8 @@ from raftudp.server.replica.self_report import Identity
 from tests.in_memory_cluster import BODY_BYTES, CLUSTER, Watcher
 from tests.server.runtime.server_statuses import LEADER
 
-ME, OTHER = ServerId("a", b"a" * 16), ServerId("b", b"b" * 16)
+ME = ServerId("a", b"a" * 16)
+OTHER = ServerId("b", b"b" * 16)
 APPEND = AppendEntries(1, 1, 0, 0, 0, ())
 VOTE = RequestVoteResponse(1, True)
 NOOP = Entry(1, EntryKind.NOOP, b"")
@@ -150,9 +151,11 @@ def addressed(*messages: Message) -> list[AddressedMessage]:
 
 def test_durable_then_sent_then_applied() -> None:
     """If the storage writes at once, the order is: write, send, apply."""
-    script, diary = Script(Role.FOLLOWER), Diary(at_once=True)
+    script = Script(Role.FOLLOWER)
+    diary = Diary(at_once=True)
     outputs = Outputs(entries=[NOOP], first_index=1, messages=addressed(VOTE))
-    outputs.committed, outputs.first_committed = [NOOP], 1
+    outputs.committed = [NOOP]
+    outputs.first_committed = 1
     script.outputs = [outputs]
     replica(script, diary).handle([], [], 1)
     assert diary.lines == ["write", "RequestVoteResponse", "apply 1"]
@@ -160,7 +163,8 @@ def test_durable_then_sent_then_applied() -> None:
 
 def test_followers_write_while_their_leader_does() -> None:
     """AppendEntries leave before the leader's own write, however fast that is."""
-    script, diary = Script(Role.LEADER), Diary(at_once=True)
+    script = Script(Role.LEADER)
+    diary = Diary(at_once=True)
     script.outputs = [Outputs(entries=[NOOP], first_index=4, messages=addressed(VOTE, APPEND))]
     replica(script, diary).handle([], [], 1)
     assert diary.lines == ["AppendEntries", "write", "RequestVoteResponse"]
@@ -174,7 +178,8 @@ def test_a_leader_sends_nothing_before_its_term_is_durable(promise: Outputs) -> 
 
     So AppendEntries wait until the term and the cluster are durable, also in later steps.
     """
-    script, diary = Script(Role.LEADER), Diary(at_once=False)
+    script = Script(Role.LEADER)
+    diary = Diary(at_once=False)
     promise.messages = addressed(APPEND)
     script.outputs = [promise, Outputs(entries=[NOOP], first_index=4, messages=addressed(APPEND))]
     alone = replica(script, diary)
@@ -221,7 +226,8 @@ def test_a_single_leader_does_not_wait_for_answers() -> None:
 
 def test_pieces_overtake_a_slow_write_and_their_reports_do_not() -> None:
     """A report before an earlier acceptance would make the leader send that entry again."""
-    script, diary = Script(Role.FOLLOWER), Diary(at_once=False)
+    script = Script(Role.FOLLOWER)
+    diary = Diary(at_once=False)
     piece = EntryPiece(1, 1, 0, 0, 0, 1, 3, 1, 0, b"x")
     run = run_of(piece._replace(data=b"xy"), 1)
     messages = addressed(EntryPiecesReceived(1, 1, 0, 1, (0, 1)), piece, run)
@@ -232,7 +238,8 @@ def test_pieces_overtake_a_slow_write_and_their_reports_do_not() -> None:
 
 def test_only_append_entries_overtake_a_slow_write() -> None:
     """A vote waits for the disk. The leader also counts itself only after the write."""
-    script, diary = Script(Role.LEADER), Diary(at_once=False)
+    script = Script(Role.LEADER)
+    diary = Diary(at_once=False)
     script.outputs = [Outputs(entries=[NOOP], first_index=4, messages=addressed(VOTE, APPEND))]
     slow = replica(script, diary)
     slow.handle([], [], 1)
@@ -245,7 +252,8 @@ def test_only_append_entries_overtake_a_slow_write() -> None:
 
 def test_later_messages_wait_behind_an_earlier_write() -> None:
     """They may depend on data that is not durable yet, also if their own step wrote nothing."""
-    script, diary = Script(Role.FOLLOWER), Diary(at_once=False)
+    script = Script(Role.FOLLOWER)
+    diary = Diary(at_once=False)
     script.outputs = [Outputs(hard_state=HardState(1, OTHER)), Outputs(messages=addressed(VOTE))]
     slow = replica(script, diary)
     slow.handle([], [], 1)
@@ -257,7 +265,8 @@ def test_later_messages_wait_behind_an_earlier_write() -> None:
 
 def test_a_follower_gives_signs_of_life_while_its_disk_is_slow() -> None:
     """Not at once, because most syncs are quick. And not for ever: that disk is broken."""
-    script, diary = Script(Role.FOLLOWER), Diary(at_once=False)
+    script = Script(Role.FOLLOWER)
+    diary = Diary(at_once=False)
     answer = acceptance(1, 7, 4, 0, 0)
     script.outputs = [Outputs(entries=[NOOP], first_index=4, messages=addressed(answer))]
     slow = replica(script, diary)
@@ -283,7 +292,8 @@ def test_the_core_learns_when_its_vote_is_durable() -> None:
 
 def test_writes_are_released_in_order() -> None:
     """Each finished write releases the messages that waited for it, and no others."""
-    script, diary = Script(Role.FOLLOWER), Diary(at_once=False)
+    script = Script(Role.FOLLOWER)
+    diary = Diary(at_once=False)
     script.outputs = [
         Outputs(hard_state=HardState(term, None), messages=addressed(VOTE)) for term in (1, 2, 3)
     ]
@@ -298,7 +308,8 @@ def test_writes_are_released_in_order() -> None:
 
 def test_a_step_without_data_is_not_written() -> None:
     """It only sends messages."""
-    script, diary = Script(Role.FOLLOWER), Diary(at_once=True)
+    script = Script(Role.FOLLOWER)
+    diary = Diary(at_once=True)
     script.outputs = [Outputs(messages=addressed(APPEND))]
     replica(script, diary).handle([], [], 1)
     assert diary.lines == ["AppendEntries"]
@@ -324,7 +335,8 @@ def test_ready_needs_a_committed_membership_and_what_was_committed_when_it_joine
     script.outputs = [Outputs(trace=[news])]
     joining.handle([], [], 1)
     assert joining.state(0) == "returning"
-    script.membership_committed, script.commit_index = True, 2
+    script.membership_committed = True
+    script.commit_index = 2
     script.outputs = [
         Outputs(trace=[news], committed=[NOOP], first_committed=1),
         Outputs(committed=[NOOP], first_committed=2),
@@ -358,7 +370,8 @@ def test_after_a_restart_ready_waits_for_the_log_that_the_disk_kept() -> None:
 
 def test_each_instance_is_told_the_size_of_a_path_once() -> None:
     """The runtime repeats it, and does not know when an instance ends."""
-    script, diary = Script(Role.FOLLOWER), Diary(at_once=False)
+    script = Script(Role.FOLLOWER)
+    diary = Diary(at_once=False)
     script.outputs = [Outputs(), Outputs(instance_ended=True)]
     reborn = replica(script, diary)
     told = []
@@ -373,7 +386,8 @@ def test_an_ended_instance_sends_nothing() -> None:
     """Everything that waits for the slow writes of the old instance is dropped, although the
     storage still reports them.
     """
-    script, diary = Script(Role.FOLLOWER), Diary(at_once=False)
+    script = Script(Role.FOLLOWER)
+    diary = Diary(at_once=False)
     script.outputs = [
         Outputs(hard_state=HardState(1, OTHER), messages=addressed(VOTE)),
         Outputs(instance_ended=True, messages=addressed(VOTE)),

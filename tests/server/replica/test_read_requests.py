@@ -40,7 +40,8 @@ def test_a_granted_read_waits_until_its_index_is_applied() -> None:
     """A read with read index 2 is not answered at index 1. It is answered at index 2, and the
     answer names it.
     """
-    store, responses = ReplicatedState(decode_command), ResponseBatcher(lambda _: 944)
+    store = ReplicatedState(decode_command)
+    responses = ResponseBatcher(lambda _: 944)
     budget = WorkBudget(0)
     reads = Reads(
         store,
@@ -92,7 +93,8 @@ def test_reads_during_a_round_share_the_next_one(
 ) -> None:
     """The earlier round does not confirm them. The next one starts as soon as it has ended."""
     arrive(client, 1, 2, 3)
-    (question, _), leader.addressed_messages = leader.addressed_messages, []
+    question, _ = leader.addressed_messages
+    leader.addressed_messages = []
     follower = cluster.nodes[question.receiver.name]
     follower.replica.handle([question], [], cluster.now_us)
     leader.replica.handle([follower.addressed_messages.pop()], [], cluster.now_us)

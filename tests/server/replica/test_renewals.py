@@ -110,7 +110,8 @@ def test_a_renewal_is_accepted_when_other_reads_are_refused(
 
 def test_the_largest_renewal_fits_into_a_datagram() -> None:
     """So does its answer. More names, or a part of one, are invalid."""
-    names, most = lease_name(7) * w.RENEWALS_MAXIMUM, INTEGER_MAXIMUM
+    names = lease_name(7) * w.RENEWALS_MAXIMUM
+    most = INTEGER_MAXIMUM
     request = w.renewal_of(names)._replace(request=most)
     answer = w.RenewalAnswer(most, most, (LEASE_TTL_MS_MAXIMUM,) * w.RENEWALS_MAXIMUM)
     assert decode_request(encode_request(request)) == request

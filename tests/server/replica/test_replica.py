@@ -121,7 +121,8 @@ def test_a_follower_waits_for_a_snapshot_until_the_machine_can_be_saved(
     """The leader serves its clients meanwhile."""
     monkeypatch.setattr(own_machine, "COMMANDS_UNTIL_RETRY", 1)
     cluster = InMemoryCluster(3, Compaction(entries=4), machine=Words).create_cluster()
-    client, behind = cluster.connect(), cluster.follower()
+    client = cluster.connect()
+    behind = cluster.follower()
     client.command(cluster.leader(), StartMachine())
     with monkeypatch.context() as patch:
         patch.setattr(Words, "save", Mock(side_effect=OSError))

@@ -82,7 +82,8 @@ def test_refused_writes_reach_no_log(
     early = client.write(leader, {next(client.sequences): Put(b"a", b"earlier")})
     result = client.ask(leader, early, w.WriteAnswer)
     client.result(beginning())
-    applied, reports = leader.replica.last_applied, len(leader.watcher.reports)
+    applied = leader.replica.last_applied
+    reports = len(leader.watcher.reports)
     for write in (
         Put(b"a", b""),
         k.PlainPut(b"a", b""),
@@ -259,7 +260,8 @@ def test_a_replica_that_has_not_applied_the_opening_does_not_look_empty(
 ) -> None:
     """It knows that the opening is committed, but its budget ends before the pending restore."""
     new = InMemoryCluster(3).create_cluster(is_open=False)
-    client, follower = InMemoryClient(new), new.follower()
+    client = InMemoryClient(new)
+    follower = new.follower()
     monkeypatch.setattr(follower.replica._committed._applier, "apply", lambda *_: None)
     client.command(new.leader(), admin_wire.OpenForRestore(CLUSTER))
     while not follower.replica.latest_status.is_open:

@@ -57,7 +57,8 @@ def large_block(number: int, size_bytes: int) -> RestoreBlock:
 
 def test_restored_times_to_live_are_whole_and_end() -> None:
     """Also of a key that was about to expire. The replaced store is freed."""
-    scene, leased = Scene(), PutWithTtl(b"a", b"", 5_000, None, None)
+    scene = Scene()
+    leased = PutWithTtl(b"a", b"", 5_000, None, None)
     scene.execute(leased, BEGIN, backup_of(state_with(leased, GrantLease(7, 5_000))))
     scene.replicas.run(5 * SECOND)
     scene.execute(SWITCH)
@@ -70,7 +71,8 @@ def test_restored_times_to_live_are_whole_and_end() -> None:
 
 def test_a_closed_store_ends_no_lease_that_is_renewed_with_a_known_one() -> None:
     """A server renews the leases of all its callers in one request."""
-    scene, both = Scene(), w.RenewLeases(1, lease_name(7) + lease_name(8))
+    scene = Scene()
+    both = w.RenewLeases(1, lease_name(7) + lease_name(8))
     scene.client.execute(GrantLease(8, 60_000), BEGIN._replace(expects_empty=True))
     refused = scene.client.ask(scene.leader, both, w.RequestRefused)
     assert refused.reason is w.RefusalReason.RESTORING
@@ -108,7 +110,8 @@ def test_a_snapshot_during_a_restore_is_no_further_copy_of_the_data() -> None:
     scene.execute(*[large_block(number, 50_000) for number in range(100)])
     scene.leave_follower_behind()
     replica = scene.leader.replica
-    outgoing, store = replica._snapshots._outgoing, scene.follower.state.store
+    outgoing = replica._snapshots._outgoing
+    store = scene.follower.state.store
     tracemalloc.start()
     try:
         outgoing.begin(replica._server.snapshot_head(replica.last_applied))

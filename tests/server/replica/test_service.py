@@ -78,7 +78,8 @@ def test_hello_returns_process_and_leader(cluster: InMemoryCluster, client: InMe
     """Every replica answers who the leader is, its address, and the process that a Write must
     name.
     """
-    follower, leader = cluster.follower(), cluster.leader()
+    follower = cluster.follower()
+    leader = cluster.leader()
     (answer,) = client.send(follower, Hello(3))
     member = cluster.membership.member(leader.name)
     assert member is not None
@@ -89,7 +90,8 @@ def test_hello_returns_process_and_leader(cluster: InMemoryCluster, client: InMe
 def test_an_empty_replica_refuses_requests() -> None:
     """It knows no leader, accepts no writes, and answers no read from its empty store."""
     cluster = InMemoryCluster(3)
-    client, node = InMemoryClient(cluster), cluster.nodes["ss-0"]
+    client = InMemoryClient(cluster)
+    node = cluster.nodes["ss-0"]
     assert client.send(node, Hello(1)) == [HelloAnswer(1, node.process, NOBODY, False, PROTOCOL)]
     for read in (
         Read(True, (GetRequest(2, b"a"),)),
@@ -104,7 +106,9 @@ def test_an_empty_replica_refuses_requests() -> None:
 
 def test_an_empty_replica_names_the_leader_that_it_heard_of(cluster: InMemoryCluster) -> None:
     """So a client finds the cluster although it knows only this replica, which was removed."""
-    client, leader, node = InMemoryClient(cluster), cluster.leader(), cluster.follower()
+    client = InMemoryClient(cluster)
+    leader = cluster.leader()
+    node = cluster.follower()
     client.send(leader, Admin(3, client.challenge(leader), RemoveMember(node.name)))
     cluster.run(10 * ELECTION_US)
     assert node.replica.status(cluster.now_us).cluster is None
@@ -149,7 +153,8 @@ def test_a_write_for_another_process_is_refused(client: InMemoryClient, leader: 
 
 def test_a_follower_names_the_leader(cluster: InMemoryCluster, client: InMemoryClient) -> None:
     """Writes and linearizable reads are refused with the leader's name and address."""
-    follower, leader = cluster.follower(), cluster.leader()
+    follower = cluster.follower()
+    leader = cluster.leader()
     refusal, other = client.send(
         follower,
         client.write(follower, {1: Put(b"a", b"1")}),
@@ -247,7 +252,8 @@ def test_commands_of_two_clients_do_not_share_a_write(
     cluster: InMemoryCluster, client: InMemoryClient
 ) -> None:
     """A Write has commands of one client only."""
-    other, leader = InMemoryClient(cluster), cluster.leader()
+    other = InMemoryClient(cluster)
+    leader = cluster.leader()
     mixed = (client.encoded(1, Delete(b"a")), other.encoded(1, Delete(b"a")))
     assert client.send(leader, Write(leader.process, 1, mixed)) == []
 
@@ -277,7 +283,8 @@ def test_slow_requests_are_reported(
 
 def test_a_linearizable_read_waits_for_a_quorum(cluster: InMemoryCluster) -> None:
     """When a quorum has answered, it gets the applied state."""
-    client, leader = InMemoryClient(cluster), cluster.leader()
+    client = InMemoryClient(cluster)
+    leader = cluster.leader()
     cluster.cut_off.add(leader.name)
     assert client.send(leader, Read(False, (GetRequest(9, b"a"),))) == []
     cluster.cut_off.clear()
@@ -311,7 +318,8 @@ def test_a_replica_without_a_machine_refuses_queries(client: InMemoryClient, lea
 def test_a_list_has_pages(client: InMemoryClient, leader: Node) -> None:
     """In order. Each page begins after the last key of the page before."""
     client.execute(*(Put(b"page%d" % number, b"v") for number in range(1, 6)))
-    after, found = None, []
+    after = None
+    found = []
     while True:
         answer = client.ask(leader, List(1, False, b"page", after, 2), ListAnswer)
         found += [item.key for item in answer.items]
@@ -328,7 +336,8 @@ def receive_in_parts(
     client: InMemoryClient, node: Node, answers: list[Answer], loses: int
 ) -> bytes:
     """Receive an answer in parts as a client does. Every `loses`-th part is lost once."""
-    incoming, lost = None, set()
+    incoming = None
+    lost = set()
     for _ in range(10_000):
         for part in answers:
             assert isinstance(part, Part)
@@ -356,7 +365,9 @@ def test_a_large_value_travels_both_ways_in_parts(loses: int) -> None:
     value = bytes(range(256)) * (VALUE_BYTES_OLD // 256)
     body = encode_request(client.write(leader, {1: Put(b"large", value)}))
     outgoing = OldOutgoing(1, body, BODY_BYTES - 64)
-    parts, lost, answers = outgoing.parts(), set[int](), list[Answer]()
+    parts = outgoing.parts()
+    lost = set[int]()
+    answers = list[Answer]()
     for _ in range(10_000):
         if not parts:
             break
@@ -387,7 +398,9 @@ def test_a_repeated_get_is_left_out_of_a_shared_answer(
 
 def test_an_answer_begins_again_in_smaller_parts_if_the_path_shrinks() -> None:
     """Its request still gets no second answer, and its memory is freed at the end."""
-    origin, sizes, receiver = Origin(("10.0.0.9", 1), bytes(16)), [1_400], PartReceiver()
+    origin = Origin(("10.0.0.9", 1), bytes(16))
+    sizes = [1_400]
+    receiver = PartReceiver()
     messages = large_messages.LargeMessages(
         ResponseBatcher(lambda _: sizes[-1]), lambda _: sizes[-1], WorkBudget(0)
     )
@@ -501,7 +514,8 @@ def test_a_challenge_is_valid_for_its_process(
     cluster: InMemoryCluster, client: InMemoryClient
 ) -> None:
     """Another process refuses it, and an invented one is refused too."""
-    leader, other = cluster.leader(), InMemoryClient(cluster)
+    leader = cluster.leader()
+    other = InMemoryClient(cluster)
     mine = Admin(1, client.challenge(leader), Stop())
     assert refused(RefusalReason.CHALLENGE, other.send(leader, mine))
     made_up = Admin(1, b"?" * 16, Stop())
@@ -521,7 +535,9 @@ def test_leadership_is_transferred_by_name(cluster: InMemoryCluster) -> None:
     """The named server becomes the leader. For an unknown name, and on a follower, the request is
     refused.
     """
-    client, leader, follower = InMemoryClient(cluster), cluster.leader(), cluster.follower()
+    client = InMemoryClient(cluster)
+    leader = cluster.leader()
+    follower = cluster.follower()
     answer = client.command(leader, Transfer("ss-9"))
     assert refused(RefusalReason.NO_TARGET, [answer])
     assert refused(RefusalReason.NOT_LEADER, [client.command(follower, Transfer(""))])
@@ -536,7 +552,8 @@ def test_a_cluster_is_created_once() -> None:
     Another one is refused, and so is one that does not name this replica.
     """
     cluster = InMemoryCluster(3)
-    client, node = InMemoryClient(cluster), cluster.nodes["ss-0"]
+    client = InMemoryClient(cluster)
+    node = cluster.nodes["ss-0"]
     other = Cluster(b"another-cluster!", 1, b"another-epoch-id")
     strange = CreateCluster(CLUSTER, Membership(cluster.membership.members[1:]))
     assert refused(RefusalReason.ALREADY_BOUND, [client.command(node, strange)])

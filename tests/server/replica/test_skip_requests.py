@@ -58,7 +58,8 @@ def lose_leader(cluster: InMemoryCluster) -> None:
 @pytest.mark.parametrize("value", [b"v", bytes(5_000)], ids=["one entry", "in parts"])
 def test_a_write_that_was_refused_needs_force(cluster: InMemoryCluster, value: bytes) -> None:
     """Large results ended its session. Without them, the write would be executed."""
-    idle, busy = cluster.connect(), cluster.connect()
+    idle = cluster.connect()
+    busy = cluster.connect()
     index = busy.execute(Call(b"big"))[0].revision
     for _ in range(4):
         cluster.connect().execute(Call(b"long65000"))
@@ -73,7 +74,8 @@ def test_a_write_that_was_refused_needs_force(cluster: InMemoryCluster, value: b
 
 def test_an_acknowledged_write_is_lost_only_by_force(cluster: InMemoryCluster) -> None:
     """The answer `MemoryError` is longer than the first result, and would end a session."""
-    idle, busy = cluster.connect(), cluster.connect()
+    idle = cluster.connect()
+    busy = cluster.connect()
     for size in (65_000, 65_000, 65_000, 5_000 - 5 * 129):
         busy.execute(Call(b"long%d" % size))
     index = busy.execute(Call(b"big"))[0].revision

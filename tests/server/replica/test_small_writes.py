@@ -72,7 +72,8 @@ def test_pending_writes_bring_the_data_limit_near() -> None:
 @pytest.mark.parametrize("size_bytes", [0, 30, BODY_BYTES_MINIMUM // 2])
 def test_each_batch_of_receipts_fits_into_a_datagram(size_bytes: int) -> None:
     """Also with the longest numbers."""
-    responses, origin = ResponseBatcher(lambda _: BODY_BYTES_MINIMUM), Origin(("", 1), bytes(16))
+    responses = ResponseBatcher(lambda _: BODY_BYTES_MINIMUM)
+    origin = Origin(("", 1), bytes(16))
     called = w.Called(
         bytes(16), INTEGER_MAXIMUM, INTEGER_MAXIMUM, CallStatus.DONE, bytes(size_bytes)
     )

@@ -29,7 +29,8 @@ from raftudp.server.replica.snapshots.snapshot_steps import IncomingSnapshots, O
 from tests.core.store.applying import empty_machine, execute, machine_with_session
 
 INSTANCE_ID = b"i" * 16
-LEADER, OTHER = ServerId("ss-0", INSTANCE_ID), ServerId("ss-1", INSTANCE_ID)
+LEADER = ServerId("ss-0", INSTANCE_ID)
+OTHER = ServerId("ss-1", INSTANCE_ID)
 MEMBERSHIP = Membership((Member("ss-0", "host:1", INSTANCE_ID), Member("ss-1", "host:2", None)))
 CLUSTER = Cluster(INSTANCE_ID, 1, INSTANCE_ID)
 PIECE_BYTES = 40
@@ -67,7 +68,8 @@ class Source:
 
     def piece(self, number: int, snapshot: int = 1, pieces: int = 1) -> Any:
         """A piece or a run."""
-        index, count = self.outgoing.index or 0, 0 if self.outgoing.is_producing else self.count
+        index = self.outgoing.index or 0
+        count = 0 if self.outgoing.is_producing else self.count
         message = InstallSnapshot(3, 4, index, snapshot, number, count, b"")
         return self.outgoing.fill(PieceToSend(OTHER, message, snapshot, PIECE_BYTES, pieces))
 
@@ -179,7 +181,8 @@ def test_a_snapshot_of_another_index_is_an_error():
 def test_runs_can_overlap(data: st.DataObject):
     """Each byte is loaded once."""
     source = source_with(20)
-    head, count = source.begin(), len(source.pieces())
+    head = source.begin()
+    count = len(source.pieces())
     spans = data.draw(st.lists(st.tuples(st.integers(0, count - 1), st.integers(1, 9))))
     runs = [source.piece(first, pieces=pieces) for first, pieces in [*spans, (0, count)]]
     incoming = receiver()
@@ -218,7 +221,8 @@ def test_pieces_can_arrive_in_any_order(
     """
     source = Source()
     execute(source.machine, *before)
-    head, digest = source.begin(), source.machine.digest()
+    head = source.begin()
+    digest = source.machine.digest()
     for some in during:
         source.produced = source.outgoing.produce() or source.produced
         execute(source.machine, *some)

@@ -156,7 +156,8 @@ def test_pieces_that_wait_for_the_disk_are_limited() -> None:
     """While the disk is too slow for an arriving snapshot, its pieces are dropped, but no other
     messages.
     """
-    disk, leader = SlowDisk(), ServerId("ss-1", b"l" * 16)
+    disk = SlowDisk()
+    leader = ServerId("ss-1", b"l" * 16)
     work = work_for(empty_machine(), disk)
     data = (2**20).to_bytes(4) + bytes(800)
     piece = InstallSnapshot(1, 1, 9, 1, 0, 0, data)
@@ -186,7 +187,8 @@ class Scene:
         monkeypatch.setattr(Server, "snapshot_head", lambda _, index: head_at(index))
         self.machine = machine_with_session()
         execute(self.machine, Put(b"k", b"old"))
-        self.own, self.received = mock.Mock(backlog_bytes=0), mock.Mock(backlog_bytes=0)
+        self.own = mock.Mock(backlog_bytes=0)
+        self.received = mock.Mock(backlog_bytes=0)
         self.files = mock.Mock(is_due=False)
         self.files.begin_own.return_value = self.own
         self.files.begin_received.return_value = self.received
@@ -316,7 +318,8 @@ def test_an_invalid_snapshot_never_replaces_the_log(
     monkeypatch: pytest.MonkeyPatch, sizes: tuple[int, int]
 ) -> None:
     """A faulty command has written too much. Saving works again when the key is gone."""
-    scene, (key, value) = Scene(monkeypatch), map(bytes, sizes)
+    scene = Scene(monkeypatch)
+    key, value = map(bytes, sizes)
     scene.machine.store.put(key, value, 2)
     for _ in range(2):  # the second attempt is too early
         scene.begin_saving()
@@ -347,7 +350,8 @@ def test_a_follower_catches_up_when_the_invalid_key_is_gone(
     """The core knows the first slices of the dropped snapshot, so it asks for no other one."""
     monkeypatch.setattr("raftudp.server.replica.snapshots.snapshot_work.RETRY_US", 4_000_000)
     cluster = InMemoryCluster(3, compaction=Compaction(4, 2_000)).create_cluster()
-    leader, client = cluster.leader(), cluster.connect()
+    leader = cluster.leader()
+    client = cluster.connect()
     client.open_session(leader)
     for number in range(30):
         client.execute(Put(b"%d" % number, b"v"))

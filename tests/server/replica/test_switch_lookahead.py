@@ -20,7 +20,8 @@ from tests.core.store.applying import apply, write
 from tests.core.store.pending_restores import lease, pending
 from tests.core.store.restoring import LOCK, SWITCH
 
-RENEW, KEEP = c.RenewTtl(LOCK, b"v", 5_000), k.KeepLease(7)
+RENEW = c.RenewTtl(LOCK, b"v", 5_000)
+KEEP = k.KeepLease(7)
 WITHOUT_TTL = LOCK_PREFIX + b"plain"
 PRESENT = [
     *(c.PutWithTtl(key, b"v", 5_000, None, None) for key in (LOCK, b"kept/a", b"data")),
@@ -28,7 +29,8 @@ PRESENT = [
     c.Put(WITHOUT_TTL, b"v"),
 ]
 """From the log index 3 on."""
-PUT, DELETE = c.Put(b"new", b""), c.Delete(b"kept/a")
+PUT = c.Put(b"new", b"")
+DELETE = c.Delete(b"kept/a")
 ENDED_EXPIRY = c.ExpireKey(b"data", 5)
 OPERATIONS = [
     *(RENEW, KEEP, PUT, DELETE, ENDED_EXPIRY, c.ExpireKey(LOCK, 3), c.ExpireKey(b"kept/a", 4)),
@@ -66,7 +68,8 @@ class Switching:
         self.lookahead.inherited_index = self.lookahead.switch + inherited
         early = self.lookahead.follow(entries_of(commands), 10**9)
         finish(self._steps)
-        answered, state = [], self.state
+        answered = []
+        state = self.state
         for command in commands:
             outcome = apply(state, command).outcome
             if command.sequence and (result := early.get(command[:3])):
@@ -97,7 +100,8 @@ def test_a_new_leader_answers_only_while_it_knows_the_revision() -> None:
 
 
 def test_rights_are_not_read_during_a_switch_that_an_earlier_leader_may_have_finished() -> None:
-    lookahead, token = Switching().lookahead, TOKEN_RECORD_PREFIX + b"a"
+    lookahead = Switching().lookahead
+    token = TOKEN_RECORD_PREFIX + b"a"
     assert not lookahead.may_read_rights(token)
     lookahead.inherited_index -= 1
     assert lookahead.may_read_rights(token)

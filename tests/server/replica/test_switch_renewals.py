@@ -64,7 +64,8 @@ def test_locks_and_leases_are_renewed() -> None:
 def test_a_lost_answer_is_repeated() -> None:
     """The command does not enter the log again."""
     busy = SwitchingLeader()
-    first, entries = busy.execute(RENEW), busy.leader.replica.log_entries
+    first = busy.execute(RENEW)
+    entries = busy.leader.replica.log_entries
     busy.reader.sequences = iter([1])
     assert first and busy.execute(RENEW) == first and busy.leader.replica.log_entries == entries
 

@@ -96,7 +96,8 @@ def test_a_run_ends_with_the_step_that_reaches_its_allowance() -> None:
 
 def test_one_caller_cannot_take_all_room() -> None:
     """When the room is full, a reserve is left for callers who have nothing waiting."""
-    jobs, numbers = Jobs(), count()
+    jobs = Jobs()
+    numbers = count()
 
     def fill(caller: str) -> int:
         return sum(jobs.add(caller, f"job {next(numbers)}") for _ in range(ROOM))

@@ -99,7 +99,8 @@ def test_a_check_of_rights_does_not_wait(busy: BusyLeader) -> None:
 
 def test_the_mark_of_a_removed_token_is_read_like_a_token(busy: BusyLeader) -> None:
     """A server reads it before each renewal of a certificate with the default rights."""
-    absent, new = TOKEN_MARK_PREFIX + b"a", TOKEN_MARK_PREFIX + b"b"
+    absent = TOKEN_MARK_PREFIX + b"a"
+    new = TOKEN_MARK_PREFIX + b"b"
     busy.begin(Put(new, b""))
     read = w.Read(False, (w.GetRequest(1, absent), w.GetRequest(2, new)))
     assert only(busy.ask(read), w.ReadAnswer).results == ((1, None, 0),)

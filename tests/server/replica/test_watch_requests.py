@@ -126,7 +126,8 @@ def test_a_quiet_watch_resumes_from_before_the_history() -> None:
 
 def test_an_installed_snapshot_ends_the_waiting() -> None:
     """The replica does not know what changed before it."""
-    store, loaded = WatchedStore(), ReplicatedState(decode_command)
+    store = WatchedStore()
+    loaded = ReplicatedState(decode_command)
     loaded.finish_loading(100)
     store.watch(1, b"a", 1)
     store.machine.swap(loaded)
@@ -177,7 +178,8 @@ def test_a_new_client_gets_a_large_revision_in_pages() -> None:
     """A page ends within a revision only if it has nothing else. The keys of the system are left
     out for applications.
     """
-    store, keys = WatchedStore(), [b"s%04d" % number for number in range(1_500)]
+    store = WatchedStore()
+    keys = [b"s%04d" % number for number in range(1_500)]
     secret = SYSTEM_PREFIX + b"secret"
     store.machine.apply_level(2, TRANSACTIONS)
     store.change(Put(b"a", b""), Transaction((), tuple((key, b"") for key in [*keys, secret]), ()))
@@ -201,7 +203,8 @@ def test_a_new_client_is_told_why_changes_are_missing() -> None:
     def loss_after(store: WatchedStore, after: int) -> tuple[Loss, int]:
         return only(store.watch(NEW_CLIENT, b"a", after), WatchPage)[1:3]
 
-    store, loaded = WatchedStore(SHORT_HISTORY), ReplicatedState(decode_command)
+    store = WatchedStore(SHORT_HISTORY)
+    loaded = ReplicatedState(decode_command)
     store.change(*[Put(b"a%d" % number, b"") for number in range(50)])
     assert loss_after(store, 1) == (Loss.DROPPED, store.machine.history.begins_after)
     store = WatchedStore(SHORT_HISTORY._replace(single_deletions=2))

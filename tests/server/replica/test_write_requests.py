@@ -25,7 +25,8 @@ from raftudp.server.replica.requests.write_requests import WriteRequests
 from tests.client.world import Counter
 from tests.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
 
-CLIENT, PROCESS = b"c" * 16, b"p" * 16
+CLIENT = b"c" * 16
+PROCESS = b"p" * 16
 RECENT = "STRA\N{LATIN CAPITAL LETTER SHARP S}E"
 
 
@@ -87,7 +88,8 @@ def test_later_puts_do_not_take_the_last_room(
     cluster: InMemoryCluster, leader: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Otherwise an overloaded leader would accept only puts."""
-    first, second = cluster.connect(), cluster.connect()
+    first = cluster.connect()
+    second = cluster.connect()
     monkeypatch.setattr(write_requests, "PENDING_WRITES_MAXIMUM", 1)
     _arrive_together(
         cluster,

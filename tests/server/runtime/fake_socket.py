@@ -14,10 +14,12 @@ from raftudp.system.network.addresses import AddressBook
 from raftudp.system.network.udp import Datagram, Datagrams, SocketAddress, UdpSocket
 from tests.in_memory_cluster import CLUSTER
 
-ME, PEER = ServerId("me", b"m" * 16), ServerId("peer", b"p" * 16)
+ME = ServerId("me", b"m" * 16)
+PEER = ServerId("peer", b"p" * 16)
 STRANGER = ServerId("stranger", b"s" * 16)
 OTHER_CLUSTER = Cluster(b"another-cluster!", 1, b"another-epoch-id")
-KEYS, OTHER_KEYS = KeyRing([b"k" * 32]), KeyRing([b"o" * 32])
+KEYS = KeyRing([b"k" * 32])
+OTHER_KEYS = KeyRing([b"o" * 32])
 HOME: SocketAddress = ("10.0.0.1", 6000)
 
 
@@ -50,7 +52,8 @@ class Place:
         keys: KeyRing | None = KEYS,
         process: bytes = b"",
     ) -> None:
-        self.identity, self.wire = identity, Wire()
+        self.identity = identity
+        self.wire = Wire()
         book = AddressBook(identity.name, lambda host, port: [(host, port)])
         book.learn([(peer.name, "10.0.0.1:6000")], 0)
         self.process = process or identity.instance_id[::-1][:15] + b"!"

@@ -77,8 +77,10 @@ class Running:
         absent = [Member(f"ss-{n}", silent, bytes([n]) * 16) for n in range(1, 1 + others)]
         self.membership = Membership((Member(*peers[0], ME.instance_id), *absent))
         book = AddressBook("ss-0", look_up_for(self.udp_socket.family))
-        process, now_us = os.urandom(16), monotonic_us()
-        self.began_us, self.skipped_us = now_us, 0
+        process = os.urandom(16)
+        now_us = monotonic_us()
+        self.began_us = now_us
+        self.skipped_us = 0
         telemetry = Telemetry("ss-0", election_timeout_ms=1_000 * WAIT_S)  # for busy machines
         transport = DatagramTransport(process, KEYS, self.udp_socket, book)
         configuration = ServerConfiguration(ME, peers, BODY_BYTES)

@@ -19,7 +19,8 @@ def test_only_recent_throttling_is_reported(tmp_path: Path, group: str, folder: 
         path.parent.mkdir(parents=True)
         path.write_text(text)
     telemetry = Mock(subject="ss-0")
-    throttling, told = CpuThrottling(telemetry, tmp_path), []
+    throttling = CpuThrottling(telemetry, tmp_path)
+    told = []
     for step, (periods, throttled) in enumerate([(90, 90), (95, 95), *[(190, 170)] * SAMPLES]):
         file.write_text(f"nr_periods {periods}\nnr_throttled {throttled}\n")
         throttling.update(step * INTERVAL_US)

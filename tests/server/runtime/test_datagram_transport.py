@@ -78,7 +78,8 @@ def from_client(
 ) -> list[Datagram]:
     """The first request of a client process."""
     me = ServerId("", b"client-process-1")
-    encryptor, body = DatagramEncryptor(keys, me.instance_id), encode_request(request)
+    encryptor = DatagramEncryptor(keys, me.instance_id)
+    body = encode_request(request)
     return [(encryptor.encrypt(Kind.REQUEST, me, receiver, cluster, body), CLIENT)]
 
 
@@ -264,7 +265,8 @@ def test_clients_get_the_times_of_the_latest_messages(me: Place, peer: Place) ->
 @pytest.mark.parametrize("keys", [KEYS, None])
 def test_the_path_to_a_replica_is_measured_when_it_is_heard(keys: KeyRing | None) -> None:
     """The probe has exactly the route's size. The peer's transport acknowledges it by itself."""
-    me, peer = Place(ME, PEER, keys), Place(PEER, ME, keys)
+    me = Place(ME, PEER, keys)
+    peer = Place(PEER, ME, keys)
     me.hear(peer, HOME, 1)
     assert me.transport.measure_paths(2) == []
     first_bytes = me.transport.peer_body_bytes()[PEER.name]
@@ -308,7 +310,8 @@ def test_only_a_client_with_large_answers_gets_probes(me: Place) -> None:
     arrived = PartsArrived((ArrivedParts(probe.transfer, b"\1"), ArrivedParts(5, b"\1")))
     encryptor = DatagramEncryptor(KEYS, origin.process)
     encryptor.take_counters(1)
-    sender, body = ServerId("", origin.process), encode_request(arrived)
+    sender = ServerId("", origin.process)
+    body = encode_request(arrived)
     datagram = encryptor.encrypt(Kind.REQUEST, sender, ANYBODY, None, body)
     (passed_on,) = me.transport.open_batch([(datagram, origin.address)], 3).requests
     assert passed_on.request == arrived
@@ -357,9 +360,12 @@ def test_an_application_gets_answers_with_its_key_while_that_is_valid(me: Place)
 def test_a_running_client_accepts_answers_after_each_change_of_its_key(me: Place) -> None:
     """The client has one replay window for the replica, whatever the key."""
     me.transport.replace_keys(KeyRing([b"o" * 32, b"k" * 32]))
-    old, new = application_keys(KEYS), application_keys(OTHER_KEYS)
-    encryptor, decryptor = DatagramEncryptor(old, b"a" * 16), DatagramDecryptor(old)
-    client, counters = ServerId("", b"a" * 16), []
+    old = application_keys(KEYS)
+    new = application_keys(OTHER_KEYS)
+    encryptor = DatagramEncryptor(old, b"a" * 16)
+    decryptor = DatagramDecryptor(old)
+    client = ServerId("", b"a" * 16)
+    counters = []
     for keys in (old, new, OTHER_KEYS, old):
         encryptor.replace_keys(keys)
         decryptor.replace_keys(keys)
@@ -408,8 +414,10 @@ def test_a_run_counts_as_its_datagrams(me: Place, peer: Place) -> None:
 
 def test_runs_of_an_application(me: Place) -> None:
     """Its segments are joined, stay those of an application, and are answered with its key."""
-    keys, client = KeyRing(KEYS.application_keys()), ServerId("", b"client-process-1")
-    encryptor, run = DatagramEncryptor(keys, client.instance_id), Run(Part(1, 0, 3, 3, b"abc"), 1)
+    keys = KeyRing(KEYS.application_keys())
+    client = ServerId("", b"client-process-1")
+    encryptor = DatagramEncryptor(keys, client.instance_id)
+    run = Run(Part(1, 0, 3, 3, b"abc"), 1)
     for _ in range(2):  # the second time, the sender is known
         sent = encrypt_requests(encryptor, client, [((CLIENT, CLUSTER), run)])
         singles = [data for data, _ in split_segments(sent)]

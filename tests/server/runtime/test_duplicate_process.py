@@ -9,7 +9,9 @@ from raftudp.limits import SENDING_PROCESSES_MAXIMUM
 from raftudp.server.runtime.transport.duplicate_process import OVERLAP_US, DuplicateProcessWatch
 
 ONE = ServerId("ss-1", b"its-incarnation.")
-BEFORE, AFTER, THIRD = b"p" * 16, b"q" * 16, b"r" * 16
+BEFORE = b"p" * 16
+AFTER = b"q" * 16
+THIRD = b"r" * 16
 
 
 def test_a_restart_is_no_duplicate() -> None:

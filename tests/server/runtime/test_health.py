@@ -158,7 +158,8 @@ def test_metrics_have_the_requested_format(served: Served) -> None:
         ):
             connection.request("GET", "/metrics", headers={"Accept": accept})
             response = connection.getresponse()
-            content_type, body = response.getheader("Content-Type", ""), response.read().decode()
+            content_type = response.getheader("Content-Type", "")
+            body = response.read().decode()
             assert content_type.startswith(expected)
             assert body.rstrip().endswith(end)
             assert ("# EOF" in body) == bool(end)

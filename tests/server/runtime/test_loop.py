@@ -75,7 +75,8 @@ def test_messages_for_an_earlier_instance_are_no_warning(monkeypatch: pytest.Mon
     """After a restart without data, the others still send them. Other refusals are a warning."""
     monkeypatch.setattr(status_publisher, "REFUSALS_INTERVAL_US", 0)
     other = DatagramEncryptor(KEYS, b"p" * 16)
-    sender, earlier = ServerId("ss-1", b"o" * 16), ServerId("ss-0", b"e" * 16)
+    sender = ServerId("ss-1", b"o" * 16)
+    earlier = ServerId("ss-0", b"e" * 16)
     datagram = other.encrypt(Kind.SERVER, sender, earlier, CLUSTER, b"")
     with capture_logs() as lines, closing(Running()) as running:
         running.client.sendto(datagram, running.address)
@@ -151,7 +152,8 @@ def test_the_replica_works_until_the_purpose_of_the_stop_is_known(
 ) -> None:
     """The API server may answer late. Its answer wakes the loop."""
     monkeypatch.setattr(stop_intent, "ANSWER_TIMEOUT_US", 10 * WAIT_S * 1_000_000)
-    asked, answered = threading.Event(), threading.Event()
+    asked = threading.Event()
+    answered = threading.Event()
 
     def ask() -> Intent:
         asked.set()

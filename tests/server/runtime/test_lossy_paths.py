@@ -13,8 +13,11 @@ from tests.timed_network import DELAY_S, TimedNetwork
 
 
 def test_loss_is_reported_but_not_a_stop_or_reordering() -> None:
-    network, paths, random = TimedNetwork(), LossyPaths(SILENT_US), Random(1)
-    cluster, follower = network.cluster, network.cluster.follower()
+    network = TimedNetwork()
+    paths = LossyPaths(SILENT_US)
+    random = Random(1)
+    cluster = network.cluster
+    follower = network.cluster.follower()
 
     async def lines_within(seconds: int) -> list[NewsLine]:
         lines = []
@@ -37,7 +40,8 @@ def test_loss_is_reported_but_not_a_stop_or_reordering() -> None:
         assert [line.event for line in lines] == ["path_lossy"] * 2 and len(paths.percents) == 2
         assert "lost or late" in lines[0].message
         assert 15 < int(re.search(r"(\d+)%", lines[0].message)[1]) < 50
-        network.delay_s, cluster.cut_off = lambda _: DELAY_S, {follower.name}
+        network.delay_s = lambda _: DELAY_S
+        cluster.cut_off = {follower.name}
         events = [line.event for line in await lines_within(14)]
         assert events == ["path_unmeasured", "path_recovered"]
         assert not paths.percents

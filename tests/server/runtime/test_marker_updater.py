@@ -94,7 +94,8 @@ def test_an_own_file_keeps_what_a_command_has_begun(tmp_path: Path) -> None:
 
 def test_a_file_that_can_not_be_written_is_reported_once(tmp_path: Path) -> None:
     """The leader tries again at intervals."""
-    tries, now_us = [], 0
+    tries = []
+    now_us = 0
 
     class ReadOnly(FileMarker):
         def replace(self, expected: MarkerContent, content: MarkerContent) -> bool:

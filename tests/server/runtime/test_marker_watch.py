@@ -40,7 +40,8 @@ class FarMarker:
 def test_a_marker_shows_that_a_cluster_exists(tmp_path: Path) -> None:
     """Not if the creation is not finished, or if there is no marker."""
     marker = FileMarker(tmp_path / "marker")
-    watch, telemetry = MarkerWatch(marker, lambda: 0), Telemetry("ss-0")
+    watch = MarkerWatch(marker, lambda: 0)
+    telemetry = Telemetry("ss-0")
     watch.check(telemetry, None)
     assert not watch.tells_of_cluster
     marker.create(CREATING)
@@ -100,7 +101,8 @@ def test_a_damaged_file_is_logged(tmp_path: Path, text: bytes, why: str) -> None
     """In one line, until it is repaired. The replica continues."""
     path = tmp_path / "marker"
     path.write_bytes(text)
-    watch, telemetry = MarkerWatch(FileMarker(path), lambda: 0), Telemetry("ss-0")
+    watch = MarkerWatch(FileMarker(path), lambda: 0)
+    telemetry = Telemetry("ss-0")
     with capture_logs() as lines:
         watch.check(telemetry, None)
         watch.check(telemetry, None)

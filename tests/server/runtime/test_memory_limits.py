@@ -30,7 +30,8 @@ def resizer(
     returns whether the replica then reports a full store. The replica starts with a memory limit of
     `start_bytes`.
     """
-    replica, telemetry = cluster.leader().replica, Telemetry("ss-0")
+    replica = cluster.leader().replica
+    telemetry = Telemetry("ss-0")
     monkeypatch.setattr(memory_limits, "control_groups", lambda *_: ["a group"])
     monkeypatch.setattr("raftudp.server.runtime.configuration.memory_maximum", lambda: start_bytes)
     configuration = configuration_from(SETTINGS | settings)

@@ -48,7 +48,8 @@ def test_an_outage_is_an_error_that_is_seldom_repeated(
     leading: ServerStatus, state: str, fields: dict[str, Any]
 ) -> None:
     """A new pod and `init` can wait 40 s for DNS, and that is none."""
-    bad, good = [(state, leading._replace(**fields))], [("ready", leading)]
+    bad = [(state, leading._replace(**fields))]
+    good = [("ready", leading)]
     assert not logged((bad * 42 + good) * 3)
     assert logged((bad * 50 + good * 2) * 2) == [("outage", "error"), ("outage_over", "info")] * 2
     assert logged(bad * 3_600) == [("outage", "error")] * 6

@@ -28,7 +28,8 @@ class Meeting:
     """This replica, and a peer that it has not met."""
 
     def __init__(self) -> None:
-        self.me, self.now_us = Place(ME, PEER), 0
+        self.me = Place(ME, PEER)
+        self.now_us = 0
         self.versions = self.me.transport.versions
         self.restart_peer(b"1")
 
@@ -47,7 +48,8 @@ class Meeting:
         return self.answer(largest_status()._replace(version=version))
 
     def take_sent(self) -> list[bytes]:
-        sent, self.me.wire.sent = self.me.wire.sent, []
+        sent = self.me.wire.sent
+        self.me.wire.sent = []
         return [DatagramDecryptor(KEYS).decrypt(data).body for data, _ in sent]
 
     def _open(self, data: bytes) -> list[Message]:

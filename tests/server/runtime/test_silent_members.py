@@ -17,7 +17,8 @@ class Reports:
     """What the log says about silent members."""
 
     def __init__(self) -> None:
-        self._contacts, self._news = SilentMembers(), MemberNews(SILENT_US)
+        self._contacts = SilentMembers()
+        self._news = MemberNews(SILENT_US)
 
     def update(self, status: ServerStatus, now_us: int) -> tuple[list[str], list[str]]:
         """The members that have stopped answering, and those that answer again."""

@@ -11,7 +11,8 @@ from raftudp.system.marker.content import MarkerContent, MarkerState
 
 MINE = Cluster(b"c" * 16, 2, b"e" * 16)
 LATER = Cluster(b"c" * 16, 3, b"f" * 16)
-ME, SURVIVOR = ServerId("ss-0", b"0" * 16), ServerId("ss-1", b"1" * 16)
+ME = ServerId("ss-0", b"0" * 16)
+SURVIVOR = ServerId("ss-1", b"1" * 16)
 
 
 def content(state: MarkerState, cluster: Cluster, survivor: ServerId = SURVIVOR) -> MarkerContent:

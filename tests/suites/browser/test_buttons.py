@@ -31,7 +31,8 @@ def next_step(page: Page, text: str, key: str = "Space") -> None:
 def test_three_lessons(page: Page) -> None:
     """An election, a minority that can't commit, and a lost quorum with its recovery."""
     leader_of_all(page)
-    story, text = page.locator("#story"), page.locator("#lesson-text")
+    story = page.locator("#story")
+    text = page.locator("#lesson-text")
     assert "code" not in page.url
     page.get_by_text("An election", exact=True).click()
     next_step(page, "Its heartbeats", "PageDown")
@@ -141,7 +142,8 @@ def test_a_lesson_with_seven_servers_fits_the_screen(page: Page) -> None:
 
 def test_each_fault_has_its_remedy(page: Page) -> None:
     """The button in the summary leads back to a cluster that works, even after a total loss."""
-    summary, story = page.locator("#summary"), page.locator("#story")
+    summary = page.locator("#summary")
+    story = page.locator("#story")
     press(server(page, "ss-0"), "Kill")
     press(page, "Cancel")
     press(page, "Allow changes")

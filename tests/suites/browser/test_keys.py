@@ -90,7 +90,8 @@ def test_browse_search_and_watch(page: Page, gateway: LocalGateway, client: Clie
 
 def test_a_change_is_deliberate(page: Page, gateway: LocalGateway, client: Client) -> None:
     """It needs the switch, overwrites no other change, and keeps bytes and line ends."""
-    key, value = b"edit/\xff?", page.locator("#editor-value")
+    key = b"edit/\xff?"
+    value = page.locator("#editor-value")
     client.put(key, "old")
     open_folder(page, gateway, "edit/")
     press(page, r"\xff?")
@@ -242,7 +243,8 @@ def test_markup_stays_text(page: Page, gateway: LocalGateway, client: Client) ->
 
 def test_rights(page: Page, cluster: LocalCluster, gateway: LocalGateway, client: Client) -> None:
     """A token sees only what it may read, has no buttons, and loses the page when it is removed."""
-    view, actions = f"{gateway.url}/page/cluster", f"{gateway.url}/page/actions"
+    view = f"{gateway.url}/page/cluster"
+    actions = f"{gateway.url}/page/actions"
     client.transact(put={"public/a": "1", "secret/a": "1"})
     assert page.request.get(view).status == page.request.post(actions).status == 401
     sign_in(page, gateway.url, "wrong")
@@ -266,7 +268,8 @@ def test_rights(page: Page, cluster: LocalCluster, gateway: LocalGateway, client
 
 def test_a_user_signs_in_with_a_password(page: Page, cluster: LocalCluster, tmp_path: Path) -> None:
     """The password may have any characters, also spaces at its ends."""
-    users, token = tmp_path / "users", tmp_path / "token"
+    users = tmp_path / "users"
+    token = tmp_path / "token"
     users.write_text('[users."é"]\npassword = "a:€ "\nallow = ["status"]', "utf-8")
     create_token_file(token)
     (port,) = free_ports(1, socket.SOCK_STREAM)

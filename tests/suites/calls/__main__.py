@@ -15,7 +15,8 @@ def main() -> None:
     parser.add_argument("--memory", action="store_true", help="use replicas without disks")
     parser.add_argument("--libraries", action="store_true", help="for a row: count other code too")
     options = parser.parse_args()
-    is_native, has_disks = native.DatagramSocket is not None, not options.memory
+    is_native = native.DatagramSocket is not None
+    has_disks = not options.memory
     if options.rewrite:
         if not is_native:
             parser.error(

@@ -32,7 +32,8 @@ def count_calls(work: Callable[[], object], *, libraries: bool) -> dict[str, Cou
 
 def _function_name(frame: FrameType) -> str:
     """Generated methods of named tuples and dataclasses are named after their class."""
-    code, module = frame.f_code, frame.f_globals.get("__name__")
+    code = frame.f_code
+    module = frame.f_globals.get("__name__")
     if code.co_name in COMPREHENSIONS:
         return ""
     if code.co_argcount and (

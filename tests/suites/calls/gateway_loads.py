@@ -21,7 +21,8 @@ class EtcdCaller:
     API = staticmethod(etcd_api(EtcdSettings(anonymous_token=TOKEN_NAME)))
 
     def __init__(self, key: str, revision: int) -> None:
-        self._key, self._revision = key.encode(), revision
+        self._key = key.encode()
+        self._revision = revision
 
     async def connect(self) -> None:
         connect = asyncio.get_running_loop().create_unix_connection

@@ -29,7 +29,9 @@ from tests.suites.calls.scheduler import Thread, scheduler
 HOST = "127.0.0.1"
 REPLICAS = ("leader", "follower-1", "follower-2")
 ETHERNET_BYTES = 1_472
-KEY_FILE, TOKEN_FILE, SOCKET_FILE = Path("key"), Path("token"), Path("socket")
+KEY_FILE = Path("key")
+TOKEN_FILE = Path("token")
+SOCKET_FILE = Path("socket")
 VALUE = b"v" * 64
 KEYS = [f"key-{number:02}" for number in range(64)]
 """One for each caller."""

@@ -88,7 +88,8 @@ class Scheduler:
     def program(self, name: str) -> Iterator[None]:
         """The block and the threads that it starts belong to this program."""
         thread = self.threads[0]
-        before, thread.program = thread.program, name
+        before = thread.program
+        thread.program = name
         yield
         thread.program = before
 
@@ -147,7 +148,9 @@ class SimpleQueue(queue.SimpleQueue):
 class Poll:
     def __init__(self) -> None:
         real = self._real = _real_poll()
-        self.register, self.modify, self.unregister = real.register, real.modify, real.unregister
+        self.register = real.register
+        self.modify = real.modify
+        self.unregister = real.unregister
 
     def poll(self, timeout_ms: float | None = None) -> list[tuple[int, int]]:
         timeout_s = None if timeout_ms is None else timeout_ms / 1_000

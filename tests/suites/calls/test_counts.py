@@ -41,7 +41,8 @@ def test_each_count_may_differ_by_the_tolerance(counts: str, passes: bool) -> No
 def test_the_counts_are_close_to_the_table() -> None:
     """A count that falls must be recorded too. Otherwise it could rise again unnoticed."""
     is_native = native.DatagramSocket is not None
-    recorded, counted = recorded_lines(is_native=is_native), counted_lines(is_native=is_native)
+    recorded = recorded_lines(is_native=is_native)
+    counted = counted_lines(is_native=is_native)
     rows = zip(recorded[2:], counted[2:], strict=True)
     if lines := [f"-{before}\n+{now}" for before, now in rows if not is_close(before, now)]:
         advice = [

@@ -110,7 +110,8 @@ def test_own_memory_limits_stay() -> None:
 def test_the_single_pod_keeps_its_sizes() -> None:
     """`kubectl apply` can't change it. The Deployment has room for a snapshot of etcd."""
     plain = templated("plainManifests=true,scriptNames=true,resources.limits.memory=4Gi")
-    single, managed = pod_specs(plain)["c1"], pod_specs(templated())["a-raftudp-shell"]
+    single = pod_specs(plain)["c1"]
+    managed = pod_specs(templated())["a-raftudp-shell"]
     assert single["containers"][0]["resources"]["limits"] == {"memory": "512Mi"}
     sizes = [pod["volumes"][-1]["emptyDir"]["sizeLimit"] for pod in (single, managed)]
     assert sizes == ["64Mi", "10Gi"]
@@ -119,7 +120,8 @@ def test_the_single_pod_keeps_its_sizes() -> None:
 def test_the_answers_of_etcds_api_fit_into_their_pod() -> None:
     """By default, the keys of a full store are one answer."""
     limits = memory_limits("etcd.enabled=true")
-    replica, server = parse_size(limits["servidor"]), parse_size(limits["etcd"])
+    replica = parse_size(limits["servidor"])
+    server = parse_size(limits["etcd"])
     assert default_data_bytes_maximum(replica) < default_answer_bytes(server) < server // 2
     setting = {"name": "RAFTUDP_ANSWER_BYTES_MAXIMUM", "value": "200MiB"}
     assert str(setting) in str(templated("etcd.enabled=true,etcd.answerMemory=200MiB"))
@@ -189,7 +191,8 @@ def test_parts_can_be_left_out() -> None:
 @pytest.mark.parametrize("change", ["image.tag=2", "extraEnv[0].name=A"])
 def test_jobs_run_again_after_a_change(change: str) -> None:
     """They get new names also in Argo CD, where the revision is always 1."""
-    before, after = by_name(templated()), by_name(templated(change))
+    before = by_name(templated())
+    after = by_name(templated(change))
     assert [kind for kind, _ in before.keys() - after.keys()] == ["Job", "Job"]
 
 
@@ -405,7 +408,8 @@ def test_two_servers_have_a_budget_and_prefer_different_nodes(version: str) -> N
     found = templated("etcd.enabled=true,gateway.replicaCount=2", version=version)
     by_hand = objects((DEPLOY / "server-budgets.yaml").read_text().replace("raftudp", "a-raftudp"))
     for name in ("a-raftudp-http", "a-raftudp-etcd"):
-        budget, pod = find(found, "PodDisruptionBudget", name), pod_specs(found)[name]
+        budget = find(found, "PodDisruptionBudget", name)
+        pod = pod_specs(found)[name]
         assert budget["apiVersion"] == ("policy/v1beta1" if version == "1.20" else "policy/v1")
         selector = find(found, "Deployment", name)["spec"]["selector"]
         rules = pod["affinity"]["podAntiAffinity"]

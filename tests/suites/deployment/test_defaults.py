@@ -22,7 +22,8 @@ ROOT = Path(__file__).resolve().parents[3]
 CHART = yaml.safe_load((ROOT / "deploy/chart/values.yaml").read_text())
 BACKUP_HOURS = CHART["prometheusRule"]["backupAgeHours"]
 DATA_MIB = round(default_data_bytes_maximum(1024 * MIB) / MIB)
-REFERENCE, TEMPLATES = "raftudp/docs/reference", "deploy/chart/templates"
+REFERENCE = "raftudp/docs/reference"
+TEMPLATES = "deploy/chart/templates"
 COPIES = [
     ("raftudp/docs/guides/operate/troubleshoot.md", f"for {SHORTEST_MS} to {LONGEST_MS} ms"),
     (f"{REFERENCE}/replicas.md", f"take {SHORTEST_MS} ms longer"),

@@ -104,10 +104,8 @@ def test_roles_name_the_one_object_that_they_are_for(base: list[dict[str, Any]])
         name: [(rule["resources"], rule.get("resourceNames"), rule["verbs"]) for rule in rules]
         for name, rules in roles.items()
     }
-    marker, reads_pods = (
-        (["configmaps"], ["raftudp-marker"], ["get", "update"]),
-        (["pods"], pods, ["get"]),
-    )
+    marker = (["configmaps"], ["raftudp-marker"], ["get", "update"])
+    reads_pods = (["pods"], pods, ["get"])
     assert granted == {
         "raftudp-replica": [
             marker,

@@ -19,7 +19,8 @@ from tests.suites.released.sources import COMPATIBLE, PREVIOUS, TOO_OLD
 SCRIPTS = sorted(path.name for path in DEPLOY.glob("*.sh"))
 KIND = "kind-with-registry.sh"
 CLAIM = "/spec/volumeClaimTemplates/0/spec"
-CLASS, SIZE = f"{CLAIM}/storageClassName", f"{CLAIM}/resources/requests/storage"
+CLASS = f"{CLAIM}/storageClassName"
+SIZE = f"{CLAIM}/resources/requests/storage"
 
 
 @pytest.fixture
@@ -707,7 +708,8 @@ def test_options_of_a_restore_reach_the_pod(cluster: StandIns) -> None:
 
 
 def test_a_restore_after_a_total_loss_names_its_options(cluster: StandIns) -> None:
-    here, lost = "kubectl --namespace default", "ab" * 16
+    here = "kubectl --namespace default"
+    lost = "ab" * 16
     in_pod = f"{here} exec pod/files --container backup --"
     cluster.answer(f"{here} get cronjobs", "a-backup\n")
     cluster.answer(f"{here} get pods", "pod/files\n")
@@ -721,7 +723,8 @@ def test_a_restore_after_a_total_loss_names_its_options(cluster: StandIns) -> No
 
 def test_latest_is_no_backup_whose_upload_failed(cluster: StandIns) -> None:
     """It may be that of an empty cluster, which the repository has refused."""
-    here, refused = "kubectl --namespace default", "raftudp-2.not-uploaded-0123abcd"
+    here = "kubectl --namespace default"
+    refused = "raftudp-2.not-uploaded-0123abcd"
     in_pod = f"{here} exec pod/files --container backup --"
     cluster.answer(f"{here} get cronjobs", "a-backup\n")
     cluster.answer(f"{here} get pods", "pod/files\n")
@@ -776,7 +779,8 @@ def test_removal_stops_the_backups_and_keeps_them(cluster: StandIns, options: st
     told = cluster.run("undeploy.sh", *options.split()).stderr
     assert "the backups are kept" in told and "all is removed" not in told
     for one in yaml.safe_load_all((DEPLOY / "backup.yaml").read_text()):
-        kind, name = one["kind"].lower(), one["metadata"]["name"]
+        kind = one["kind"].lower()
+        name = one["metadata"]["name"]
         is_removed = cluster.called(f"{here} delete --ignore-not-found {kind} {name}")
         assert is_removed == (kind != "persistentvolumeclaim")
 

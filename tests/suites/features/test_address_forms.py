@@ -135,7 +135,8 @@ def test_the_shell_lists_a_silent_replica_once_at_its_given_address(tmp_path: Pa
 
 
 def test_a_port_is_closed_only_if_no_address_of_its_name_is_open(cluster: RealCluster) -> None:
-    running, stopped = cluster.addresses["ss-0"], f"localhost:{free_ports(1)[0]}"
+    running = cluster.addresses["ss-0"]
+    stopped = f"localhost:{free_ports(1)[0]}"
     ips = DNS["dead-first.test"]
     assert listening_at({running: ips, stopped: ips}) == {running: True, stopped: False}
     assert listening([stopped]) == {stopped: False}

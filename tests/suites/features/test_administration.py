@@ -27,7 +27,8 @@ from tests.suites.integration.replicas import STABLE_LEADER, TIMEOUT_S, RealClus
     StatusAnswer="incarnation",
 )
 def test_what_a_server_reports(client: Any, cluster: RealCluster, done: Any) -> None:
-    revision, address = done(client.put("a", "1")).revision, cluster.addresses["ss-0"]
+    revision = done(client.put("a", "1")).revision
+    address = cluster.addresses["ss-0"]
     (report,) = done(client.status(timeout=TIMEOUT_S))
     assert isinstance(report, raftudp.ServerReport) and not report.cause
     assert isinstance(answer := report.answer, raftudp.StatusAnswer) and answer.incarnation
@@ -193,7 +194,8 @@ def test_the_low_level_methods_for_backups() -> None:
 
 @tries(Client="create_cluster found_cluster open_cluster recover_epoch skip_command")
 def test_the_low_level_methods_spare_a_working_cluster(cluster: RealCluster, other: Client) -> None:
-    address, answer = cluster.addresses["ss-0"], other.status(timeout=TIMEOUT_S)[0].answer
+    address = cluster.addresses["ss-0"]
+    answer = other.status(timeout=TIMEOUT_S)[0].answer
     assert answer is not None and answer.cluster is not None and answer.membership is not None
     foreign = answer.cluster._replace(cluster_id=b"x" * 16)
     ignored = (raftudp.OutcomeUnknown, raftudp.NotDone)  # the server does not answer

@@ -22,7 +22,8 @@ pytestmark = pytest.mark.every_python
     Item="create_revision version lease with_numbers",
 )
 def test_one_key(client: Any, done: Any) -> None:
-    first, second = done(client.put("a", "1")), done(client.put("a", "2"))
+    first = done(client.put("a", "1"))
+    second = done(client.put("a", "2"))
     assert isinstance(first, raftudp.Written) and first.revision < second.revision
     item = done(client.get("a"))
     assert item == raftudp.Item(b"a", b"2", second.revision)
@@ -121,7 +122,8 @@ def test_leases(client: Any, other: Client, done: Any) -> None:
 def test_a_lock_has_one_holder(client: Any, other: Client, done: Any) -> None:
     lock = client.lock("job", ttl=LONG_S, owner="me")
     assert is_a(lock, "Lock", client) and done(lock.acquire()) and lock.locked()
-    held, holder = lock.held, done(client.holder("job"))
+    held = lock.held
+    holder = done(client.holder("job"))
     assert isinstance(holder, raftudp.Holder) and holder.token == held.token
     assert is_a(held, "Held", client) and 0 < held.left_s <= LONG_S
     assert not held.is_forked and not lock.is_client_closed
@@ -239,7 +241,8 @@ def test_a_view(client: Any, other: Client, done: Any) -> None:
 
 @tries("JobCounts", "JobLost", Job="check")
 def test_a_job_belongs_to_its_worker_while_it_runs(client: Any, done: Any) -> None:
-    queue, jobs = client.queue("q/", int, ttl=LONG_S), []
+    queue = client.queue("q/", int, ttl=LONG_S)
+    jobs = []
 
     def run(job: Any) -> None:
         job.check()

@@ -125,7 +125,8 @@ def test_updates_of_one_client_take_turns(new_client: AsyncClient) -> None:
 
 def test_an_update_may_wait_for_others_of_its_key(other: Client) -> None:
     """Only the first of them waits for its turn."""
-    waits, wait = [], other._raftudp_wait
+    waits = []
+    wait = other._raftudp_wait
     other._raftudp_wait = lambda *arguments: waits.append(arguments) or wait(*arguments)
 
     def outer(value: bytes | None) -> bytes:
@@ -140,7 +141,8 @@ def test_an_update_may_wait_for_others_of_its_key(other: Client) -> None:
 
 
 def test_updates_that_change_nothing_need_no_turns(other: Client) -> None:
-    waiting, wait = threading.Semaphore(0), other._raftudp_wait
+    waiting = threading.Semaphore(0)
+    wait = other._raftudp_wait
     other._raftudp_wait = lambda *arguments: waiting.release() or wait(*arguments)
     other._raftudp_now_s = lambda: 0.0  # so no call loses its patience
     together = threading.Barrier(2, timeout=TIMEOUT_S)
@@ -160,7 +162,9 @@ def test_updates_that_change_nothing_need_no_turns(other: Client) -> None:
 
 def test_an_update_that_always_loses_says_so(client: Any, other: Client, done: Any) -> None:
     """The clock is that of the test. No request begins with less than half a second left."""
-    now_s, timeouts, get = [0.0], [], client.get
+    now_s = [0.0]
+    timeouts = []
+    get = client.get
     client._raftudp_now_s = lambda: now_s[0]
     client.get = lambda key, timeout: timeouts.append(timeout) or get(key)
     numbers = count()

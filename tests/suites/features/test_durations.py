@@ -38,7 +38,8 @@ def test_blocks_take_a_timedelta(other: Client) -> None:
     with other.lease(DAY) as lease:
         assert lease.ttl == 86_400
     assert other.run_as_leader("day", lambda held: held.left_s, ttl=DAY) > 80_000
-    jobs, seen = other.queue("jobs/", int, ttl=DAY, retry_delay=DAY), []
+    jobs = other.queue("jobs/", int, ttl=DAY, retry_delay=DAY)
+    seen = []
     jobs.put(1)
     jobs.work(lambda job: seen.append(days_left(other, f"jobs/claims/{job.id}")), until_empty=True)
     assert seen == [1]

@@ -18,7 +18,8 @@ pytestmark = pytest.mark.every_python
 
 def test_a_relay_cannot_read_an_answer(cluster: RealCluster, other: Client) -> None:
     """A status has the addresses of the members as text."""
-    address, seen = cluster.addresses["ss-0"], b""
+    address = cluster.addresses["ss-0"]
+    seen = b""
     replica = ("127.0.0.1", int(address.partition(":")[2]))
     with socket.socket(type=socket.SOCK_DGRAM) as relay, ThreadPoolExecutor() as pool:
         relay.bind(("127.0.0.1", 0))

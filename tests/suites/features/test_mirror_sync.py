@@ -43,7 +43,8 @@ def test_sync_waits_for_the_writes_of_another_client(
 
 
 def test_sync_fails_in_on_change_and_while_it_blocks(cluster: RealCluster) -> None:
-    refused, go_on = threading.Event(), threading.Event()
+    refused = threading.Event()
+    go_on = threading.Event()
 
     def on_change(contents: dict[bytes, bytes]) -> None:
         if contents:

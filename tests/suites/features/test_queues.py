@@ -64,7 +64,8 @@ def drain(queue: Any, function: Callable[[Any], Any]) -> Any:
 @pytest.mark.every_python
 @tries(Client="queue", JobQueue="put counts work")
 def test_one_worker_keeps_the_order(client: Any, other: Client, done: Any) -> None:
-    queue, seen = client.queue("q", int, ttl=LONG_S), []
+    queue = client.queue("q", int, ttl=LONG_S)
+    seen = []
     added = [(done(queue.put(number)), number, 1) for number in range(10)]
     assert done(queue.counts()) == (10, 0, 0)
     done(drain(queue, lambda job: seen.append((job.id, job.value, job.attempt))))
@@ -72,7 +73,8 @@ def test_one_worker_keeps_the_order(client: Any, other: Client, done: Any) -> No
 
 
 def test_the_order_is_by_age_and_not_by_name(other: Client) -> None:
-    queue, seen = other.queue("q/", int, ttl=LONG_S), []
+    queue = other.queue("q/", int, ttl=LONG_S)
+    seen = []
     other.put("q/waiting/first", "0")
     for number in range(1, 60):
         queue.put(number) if number % 2 else other.put(f"q/waiting/{999 - number}", str(number))
@@ -86,7 +88,8 @@ def test_the_order_is_by_age_and_not_by_name(other: Client) -> None:
 @tries("JobFailure", JobQueue="retry failures")
 @pytest.mark.parametrize("client", [Client, *thorough(AsyncClient)], indirect=True)
 def test_failing_and_invalid_jobs_are_put_aside(client: Any, other: Client, done: Any) -> None:
-    queue, seen = client.queue("q/", int, attempts=2, retry_delay=1, ttl=LONG_S), []
+    queue = client.queue("q/", int, attempts=2, retry_delay=1, ttl=LONG_S)
+    seen = []
     job_id = done(queue.put(0))
     other.put("q/waiting/typed", "many")
     done(drain(queue, lambda job: seen.append(job.attempt) or 1 / job.value))
@@ -123,7 +126,8 @@ def test_only_the_worker_with_the_claim_finishes(client: Any, other: Client, don
 def test_imported_claims_hold_no_job(client: Any, other: Client, done: Any) -> None:
     other.transact(put={"q/running/a": "1", "q/running/b": "2", "q/waiting/c": "3"})
     other.transact(put={"q/claims/a": "host:1 01", "q/claims/b": "delay", "q/claims/c": "host:2"})
-    queue, seen = client.queue("q/", int, ttl=LONG_S), []
+    queue = client.queue("q/", int, ttl=LONG_S)
+    seen = []
     done(drain(queue, lambda job: seen.append((job.id, job.attempt))))
     assert sorted(seen) == [("a", 2), ("b", 2), ("c", 1)] and not other.list()
 
@@ -216,7 +220,8 @@ def test_an_old_version_does_not_wait_for_another_old_one(other: Client) -> None
 def test_jobs_run_at_the_same_time_and_a_stop_lets_them_finish(
     client: Any, other: Client, done: Any, caplog: pytest.LogCaptureFixture
 ) -> None:
-    queue, together = client.queue("q/", int, ttl=LONG_S), threading.Barrier(4, timeout=TIMEOUT_S)
+    queue = client.queue("q/", int, ttl=LONG_S)
+    together = threading.Barrier(4, timeout=TIMEOUT_S)
 
     def run(_: object) -> None:
         together.wait()
@@ -239,7 +244,8 @@ def test_jobs_run_at_the_same_time_and_a_stop_lets_them_finish(
 def test_a_closed_client_keeps_the_claim_of_a_running_job(
     cluster: RealCluster, other: Client
 ) -> None:
-    started, may_end = threading.Event(), threading.Event()
+    started = threading.Event()
+    may_end = threading.Event()
     other.put("q/waiting/a", "1")
     with ThreadPoolExecutor() as pool:
         with cluster.client(timeout=TIMEOUT_S) as client:
@@ -304,7 +310,8 @@ def test_sigterm_waits_for_the_job_and_a_death_counts(cluster: RealCluster, othe
 
 
 def test_an_interrupted_job_keeps_its_place(other: Client) -> None:
-    queue, seen = other.queue("q/", int, ttl=LONG_S), []
+    queue = other.queue("q/", int, ttl=LONG_S)
+    seen = []
     for number in range(3):
         queue.put(number)
     with pytest.raises(KeyboardInterrupt):
@@ -513,8 +520,10 @@ def test_a_worker_reports_a_lost_claim_and_pauses(
 
 
 def test_a_job_does_not_run_again_if_its_removal_fails_once(other: Client) -> None:
-    queue, seen = other.queue("q/", int, ttl=LONG_S), []
-    remove, failures = QueueKeys.remove, [NotDone("no leader")]
+    queue = other.queue("q/", int, ttl=LONG_S)
+    seen = []
+    remove = QueueKeys.remove
+    failures = [NotDone("no leader")]
 
     async def fail_once(*arguments: Any) -> bool:
         if failures:
@@ -533,8 +542,10 @@ def test_a_job_does_not_run_again_if_its_removal_fails_once(other: Client) -> No
 
 def test_lost_answers_cost_no_attempt(other: Client) -> None:
     """Each transaction is executed, but its first answer is lost."""
-    queue, seen = other.queue("q/", int, attempts=1, ttl=LONG_S), []
-    result_of, sent = other._result_of, set()
+    queue = other.queue("q/", int, attempts=1, ttl=LONG_S)
+    seen = []
+    result_of = other._result_of
+    sent = set()
 
     async def lose_first(operation: Any, timeout_s: float) -> Any:
         result = await result_of(operation, timeout_s)
@@ -554,7 +565,8 @@ def test_lost_answers_cost_no_attempt(other: Client) -> None:
 
 def test_a_job_does_not_start_if_its_claim_is_answered_after_the_lease(other: Client) -> None:
     """Another worker may have the job by then."""
-    queue, seen = other.queue("q/", int, ttl=LONG_S), []
+    queue = other.queue("q/", int, ttl=LONG_S)
+    seen = []
     attempt = QueueWorker._attempt
 
     async def late(worker: Any, claim: Any, lease: Any) -> bool:

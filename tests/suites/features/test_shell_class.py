@@ -136,7 +136,8 @@ def test_the_loop_calls_its_hooks(other: Client) -> None:
         def postloop(self) -> None:
             self.stdout.write("bye")
 
-    seen, buffer = [], io.StringIO()
+    seen = []
+    buffer = io.StringIO()
     shell = Hooked(other, stdin=io.StringIO("greet Ada\r\n"), stdout=buffer)
     shell.cmdloop("welcome")
     assert buffer.getvalue() == "welcome\nhello queue\n> hello ada\n> bye"

@@ -110,7 +110,8 @@ def test_an_export_through_a_terminal_can_be_imported(
     assert other.get("app/a").value == b"1"
 
 
-DELETE, PUTS = "del --prefix app/\r", "put app/a 1\r\rput app/b 2\rput app/c 3\r"
+DELETE = "del --prefix app/\r"
+PUTS = "put app/a 1\r\rput app/b 2\rput app/c 3\r"
 BRACKETED = "\x1b[200~{}\x1b[201~"
 each_paste = pytest.mark.parametrize("paste", ["{}", BRACKETED], ids=["plain", "bracketed"])
 

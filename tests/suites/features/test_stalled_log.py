@@ -41,11 +41,14 @@ def test_no_audit_line_vanishes(
 ) -> None:
     lease = other.grant_lease(600).id
     if api == "http":
-        write, read = ("PUT", f"/v1/keys/{KEY}", "1"), ("GET", f"/v1/keys/{KEY}")
-        renew, token = ("PUT", f"/v1/leases/{lease:x}"), f"Bearer {TOKEN}"
+        write = ("PUT", f"/v1/keys/{KEY}", "1")
+        read = ("GET", f"/v1/keys/{KEY}")
+        renew = ("PUT", f"/v1/leases/{lease:x}")
+        token = f"Bearer {TOKEN}"
     else:
         write, read = (("POST", f"/v3/kv/{one}", f'{{"key": "{KEY}"}}') for one in ("put", "range"))
-        renew, token = ("POST", "/v3/lease/keepalive", f'{{"ID": "{lease}"}}'), TOKEN
+        renew = ("POST", "/v3/lease/keepalive", f'{{"ID": "{lease}"}}')
+        token = TOKEN
     (port,) = free_ports(1, SOCK_STREAM)
     (tmp_path / "token").write_text(TOKEN)
     command = [sys.executable, "-m", "raftudp", api, f"--listen=127.0.0.1:{port}"]

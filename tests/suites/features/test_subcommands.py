@@ -40,7 +40,8 @@ class Program:
     """Runs `raftudp` in a directory, with the settings of a cluster."""
 
     def __init__(self, cluster: LocalCluster, directory: Path) -> None:
-        self.cluster, self.directory = cluster, directory
+        self.cluster = cluster
+        self.directory = directory
         self.client = cluster.client(timeout=TIMEOUT_S)
         self.lines: list[str] = []
         self.environment = clean_environment() | {

@@ -18,7 +18,8 @@ TRIED: set[str | CodeType] = set()
 
 def methods_of(name: str) -> dict[str, CodeType]:
     """The public methods and properties of an exported class."""
-    exported, found = getattr(raftudp, name), {}
+    exported = getattr(raftudp, name)
+    found = {}
     for method in dir(exported) if inspect.isclass(exported) else ():
         member = getattr(exported, method)
         function = inspect.unwrap(getattr(member, "fget", member))

@@ -67,7 +67,8 @@ class FalseMessages:
         """A message that the codec accepts: the terms of its entries do not decrease, and are at
         most its own.
         """
-        random, term = self._random, state.current_term
+        random = self._random
+        term = state.current_term
         terms = sorted(self._near(term) for _ in range(random.randint(2, 6)))
         entries = tuple(self._entry(entry_term) for entry_term in terms[1:-1])
         return AppendEntries(
@@ -91,14 +92,18 @@ class FalseMessages:
             previous_term,
             self._near(state.commit_index),
         )
-        size, number = random.randint(2, 3), random.randint(0, 1)
+        size = random.randint(2, 3)
+        number = random.randint(0, 1)
         data = bytes(4 - size if number else size)
         return EntryPiece(*head, entry_term, 4, size, number, data)
 
     def anything_but_append_entries(self, state: State) -> m.Message:
         """A message of any other kind, with numbers close to those of this state."""
-        random, near = self._random, self._near
-        term, last, round_ = state.current_term, state.log.last_index, state.replication.round
+        random = self._random
+        near = self._near
+        term = state.current_term
+        last = state.log.last_index
+        round_ = state.replication.round
         yes = random.random() < 0.6
         response = AppendEntriesResponse(
             near(term),
@@ -128,7 +133,8 @@ class FalseMessages:
         )
 
     def _about_membership(self, state: State, yes: bool) -> m.Message:
-        random, near = self._random, self._near
+        random = self._random
+        near = self._near
         position = (near(state.log.membership_term), near(state.log.membership_index))
         newcomers = {} if state.leadership is None else state.leadership.newcomers
         nonces = [newcomer.nonce for newcomer in newcomers.values()]
@@ -156,9 +162,11 @@ class FalseMessages:
         )
 
     def _about_snapshots(self, state: State, yes: bool) -> m.Message:
-        random, near = self._random, self._near
+        random = self._random
+        near = self._near
         missing = tuple(sorted(random.randint(0, 9) for _ in range(random.randint(0, 3))))
-        term, round_ = near(state.current_term), near(state.replication.round)
+        term = near(state.current_term)
+        round_ = near(state.replication.round)
         if yes:
             return PiecesReceived(term, round_, near(1), near(1), missing)
         return InstallSnapshot(

@@ -36,7 +36,8 @@ class FalseRequests:
 
     def request(self) -> w.Request:
         """Any request."""
-        random, number = self._random, self._number
+        random = self._random
+        number = self._number
         return random.choice(
             [
                 w.Hello(number()),
@@ -76,8 +77,11 @@ class FalseRequests:
 
     def answer(self) -> w.Answer:
         """Any answer except a status, because sessions do not depend on it."""
-        random, number, asked = self._random, self._number, self._asked
-        reason, hint = random.choice(list(w.RefusalReason)), self._hint()
+        random = self._random
+        number = self._number
+        asked = self._asked
+        reason = random.choice(list(w.RefusalReason))
+        hint = self._hint()
         return random.choice(
             [
                 w.HelloAnswer(asked(), self._id(), hint, self._yes()),
@@ -148,7 +152,8 @@ class FalseRequests:
     def _command(self) -> bytes:
         if self._random.random() < 0.1:
             return self._random.randbytes(5)
-        key, value = self._key(), self._random.randbytes(3)
+        key = self._key()
+        value = self._random.randbytes(3)
         operation = self._random.choice(
             [
                 OpenSession(),
@@ -208,13 +213,16 @@ class FalseRequests:
         return old_wire.NEW_CLIENT + self._random.randint(0, 12)
 
     def _range_pages(self) -> w.RangePages:
-        number, yes = self._number, self._yes
+        number = self._number
+        yes = self._yes
         fetch = GetRange(self._key(), self._key(), self._random.choice([None, number()]), yes())
         entries = self._random.choice([None, number()])
         return w.RangePages(number(), yes(), fetch, number(), entries, yes(), number(999))
 
     def _range_page(self) -> w.RangePage:
-        number, yes, keys = self._number, self._yes, self._several(self._key)
+        number = self._number
+        yes = self._yes
+        keys = self._several(self._key)
         page = Page(len(keys) + number(9), keys, tuple(bytes(9) for _ in keys))
         failure = self._random.choice([*Failure, *[Failure.NONE] * 20])
         return w.RangePage(

@@ -114,7 +114,8 @@ def runs() -> Run:
 
 def sockets() -> Run:
     """Batches of datagrams of all sizes to valid and invalid addresses, over loopback."""
-    sender, receiver = UdpSocket("::", 0), UdpSocket("::", 0, is_server=True)
+    sender = UdpSocket("::", 0)
+    receiver = UdpSocket("::", 0, is_server=True)
     sender.use_gro()
     receiver.use_gro()
     port = receiver.local_address[1]
@@ -144,7 +145,8 @@ def store() -> Run:
     """Commands of the log, valid and damaged ones."""
     puts = [(0, 0, b"key", b"value"), (1, 2, b"", b""), (0, 1, b"other", b"v" * 700)] * 4
     entries = random_logs.entries_of([*puts, None])
-    with_native, without = ReplicatedState(decode_command), ReplicatedState(decode_command)
+    with_native = ReplicatedState(decode_command)
+    without = ReplicatedState(decode_command)
     for machine in with_native, without:
         for entry in entries:
             random_logs.apply_plainly(machine, entry)

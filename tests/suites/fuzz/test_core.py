@@ -100,7 +100,8 @@ def send_false_messages(
     for _ in range(ROUNDS):
         if random.random() < 0.7:
             message = message_for(server.state)
-            receiver, cluster = server.identity, server.state.cluster or CLUSTER
+            receiver = server.identity
+            cluster = server.state.cluster or CLUSTER
             if isinstance(message, DiscoveryMessage):
                 receiver = receiver._replace(instance_id=ANY_INSTANCE)
             sender = random.choice(senders)
@@ -126,10 +127,13 @@ def test_messages_for_another_server_or_cluster_change_nothing(
 
     The server counts them, but neither answers nor stores anything.
     """
-    random, server = Random(seed), make()
+    random = Random(seed)
+    server = make()
     state = server.state
-    before, joined_members = invariants.before_step(state), set(state.joined_members)
-    mine, others = server.identity, [identity("a", 2), identity("b"), ServerId("z", b"a1" * 8)]
+    before = invariants.before_step(state)
+    joined_members = set(state.joined_members)
+    mine = server.identity
+    others = [identity("a", 2), identity("b"), ServerId("z", b"a1" * 8)]
     wrong: list[tuple[ServerId, Cluster | None]] = [
         *(
             (mine, cluster)
@@ -170,7 +174,8 @@ def test_only_append_entries_can_cause_an_assertion(
 @seeds
 def test_non_members_are_never_counted(make: Callable[[], OneServer], seed: int) -> None:
     """Servers that are not members cannot elect a leader, commit an entry or confirm a read."""
-    random, server = Random(seed), make()
+    random = Random(seed)
+    server = make()
     commit_index = server.state.commit_index
     for _ in range(ROUNDS):
         was_leader = server.state.role is Role.LEADER
@@ -207,7 +212,8 @@ def test_a_false_leader_can_only_cause_known_assertions(
 
     Then the server stops with an assertion that is meant for this case, and no other error.
     """
-    random, tripped = Random(seed), ""
+    random = Random(seed)
+    tripped = ""
     try:
         send_false_messages(
             make(), random, false_messages.EVERYBODY, FalseMessages(random).anything

@@ -69,14 +69,17 @@ class ReplicaAccess:
         """Run one iteration as the event loop does, and decode everything that the replica
         sends.
         """
-        now_us, node = self.replicas.now_us, self.node
+        now_us = self.replicas.now_us
+        node = self.node
         batch: list[Datagram] = [(datagram, ("10.0.0.9", 50_000)) for datagram in datagrams]
         arrivals = self.mailroom.open_batch(batch, now_us)
         node.replica.handle(arrivals.addressed_messages, arrivals.requests, now_us)
-        answers, node.answers = node.answers, []
+        answers = node.answers
+        node.answers = []
         self.mailroom.send_answers(answers)
         self.mailroom.send_messages(node.addressed_messages)
-        sent, self.sent = self.sent, []
+        sent = self.sent
+        self.sent = []
         for datagram, _ in sent:
             opened = self._decryptor.decrypt(datagram)
             assert len(datagram) <= DATAGRAM_BYTES_MAXIMUM
@@ -114,7 +117,8 @@ class ReplicaAccess:
         return bytes(datagram[: self._random.choice([None, len(datagram) // 2])])
 
     def _seal_request(self, body: bytes) -> bytes:
-        me, name = ServerId("", ATTACKER), self._random.choice(["", self.node.identity.name])
+        me = ServerId("", ATTACKER)
+        name = self._random.choice(["", self.node.identity.name])
         receiver = ServerId(name, ANY_INSTANCE)
         return self._encryptor.encrypt(Kind.REQUEST, me, receiver, None, body)
 
@@ -175,7 +179,8 @@ def test_requests_leave_a_cluster_that_serves(which: str, seed: int) -> None:
         access.take([access.request() for _ in range(random.randint(1, 5))])
         cluster.run(random.choice([0, 10_000]))
     cluster.run(3_000_000)
-    client, leader = InMemoryClient(cluster), cluster.leader()
+    client = InMemoryClient(cluster)
+    leader = cluster.leader()
     client.open_session(leader)
     (written,) = client.send(leader, client.write(leader, {1: Put(b"k", b"v")}))
     assert isinstance(written, WriteAnswer)

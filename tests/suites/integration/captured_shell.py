@@ -25,7 +25,8 @@ class Shell:
     """Runs lines, and checks their exit status."""
 
     def __init__(self, client: Client, capsys: Captured) -> None:
-        self._client, self._capsys = client, capsys
+        self._client = client
+        self._capsys = capsys
         self.errors = ""
         """Standard error of the latest lines."""
 

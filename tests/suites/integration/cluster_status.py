@@ -23,7 +23,8 @@ def leader_of(seen: dict[str, StatusAnswer]) -> StatusAnswer | None:
 
 def is_voter(seen: dict[str, StatusAnswer], name: str) -> bool:
     """Whether `name` is ready and a member of the leader's membership."""
-    leader, answer = leader_of(seen), seen.get(name)
+    leader = leader_of(seen)
+    answer = seen.get(name)
     if leader is None or answer is None or answer.state != "ready":
         return False
     member = leader.membership.member(name)

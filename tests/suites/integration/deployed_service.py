@@ -61,7 +61,9 @@ class Settings:
 
 class Service:
     def __init__(self, directory: str, name: str, version: str) -> None:
-        self._directory, self._name, self.is_new = Path(directory), name, version == "2"
+        self._directory = Path(directory)
+        self._name = name
+        self.is_new = version == "2"
         self.settings_type: Any = Settings if self.is_new else OldSettings
         self.settings: Mapping[str, Any] = {}
 

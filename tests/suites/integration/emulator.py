@@ -81,7 +81,8 @@ class Emulator:
 
     def run(self, keys: str, prompts: int = 1) -> str:
         """Press keys, and return the output up to the last of some prompts."""
-        start, prompt = len(self.output), PROMPT.encode()
+        start = len(self.output)
+        prompt = PROMPT.encode()
         self.type_until(
             keys,
             lambda: self.output.endswith(prompt) and self.output.count(prompt, start) >= prompts,

@@ -80,7 +80,8 @@ class FailingCalls:
     """
 
     def __init__(self, directory: Path) -> None:
-        source, library = directory / "failing.c", directory / "failing.so"
+        source = directory / "failing.c"
+        library = directory / "failing.so"
         source.write_text(SOURCE)
         subprocess.run(
             ["gcc", "-shared", "-fPIC", "-O1", "-o", str(library), str(source), "-ldl"], check=True

@@ -12,7 +12,10 @@ from tests.suites.integration.emulator import Emulator
 from tests.suites.integration.up_process import command, environment
 
 PICTURE = Path(__file__).parents[3] / "raftudp" / "docs" / "images" / "prompt.svg"
-COLUMNS, CELL_WIDTH, CELL_HEIGHT, MARGIN = 88, 9, 21, 18
+COLUMNS = 88
+CELL_WIDTH = 9
+CELL_HEIGHT = 21
+MARGIN = 18
 COLOURS = {"default": "#e6edf3", "cyan": "#56d4dd", "brightblack": "#929ca7"}
 
 
@@ -33,8 +36,10 @@ def picture(directory: Path) -> str:
 
 
 def _svg(window: Emulator) -> str:
-    rows, cursor = window.rows, window.screen.cursor
-    width, height = COLUMNS * CELL_WIDTH + 2 * MARGIN, len(rows) * CELL_HEIGHT + 2 * MARGIN
+    rows = window.rows
+    cursor = window.screen.cursor
+    width = COLUMNS * CELL_WIDTH + 2 * MARGIN
+    height = len(rows) * CELL_HEIGHT + 2 * MARGIN
     parts = [
         (
             f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}"'
@@ -48,7 +53,8 @@ def _svg(window: Emulator) -> str:
         ),
     ]
     for number, row in enumerate(rows):
-        cells, x = [window.screen.buffer[number][column] for column in range(len(row))], MARGIN
+        cells = [window.screen.buffer[number][column] for column in range(len(row))]
+        x = MARGIN
         for (colour, is_bold), run in groupby(cells, lambda cell: (cell.fg, cell.bold)):
             text = "".join(cell.data for cell in run)
             parts.append(

@@ -108,7 +108,8 @@ def use_typed_data(client: Client) -> None:
     """Continue with the objects, the counter and the jobs of `leave_data`."""
     assert client.view("mails/", Mail).get("first") == Mail("ann")
     assert client.increment("visits") == 6
-    jobs, done = client.queue("jobs/", Mail), []
+    jobs = client.queue("jobs/", Mail)
+    done = []
     assert jobs.counts() == (1, 0, 1)
     for job_id in dict(jobs.failed.items()):
         jobs.retry(job_id)

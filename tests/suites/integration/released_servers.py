@@ -21,7 +21,8 @@ from tests.suites.integration.replicas import RealCluster, wait_until
 @contextmanager
 def servers_of(release: str, cluster: RealCluster) -> Iterator[list[Http]]:
     """Callers of both, in this order. The servers listen, but need not be ready."""
-    token, ports = administrator_token(cluster), tcp_ports(2)
+    token = administrator_token(cluster)
+    ports = tcp_ports(2)
     environment = {"PYTHONPATH": str(released_source(release))}
     with ExitStack() as stack:
         for words, port in zip((["http"], ["etcd", *OPEN]), ports, strict=True):

@@ -175,7 +175,8 @@ class RealCluster:
             if self.sources.get(self.names[0]) is not None:
                 self._run_init()
             else:
-                servers, settings = list(self.addresses.items()), CommandSettings(CREATION_S)
+                servers = list(self.addresses.items())
+                settings = CommandSettings(CREATION_S)
                 create_cluster(servers, self.marker, AdminSteps(client), settings)
             if self._relay is None:  # the creation needs only a majority
                 wait_until(

@@ -42,7 +42,8 @@ class RestStore(ThreadingHTTPServer):
     def create_repository(self) -> None:
         """With a weak key file. Each command needs half a second to open restic's own."""
         self.restic("init")
-        salt, nonce = os.urandom(64), os.urandom(16)
+        salt = os.urandom(64)
+        nonce = os.urandom(16)
         secret = scrypt(PASSWORD.encode(), salt=salt, n=2, r=1, p=1)
 
         def encrypt(key: bytes, data: bytes) -> bytes:
@@ -70,7 +71,8 @@ class _RestHandler(BaseHTTPRequestHandler):
     do_HEAD = do_POST = do_DELETE = do_GET  # noqa: N815  # the library's names
 
     def _answer(self, body: bytes) -> tuple[int, bytes]:
-        files, path = self.server.files, self.path
+        files = self.server.files
+        path = self.path
         if re.fullmatch(self.server.refused, f"{self.command} {path}"):
             return 403, b""
         if self.command == "POST":

@@ -60,7 +60,8 @@ class Relay(socketserver.ThreadingTCPServer):
         self.has_stalled = False
 
     def finish_request(self, request: Any, _address: Any) -> None:
-        sent_bytes, stalls = 0, self.stalls_uploads
+        sent_bytes = 0
+        stalls = self.stalls_uploads
         with suppress(OSError), socket.create_connection(self._target) as server:
             while True:
                 ready = select.select([request, server], [], [])[0][0]

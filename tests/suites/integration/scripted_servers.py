@@ -70,7 +70,8 @@ class ScriptedServers:
                     self.serve_one(key.data)
 
     def serve_one(self, name: str) -> None:
-        replica, socket = self.replicas[name], self.sockets[name]
+        replica = self.replicas[name]
+        socket = self.sockets[name]
         for datagram, address in socket.receive_batch(DATAGRAMS_PER_WAKEUP):
             try:
                 opened = self._decryptors[name].decrypt(datagram)

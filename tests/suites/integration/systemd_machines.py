@@ -45,7 +45,8 @@ class Machines:
 
     def start(self, name: str, unit: str) -> None:
         """Start another service of a machine."""
-        command, environment = self.command(name, unit), self.environment(name, unit)
+        command = self.command(name, unit)
+        environment = self.environment(name, unit)
         self.processes[f"{name}/{unit}"] = subprocess.Popen(command, env=environment)
 
     def start_backup(self, **changes: str) -> subprocess.Popen[str]:

@@ -122,6 +122,7 @@ for key_file in sys.argv[2:]:
         client.put("old", raftudp.__file__)
         print(client.get("old").value.decode())
 """
-    source, servers = released_source("0.3.0"), ",".join(cluster.addresses.values())
+    source = released_source("0.3.0")
+    servers = ",".join(cluster.addresses.values())
     ended = python("-c", program, servers, cluster.key_file, key_file, cwd=source)
     assert ended.stdout.split() == [str(source / "raftudp" / "__init__.py")] * 2, ended.stderr

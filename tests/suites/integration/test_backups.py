@@ -195,7 +195,8 @@ def test_what_can_not_be_is_one_line(tmp_path: Path) -> None:
 
 def test_fencing_tokens_grow_after_a_restore(tmp_path: Path) -> None:
     """Tokens follow the leader's clock, and that of the old cluster was far ahead."""
-    file, ahead = str(tmp_path / "backup"), TOKEN_MINIMUM_MAXIMUM - 1_000
+    file = str(tmp_path / "backup")
+    ahead = TOKEN_MINIMUM_MAXIMUM - 1_000
     for name in ("old", "new"):
         (tmp_path / name).mkdir()
     with RealCluster(tmp_path / "old", 1) as old, old.client(timeout=TIMEOUT_S) as client:

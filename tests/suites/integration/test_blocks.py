@@ -165,7 +165,8 @@ def test_a_decorator_covers_a_generator(client: Client, name: str) -> None:
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
 def test_a_decorator_covers_an_async_def(cluster: RealCluster, client: Client, kind: type) -> None:
-    own, seen = kind(cluster.servers, key_file=cluster.key_file, timeout=TIMEOUT_S), []
+    own = kind(cluster.servers, key_file=cluster.key_file, timeout=TIMEOUT_S)
+    seen = []
 
     @own.present("k", "", ttl=LONG_S)
     async def work() -> bool:

@@ -239,7 +239,8 @@ def test_a_directory_that_was_put_back_is_found_out(tmp_path: Path) -> None:
         write(client, 0, 5)
         leader = run.leader(client)
         victim = next(name for name in NAMES if name != leader)
-        directory, copy = disks(tmp_path)[victim], tmp_path / "copy"
+        directory = disks(tmp_path)[victim]
+        copy = tmp_path / "copy"
         run.kill(victim)
         shutil.copytree(directory, copy)
         run.start(victim)
@@ -602,7 +603,8 @@ def test_a_state_machine_stays_in_its_thread_when_a_sync_hangs(tmp_path: Path) -
 
 def test_a_short_log_of_slow_commands_is_replaced_by_a_snapshot(tmp_path: Path) -> None:
     """A restart would repeat all these comparisons, although the log has only a few kilobytes."""
-    directories, keys = disks(tmp_path, ["ss-0"]), 1000
+    directories = disks(tmp_path, ["ss-0"])
+    keys = 1000
     all_exist = Compare(b"k", b"l", Target.VERSION, Relation.GREATER, 0)
     run = RealCluster(tmp_path, 1, disks=directories)
     with run, run.client(timeout=TIMEOUT_S) as client:

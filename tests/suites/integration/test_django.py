@@ -107,7 +107,8 @@ def test_its_tests_leave_the_real_cluster_alone(
     start: Start, client: Client, tmp_path: Path
 ) -> None:
     """They also notice a job that fails."""
-    before, tests = client.list(), tmp_path / "shop/tests.py"
+    before = client.list()
+    tests = tmp_path / "shop/tests.py"
     tests.write_text(tests.read_text() + LAST_TESTS)
     assert "Ran 4 tests" in run(start, "python manage.py test shop --parallel 2")
     write_project(tmp_path, "conftest.py")
@@ -126,6 +127,7 @@ def test_its_tests_leave_the_real_cluster_alone(
 
 
 def test_the_worker_is_a_management_command(start: Start, client: Client) -> None:
-    worker, job = start("python manage.py work"), client.queue("orders/", str).put("tea")
+    worker = start("python manage.py work")
+    job = client.queue("orders/", str).put("tea")
     wait_until(lambda: client.get(f"shipped/{job}"))
     assert worker.stop() == 0

@@ -54,7 +54,8 @@ def call(request: pytest.FixtureRequest, cluster: RealCluster, client: Client) -
 @pytest.mark.parametrize("option", ["keep_lease", "lease", "ttl", "timeout"])
 def test_must_exist_creates_no_key(client: Client, call: Call, option: str) -> None:
     """A key that exists is written as without it, also with the largest values."""
-    old, new = client.grant_lease(600).id, client.grant_lease(600).id
+    old = client.grant_lease(600).id
+    new = client.grant_lease(600).id
     options = {option: {"keep_lease": True, "lease": new}.get(option, 600), "must_exist": True}
     value = b"2" * VALUE_BYTES_MAXIMUM
     client.put("a", b"1" * VALUE_BYTES_MAXIMUM, lease=old)
@@ -73,7 +74,8 @@ def test_must_exist_with_a_time_to_live_is_atomic(
 ) -> None:
     """It needs a read. The key is changed after the first one, and deleted after the second."""
     client.put("a", "1")
-    ask, others = Keyspace.call, [lambda: client.delete("a"), lambda: client.put("a", "2")]
+    ask = Keyspace.call
+    others = [lambda: client.delete("a"), lambda: client.put("a", "2")]
 
     async def disturbed(*values: Any) -> Any:
         if isinstance(result := await ask(*values), raftudp.Found) and others:

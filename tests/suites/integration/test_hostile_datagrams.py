@@ -64,10 +64,8 @@ class Attacker:
         self._cluster = leader.cluster
         keys = KeyRing.parse(cluster.key_file.read_text())
         self._process = os.urandom(16)
-        self._encryptor, self._decryptor = (
-            DatagramEncryptor(keys, self._process),
-            DatagramDecryptor(keys),
-        )
+        self._encryptor = DatagramEncryptor(keys, self._process)
+        self._decryptor = DatagramDecryptor(keys)
         self._stranger = DatagramEncryptor(KeyRing([os.urandom(32)]), os.urandom(16))
         self._plain = DatagramEncryptor(None, os.urandom(16))
         self._socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
@@ -124,7 +122,8 @@ class Attacker:
         return question
 
     def _request(self, body: bytes) -> bytes:
-        me, anybody = ServerId("", self._process), ServerId("", ANY_INSTANCE)
+        me = ServerId("", self._process)
+        anybody = ServerId("", ANY_INSTANCE)
         return self._encryptor.encrypt(Kind.REQUEST, me, anybody, None, body)
 
     def _mail(

@@ -43,7 +43,8 @@ runpy.run_module("raftudp", run_name="__main__")
 @pytest.fixture
 def file(tmp_path: Path) -> Path:
     """A backup of `DATA`, from another cluster."""
-    encoder, writer = SnapshotEncoder(), backup_file.BackupWriter(NewFile(tmp_path / "backup"))
+    encoder = SnapshotEncoder()
+    writer = backup_file.BackupWriter(NewFile(tmp_path / "backup"))
     writer.write(encoder.head(SnapshotHead(9, 2, CREATED.membership, 1, 1, CLUSTER, 0)))
     for key, value in DATA.items():
         writer.write(encoder.slice(RecordsSlice([key], [(3).to_bytes(8) + value])))
@@ -113,7 +114,8 @@ def test_the_first_restore_needs_only_a_majority(tmp_path: Path, file: Path) -> 
 
 def test_a_restore_is_cancelled_or_finished(tmp_path: Path, file: Path) -> None:
     """In a cluster in use. The commands of 0.6.0 work during a restore, and after it."""
-    old, saved = tmp_path / "by-0.6.0", ("--save-current", str(tmp_path / "saved"))
+    old = tmp_path / "by-0.6.0"
+    saved = ("--save-current", str(tmp_path / "saved"))
     with RealCluster(tmp_path, 1) as cluster, cluster.client(timeout=TIMEOUT_S) as client:
         yes = ("--yes", id_of(cluster))
         client.put("key-0", "earlier")

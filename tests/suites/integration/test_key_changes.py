@@ -27,7 +27,8 @@ def test_the_key_is_replaced_in_three_steps(tmp_path: Path) -> None:
                 run.process(name).send_signal(signal.SIGHUP)
             wait_until(lambda: all(len(run.lines(one, event)) > before[one] for one in run.names))
 
-        old, new = run.key_file.read_text(), new_key_text()
+        old = run.key_file.read_text()
+        new = new_key_text()
         (tmp_path / "old").write_text(old)
         for number, text in enumerate((old + new, new + old, new)):
             change(text, "keys_replaced")

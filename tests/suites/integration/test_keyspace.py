@@ -120,7 +120,8 @@ def test_reads_in_a_transaction_see_its_earlier_steps(cluster: LocalCluster) -> 
         steps = (read, PutKey(b"a", b"2"), Txn(is_old, (read,)), DeleteRange(b"x"))
         result = await space.txn(Txn(is_old, steps))
         new = result.revision
-        before, after = KeyValue(b"a", b"1", old, old, 1, 0), KeyValue(b"a", b"2", old, new, 2, 0)
+        before = KeyValue(b"a", b"1", old, old, 1, 0)
+        after = KeyValue(b"a", b"2", old, new, 2, 0)
         assert result.outcomes == (True, True)
         assert result.steps == ((old, [before], 1), (new, (), 0), (new, [after], 1), (new, (), 0))
         assert await space.txn(Txn(is_old, (), (read,))) == (new, (False,), ((new, [after], 1),))
@@ -244,7 +245,8 @@ def test_a_transaction_that_reads_begins_again_if_its_revision_is_lost(
     """All pages are of one revision. It does not begin again for ever."""
 
     async def check(space: Keyspace, client: AsyncClient) -> None:
-        keys, wanted = await write_pages(space), Range(b"k", b"l")
+        keys = await write_pages(space)
+        wanted = Range(b"k", b"l")
         found = await space.range(wanted)
         assert [item.key for item in found.items] == keys
         assert found.revision == await space.revision()

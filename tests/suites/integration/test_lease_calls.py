@@ -86,7 +86,9 @@ def test_close_revokes_the_leases_of_other_threads(
     cluster: RealCluster, client: Client, do_blocks_end: bool
 ) -> None:
     """Also if their blocks end at the same moment, because they were told."""
-    holder, entered, may_end = cluster.client(), threading.Barrier(9), threading.Event()
+    holder = cluster.client()
+    entered = threading.Barrier(9)
+    may_end = threading.Event()
 
     def hold() -> None:
         with holder.lease(LONG_S) as lease:
@@ -183,7 +185,9 @@ def test_the_blocking_client_can_keep_a_lease_alive(client: Client) -> None:
 
 def test_the_largest_value_can_keep_its_lease(client: Client) -> None:
     """With each kind of condition, and with the longest key."""
-    key, old, new = "k" * KEY_BYTES_MAXIMUM, b"a" * VALUE_BYTES_MAXIMUM, b"b" * VALUE_BYTES_MAXIMUM
+    key = "k" * KEY_BYTES_MAXIMUM
+    old = b"a" * VALUE_BYTES_MAXIMUM
+    new = b"b" * VALUE_BYTES_MAXIMUM
     with client.lease(LONG_S) as lease:
         assert not client.compare_and_set(key, "", new, keep_lease=True)
         assert client.compare_and_set(key, None, new, keep_lease=True)

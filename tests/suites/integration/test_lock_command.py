@@ -404,7 +404,8 @@ def test_a_command_stops_working_before_the_search_for_its_processes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """On a busy machine the search takes long, and the lock may be over already."""
-    search, states = command_processes._all_processes, []
+    search = command_processes._all_processes
+    states = []
 
     def slow_search() -> object:
         states.append(os.waitid(os.P_PID, command.pid, os.WSTOPPED | os.WNOWAIT))

@@ -124,7 +124,8 @@ def test_only_one_client_relies_on_a_lock(tmp_path: Path) -> None:
 @pytest.mark.release
 def test_the_check_finds_two_holders() -> None:
     """A client that relies on a lock of which another one has a later token."""
-    first, second = Event(1, "granted", 5, 0), Event(3, "granted", 6, 1)
+    first = Event(1, "granted", 5, 0)
+    second = Event(3, "granted", 6, 1)
     check_events([first, Event(2, "relied", 5, 0), second, Event(4, "relied", 6, 1)])
     for wrong in ([first, second, Event(4, "relied", 5, 0)], [second, first]):
         with pytest.raises(AssertionError):

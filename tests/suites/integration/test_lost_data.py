@@ -88,7 +88,8 @@ def recover_by_hand(cluster: RealCluster, survivor: str) -> None:
 def recover_by_script(cluster: RealCluster, survivor: str, *words: str) -> None:
     """Run `raftudp recover --yes`. Without `--yes`, or with a wrong ID, nothing may change."""
     options = ("--from", survivor, "--accept-data-loss", *words)
-    wrong_id, right_id = "0" * 32, cluster_id(cluster)
+    wrong_id = "0" * 32
+    right_id = cluster_id(cluster)
     for given in ((), ("--yes", wrong_id)):
         refused = raftudp(cluster, "recover", *options, *given)
         assert refused.returncode == 2

@@ -23,7 +23,8 @@ def test_the_originals_of_a_grown_cluster_find_those_that_joined_later(tmp_path:
     members, none of which is a member now.
     """
     with RealCluster(tmp_path, 3) as cluster, cluster.client(timeout=LONG_TIMEOUT_S) as client:
-        founding, originals = cluster.servers, list(cluster.names)
+        founding = cluster.servers
+        originals = list(cluster.names)
         client.put("a", "1")
         cluster.add("ss-3")
         cluster.add("ss-4")

@@ -100,7 +100,8 @@ def test_the_key_changes(operator: Operator) -> None:
             log.read_text().count("keys_replaced") for log in operator.directory.glob("*.log")
         )
 
-    old, changes = (operator.directory / "key").read_text(), 0
+    old = (operator.directory / "key").read_text()
+    changes = 0
     steps = blocks(KEY, section="Give programs the application key")
     for step in steps + blocks(KEY, section="On plain hosts"):
         operator.run(step.text)

@@ -218,7 +218,8 @@ def test_no_command_prints_the_record_of_a_token(
     cluster: LocalCluster, client: Client, capsys: Captured
 ) -> None:
     """Not even if the user names its key."""
-    revision, key = client.put(TOKEN, b"secret").revision, TOKEN.decode()
+    revision = client.put(TOKEN, b"secret").revision
+    key = TOKEN.decode()
     for line in (
         *(f"{word} {key}" for word in ("get", "ls", "history", "export")),
         f"ls {key} --values",
@@ -268,7 +269,8 @@ def test_watch_without_the_contents(
 
 def test_history_and_revert(client: Client, capsys: Captured) -> None:
     """A deletion is a change too. Longer keys with the same beginning are left out."""
-    first, deleted = client.put("h", "1").revision, client.delete("h").revision
+    first = client.put("h", "1").revision
+    deleted = client.delete("h").revision
     client.put("h2", "other")
     assert shell(client, f"revert h {first}", f"revert h {deleted}", "history h --json") == 0
     assert [item["value"] for item in last_object(capsys)["items"]] == ["1", None, "1", None]
@@ -285,7 +287,8 @@ def test_a_complete_history_is_only_a_table(capsys: Captured) -> None:
 
 def test_history_says_how_far_it_reaches(client: Client, capsys: Captured) -> None:
     """After many changes, it has the present value and what came later."""
-    dropped, present = client.put("old", "1").revision, client.put("old", "2").revision
+    dropped = client.put("old", "1").revision
+    present = client.put("old", "2").revision
     for _ in range(HISTORY_BYTES_DEFAULT_MINIMUM // 2 // VALUE_BYTES_MAXIMUM):
         client.put("large", bytes(VALUE_BYTES_MAXIMUM))
     assert shell(client, "put new 1", "put new 2", "compare", "history old --json") == 0
@@ -321,7 +324,8 @@ def test_revert_keeps_a_write_of_another_client(
     client: Client, capsys: Captured, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It comes after the history was read."""
-    transact, first = client.transact, client.put("r", "1").revision
+    transact = client.transact
+    first = client.put("r", "1").revision
 
     def late(*arguments: Any) -> Any:
         client.put("r", "other")

@@ -117,7 +117,8 @@ def test_the_guide_leads_from_the_repository_to_the_same_keys(site: Site) -> Non
     store.run(*guide("Create the repository"))
     site.follow(*guide("Upload from systemd"))
     wait_until(site.last_backup_s)
-    counted_s, (snapshot,) = site.last_backup_s(), store.objects("snapshots")
+    counted_s = site.last_backup_s()
+    (snapshot,) = store.objects("snapshots")
     (local,) = site.backups.iterdir()
     with site.client() as client:
         for key, value in DATA.items():

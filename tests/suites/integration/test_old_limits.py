@@ -54,7 +54,8 @@ print(json.dumps(told))
 
 def test_old_clients_are_refused_only_what_they_can_not_decode(tmp_path: Path) -> None:
     """No call waits for its timeout. The large key comes after a long page, in a series."""
-    source, value = released_source("0.5.0"), bytes(VALUE_BYTES_OLD)
+    source = released_source("0.5.0")
+    value = bytes(VALUE_BYTES_OLD)
     with RealCluster(tmp_path, 1) as cluster, cluster.client(timeout=TIMEOUT_S) as client:
         client.grant_leases({7: 600_000}, timeout=TIMEOUT_S)
         revision = client.put("first", "").revision

@@ -103,7 +103,8 @@ def test_a_restore_is_finished_with_its_options(
 def test_the_state_machine_is_still_left_out(tmp_path: Path) -> None:
     """The interrupted command had --keys-only."""
     (tmp_path / "bank.py").write_text(BANK)
-    bank, path = RealCluster(tmp_path, 1, options=["--machine=bank:Bank"]), str(tmp_path / "backup")
+    bank = RealCluster(tmp_path, 1, options=["--machine=bank:Bank"])
+    path = str(tmp_path / "backup")
     bank.environment["PYTHONPATH"] = str(tmp_path)
     with bank, bank.client(timeout=TIMEOUT_S) as user:
         user.call("cash alice 1")

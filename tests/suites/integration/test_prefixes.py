@@ -55,7 +55,9 @@ def test_du(cluster: LocalCluster) -> None:
 
 def test_one_prefix_comes_back(cluster: LocalCluster, tmp_path: Path) -> None:
     """Later changes of other keys stay."""
-    client, saved, keys = cluster.client(timeout=TIMEOUT_S), tmp_path / "monday", tmp_path / "keys"
+    client = cluster.client(timeout=TIMEOUT_S)
+    saved = tmp_path / "monday"
+    keys = tmp_path / "keys"
     client.put("later", "1")
     backup(saved, *where(cluster))
     client.delete_prefix("app/")

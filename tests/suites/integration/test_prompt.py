@@ -25,7 +25,10 @@ from tests.suites.integration.emulator import PROMPT, Emulator, marked, unmarked
 from tests.suites.integration.prompt_picture import PICTURE, picture
 from tests.suites.integration.up_process import environment, wait_until_gone
 
-UP, DOWN, LEFT, BACKSPACE = "\x1b[A", "\x1b[B", "\x1b[D", "\x7f"
+UP = "\x1b[A"
+DOWN = "\x1b[B"
+LEFT = "\x1b[D"
+BACKSPACE = "\x7f"
 CTRL_A, CTRL_C, CTRL_D, CTRL_R, CTRL_U, CTRL_Z = "\x01\x03\x04\x12\x15\x1a"
 SHELL = (sys.executable, "-m", "raftudp_shell")
 LARGEST_VALUE = 1536 * 1024
@@ -100,7 +103,8 @@ def test_pasted_values_are_stored_exactly(shell: Open, client: Client, paste: Pa
 
 def test_a_paste_between_quotes(shell: Open, client: Client) -> None:
     """Its control characters are no keys. A value that is larger than the screen can be edited."""
-    window, value = shell(), "a\x03\x04\x13\x1a\x1b[A\x7f\n" + "line\n" * 50
+    window = shell()
+    value = "a\x03\x04\x13\x1a\x1b[A\x7f\n" + "line\n" * 50
     window.expect(f"put edited ''{LEFT}{marked(value)}", "    ...> line", "    ...> '")
     window.expect(f"ab{BACKSPACE}c", "    ...> line", "    ...> ac'")
     window.run("\r")
@@ -263,7 +267,8 @@ def test_search_and_entries_of_several_lines(shell: Open, client: Client) -> Non
 
 def test_two_shells_share_the_history(shell: Open, tmp_path: Path) -> None:
     """Each line is saved at once, unless it begins with a space."""
-    first, second = shell(), shell()
+    first = shell()
+    second = shell()
     for window, line in ((first, "get a"), (second, "get b"), (first, " get x"), (first, "get c")):
         window.run(f"{line}\r")
     first.close()
@@ -274,7 +279,8 @@ def test_two_shells_share_the_history(shell: Open, tmp_path: Path) -> None:
 @pytest.mark.parametrize("kind", [stat.S_IFCHR, stat.S_IFIFO], ids=["device", "fifo"])
 def test_a_history_that_is_linked_to_a_device(shell: Open, tmp_path: Path, kind: int) -> None:
     """The device keeps its mode, and the arrow keys work in the session."""
-    device, link = tmp_path / "null", tmp_path / "raftudp" / "history"
+    device = tmp_path / "null"
+    link = tmp_path / "raftudp" / "history"
     try:
         os.mknod(device, kind, os.makedev(1, 3))
     except PermissionError:

@@ -122,7 +122,8 @@ def test_queues_can_be_found(client: Client, capsys: Captured) -> None:
 
 def test_a_job_that_fails_again_is_retried_once(client: Client, capsys: Captured) -> None:
     add_failed(client, 100)
-    queue, runs = client.queue("q/", int, attempts=1), []
+    queue = client.queue("q/", int, attempts=1)
+    runs = []
     with ThreadPoolExecutor() as pool:
         pool.submit(queue.work, lambda job: runs.append(job.id) or 1 / 0, concurrency=4)
         try:

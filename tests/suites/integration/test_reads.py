@@ -125,7 +125,8 @@ def test_long_reads_show_one_moment_while_transactions_run(cluster: LocalCluster
 
 def test_names_are_listed_without_their_values(cluster: LocalCluster) -> None:
     """On several pages, and at an earlier revision. No value reaches the client."""
-    client, names = cluster.client(), [key.encode() for key in KEYS]
+    client = cluster.client()
+    names = [key.encode() for key in KEYS]
     written = client.put("names/a", "secret").revision
     with patch.object(range_reads, "item_of", wraps=range_reads.item_of) as received:
         assert client.list_names("names/") == [b"names/a"]

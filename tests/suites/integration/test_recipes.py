@@ -244,7 +244,8 @@ def test_leaders_stop_without_a_cluster_and_start_again(
 
     The time to live can be short, because a lock that is lost in a stall is taken again.
     """
-    command, leaders = start(FOREVER), start_leaders(start, ttl=2, timeout=0.5)
+    command = start(FOREVER)
+    leaders = start_leaders(start, ttl=2, timeout=0.5)
     command.expect("started")
     with paused(raftudp_shared_cluster):
         command.expect("waiting for the lock", 2)

@@ -64,7 +64,8 @@ def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Pa
     """A majority is enough, and the last replica follows. All keep their data and identity."""
     since = RELEASES[: RELEASES.index(release) + 1]
     level = LASTING_TIMES if "0.11.0" in since else FLOOR
-    backup, export = tmp_path / "backup", tmp_path / "export.jsonl"
+    backup = tmp_path / "backup"
+    export = tmp_path / "export.jsonl"
     with cluster_of(release, "disk", tmp_path) as cluster:
         written = [*map(tuple, run_program(release, cluster, "leave_data"))]
         python_of(release, cluster, *RAFTUDP, "backup", backup)

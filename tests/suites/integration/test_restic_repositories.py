@@ -24,7 +24,8 @@ pytestmark = [
     pytest.mark.timeout(600),
     pytest.mark.skipif(not shutil.which("restic"), reason="restic is not installed"),
 ]
-OWN, OTHER = CLUSTER.cluster_id.hex(), "0" * 32
+OWN = CLUSTER.cluster_id.hex()
+OTHER = "0" * 32
 
 
 @pytest.fixture(scope="module")
@@ -117,7 +118,8 @@ def test_unreadable_snapshots_are_not_an_empty_repository(store: RestStore, refu
 
 
 def test_credentials_that_cannot_delete_are_enough(store: RestStore) -> None:
-    store.refused, told = "DELETE .*", list[str]()
+    store.refused = "DELETE .*"
+    told = list[str]()
     upload(keep=1, tell=told.append)
     assert upload() == fetch() and len(store.names("/snapshots/")) == 2
     assert "old backups were not deleted" in told[-1]
@@ -134,7 +136,8 @@ def test_a_snapshot_that_cannot_be_deleted_keeps_its_data(store: RestStore) -> N
 
 
 def test_an_upload_waits_for_a_prune_and_does_not_hide_newer_data(store: RestStore) -> None:
-    store.refused, newer = "DELETE /locks/.*", []
+    store.refused = "DELETE /locks/.*"
+    newer = []
     store.restic("prune")
 
     def end_the_prune(text: str) -> None:
@@ -159,7 +162,8 @@ def test_an_error_has_its_cause_and_no_stack_trace(
 
 def test_a_new_cluster_takes_over_only_after_the_restore(store: RestStore) -> None:
     """Also if a program has written to it. Until then, `why` reports the failure."""
-    lost, job = upload(), f"offsite-backup --replaces={OWN} ."
+    lost = upload()
+    job = f"offsite-backup --replaces={OWN} ."
     with LocalCluster(1) as cluster, cluster.client(timeout=60) as client:
         for number in range(10):
             client.put(f"early/{number}", "")

@@ -158,7 +158,8 @@ def test_only_a_new_leader_raises_the_level_to_the_floor(
         assert client.increment("n", ttl=600) == number
         return len(reads)
 
-    reads, get = [], Client.get
+    reads = []
+    get = Client.get
     monkeypatch.setattr(Client, "get", lambda *a, **options: reads.append(a) or get(*a, **options))
     monkeypatch.setattr(counting, "ASK_LEVEL_AGAIN_S", 0)
     cluster = cluster_of(TOO_OLD, "disk", tmp_path, options=STABLE_LEADER)
@@ -193,7 +194,8 @@ def test_old_times_outlast_a_leader_after_the_level_is_raised(
         make_leader(cluster, client, "ss-0")
         with pytest.raises(NotDone):
             client.raise_feature_level()
-        lease, before = client.get("hourly").lease, log_end(client)
+        lease = client.get("hourly").lease
+        before = log_end(client)
         client.renew_lease(7)
         time.sleep(2 * TICK_INTERVAL_US / 1e6)
         assert log_end(client) == before

@@ -39,7 +39,8 @@ def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
     directory = tmp_path_factory.mktemp("up")
     with started_up(directory, "--no-shell") as process:
         assert process.stderr is not None
-        founded, files = process.stderr.readline(), process.stderr.readline()
+        founded = process.stderr.readline()
+        files = process.stderr.readline()
         replicas = founded.strip().split(": ")[1].split(", ")
         addresses = dict(replica.split(" at ") for replica in replicas)
         yield Place(addresses, Path(files.strip().split(": ")[1]))

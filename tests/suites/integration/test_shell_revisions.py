@@ -35,7 +35,8 @@ def client(emptied_client: Client) -> Client:
 def test_reads_at_a_revision(client: Client, shell: Shell) -> None:
     """With the numbers that the key had then."""
     other = client.put("b", "0").revision
-    first, second = client.put("a", "1").revision, client.put("a", "2").revision
+    first = client.put("a", "1").revision
+    second = client.put("a", "2").revision
     assert shell(f"get a --revision {first}") == f"a = 1  (revision {first})\n"
     assert shell(f"get a --revision {other}") == f"a was absent at revision {other}\n"
     assert shell("get a --details") == (
@@ -60,7 +61,8 @@ def test_reads_at_a_revision(client: Client, shell: Shell) -> None:
 
 def test_revisions_are_not_taken_for_log_indexes(client: Client, shell: Shell) -> None:
     """Not by `history`, `revert`, `watch` and `store`."""
-    first, second = client.put("h", "1").revision, client.put("h", "2").revision
+    first = client.put("h", "1").revision
+    second = client.put("h", "2").revision
     items = shell.json("history h")["items"]
     assert [(item["revision"], item["version"]) for item in items] == [(first, 1), (second, 2)]
     third = shell.json(f"revert h {first}")["revision"]

@@ -22,7 +22,9 @@ from tests.suites.terminal_process import TerminalProcess
 
 PROMPT = "raftudp> "
 MORE = "...> "
-CTRL_C, CTRL_D, UP = "\x03", "\x04", "\x1b[A"
+CTRL_C = "\x03"
+CTRL_D = "\x04"
+UP = "\x1b[A"
 EXPORTED = {"LINES": "24", "COLUMNS": "80"}
 """The size of the terminal at the start. Programs with GNU readline export it to all programs that
 they start.

@@ -35,7 +35,8 @@ def test_the_leader_stays_and_a_dead_one_is_replaced(
         monkeypatch.setenv(name, value)
     with LocalCluster(has_disks=True) as cluster, cluster.client(timeout=60) as client:
         client.put("a", "0")
-        leader, elections = cluster.leader(), events(cluster, "become_leader")
+        leader = cluster.leader()
+        elections = events(cluster, "become_leader")
         assert elections
         disk.fail("slow")
         for value in "12":
@@ -58,7 +59,8 @@ def test_a_leader_with_a_hung_disk_hands_over_and_a_stop_waits(
         monkeypatch.setenv(name, value)
     with LocalCluster(has_disks=True) as cluster, cluster.client(timeout=60) as client:
         client.put("a", "0")
-        leader, processes = cluster.leader(), cluster.processes._processes
+        leader = cluster.leader()
+        processes = cluster.processes._processes
         follower = next(processes[name] for name in cluster.names if name != leader)
         log = cluster.directory / f"{leader}.log"
         disk.hang(processes[leader].pid)

@@ -26,7 +26,8 @@ pytestmark = pytest.mark.timeout(580)
 KEYS = 10_000
 VALUE_BYTES = 4_000
 """With its keys, the data is 40 MB, which is more than twice what the log keeps."""
-OUTSTANDING, WRITERS = 512, 8
+OUTSTANDING = 512
+WRITERS = 8
 LONG_TIMEOUT_S = 240.0
 SAMPLE = key_of(KEYS - 1)[:-2]
 """The prefix of a hundred keys."""

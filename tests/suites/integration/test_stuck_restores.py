@@ -120,7 +120,8 @@ def test_input_that_stood_still_is_not_restored(
 
 def test_replicas_of_the_previous_release(tmp_path: Path) -> None:
     """They report it too. `--resume` works."""
-    old, path = RealCluster(tmp_path, 1), str(tmp_path / "backup")
+    old = RealCluster(tmp_path, 1)
+    path = str(tmp_path / "backup")
     old.sources["ss-0"] = released_source(PREVIOUS)
     with old, old.client(timeout=TIMEOUT_S) as client:
         assert on(old, "backup", path).returncode == 0

@@ -20,7 +20,9 @@ INSPECT = block("guides/operate/recover.md", "raftudp inspect").text.strip()
 def test_a_split_is_reported_and_ends_when_the_link_returns(tmp_path: Path) -> None:
     """The recovered side wins, and the other one keeps its writes in a folder."""
     with LocalCluster(3, has_disks=True) as cluster:
-        both, addresses, old_site = cluster.client(), cluster.addresses, ("ss-1", "ss-2")
+        both = cluster.client()
+        addresses = cluster.addresses
+        old_site = ("ss-1", "ss-2")
         both.put("k", "before")
         cluster.wait_until_ready()
         try:

@@ -45,7 +45,8 @@ def run_one_command(process: subprocess.Popen[str]) -> None:
 
 def test_commands_of_the_command_line_as_json(tmp_path: Path) -> None:
     """-c and --json work as in raftudp-shell, and the exit status reports failures."""
-    first, second = ("-c", "submit write a 1"), ("-c", "submit compare a 2 3")
+    first = ("-c", "submit write a 1")
+    second = ("-c", "submit compare a 2 3")
     done = run_up(tmp_path, "--json", *first, *second, "-c", "status")
     objects = [json.loads(line) for line in done.stdout.splitlines()]
     assert done.returncode == 1

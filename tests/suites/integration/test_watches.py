@@ -58,7 +58,8 @@ def test_ctrl_c_ends_a_watch_at_once(client: Client) -> None:
 
 def test_closing_a_watch_ends_its_loop(client: Client) -> None:
     """Also from another thread. Other watches of the client continue."""
-    watch, other = client.watch(), client.watch()
+    watch = client.watch()
+    other = client.watch()
     assert next(watch).value == b"1"
     threading.Timer(0.2, watch.close).start()
     assert list(watch) == []

@@ -156,7 +156,8 @@ def _processes(cluster: LocalCluster, client: Client, directory: Path) -> None:
 def _another_key(cluster: LocalCluster, client: Client, name: str) -> None:
     """A server that does not run is started with another key. The others refuse what it sends."""
     processes = cluster.processes
-    key_file, processes.key_file = processes.key_file, cluster.directory / "another-key"
+    key_file = processes.key_file
+    processes.key_file = cluster.directory / "another-key"
     create_key_file(processes.key_file)
     processes.start(name)
     processes.key_file = key_file

@@ -43,7 +43,8 @@ class UserShell:
     """One process of dash, so variables and functions last from one block to the next."""
 
     def __init__(self, directory: Path, ports: Ports, **variables: str) -> None:
-        self.directory, self.ports = directory, ports
+        self.directory = directory
+        self.ports = ports
         (directory / "bin").mkdir(parents=True)
         for name in ("raftudp", "raftudp-shell"):
             (directory / "bin" / name).symlink_to(Path(sys.executable).with_name(name))

@@ -33,7 +33,8 @@ ROOT = Path(__file__).resolve().parents[3]
 TIMEOUT_S = 300.0
 """For whatever a healthy cluster does, on a busy machine."""
 LONG_TIMEOUT = f"RAFTUDP_TIMEOUT={TIMEOUT_S:.0f}"
-POLL_S_MINIMUM, POLL_S_MAXIMUM = 0.25, 1.0
+POLL_S_MINIMUM = 0.25
+POLL_S_MAXIMUM = 1.0
 REGISTRY = os.environ.get("RAFTUDP_TEST_REGISTRY", "localhost:5001")
 TAG = f"test-{secrets.token_hex(3)}"
 """Of the images. A new one in every run: a node that has a tag does not pull it again."""

@@ -120,7 +120,8 @@ def images() -> Iterator[None]:
 @contextmanager
 def image_with(program: str, directory: Path) -> Iterator[None]:
     """An image in the registry that runs a program of this machine, as root."""
-    context, place = directory / "image", f"{REGISTRY}/{program}:{TAG}"
+    context = directory / "image"
+    place = f"{REGISTRY}/{program}:{TAG}"
     context.mkdir()
     shutil.copy(str(shutil.which(program)), context)
     (context / "Dockerfile").write_text(

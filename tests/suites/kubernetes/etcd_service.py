@@ -12,7 +12,8 @@ from tests.suites.kubernetes.cluster import Cluster
 from tests.suites.manual import block
 from tests.system.kubernetes.api_server import write_certificate
 
-TLS_SECRET, USERS_SECRET = "raftudp-etcd-tls", "raftudp-users"
+TLS_SECRET = "raftudp-etcd-tls"
+USERS_SECRET = "raftudp-users"
 VALUES = (
     "etcd.enabled=true,etcd.clientCertAuth=true,"
     f"etcd.tlsSecret={TLS_SECRET},etcd.usersSecret={USERS_SECRET}"

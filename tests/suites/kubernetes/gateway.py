@@ -18,7 +18,8 @@ class Gateway(NamedTuple):
 
     def command(self, path: str, *options: str) -> list[str]:
         """The command that requests a path below /v1."""
-        header, url = f"Authorization: Bearer {self.token}", f"http://{self.address}/v1/{path}"
+        header = f"Authorization: Bearer {self.token}"
+        url = f"http://{self.address}/v1/{path}"
         return ["curl", "--silent", "--show-error", "--header", header, *options, url]
 
     def curl(self, path: str, *options: str) -> str:

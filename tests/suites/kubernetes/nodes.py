@@ -53,7 +53,8 @@ def lost(cluster: Cluster, pod: str) -> Iterator[str]:
     For the cluster the node is lost: nothing there runs, and it does not report. Afterwards the
     kubelet continues, as after a restart of the machine.
     """
-    containers, node = need_processes(cluster, pod), nodes_of(cluster, pod)[pod]
+    containers = need_processes(cluster, pod)
+    node = nodes_of(cluster, pod)[pod]
     kubelet = next((pid for pid in _processes() if _is_kubelet(pid, node)), None)
     if kubelet is None:
         pytest.skip(f"no kubelet on this machine has the name of the node {node}")

@@ -53,7 +53,8 @@ class Observers:
         """The output of `raftudp-shell --json -c status` in a pod. Empty if it does not run."""
         if pod not in self._shells:
             self._shells[pod] = self._start("exec", "-i", pod, "--", "python", "-c", _STATUS)
-        shell, told = self._shells[pod], ""
+        shell = self._shells[pod]
+        told = ""
         assert shell.stdin is not None and shell.stdout is not None
         with suppress(BrokenPipeError):
             print(file=shell.stdin, flush=True)
@@ -67,7 +68,8 @@ class Observers:
     def close(self) -> None:
         for process in filter(None, [self._proxy, *self._shells.values()]):
             _end(process)
-        self._proxy, self._shells = None, {}
+        self._proxy = None
+        self._shells = {}
 
     def _start(self, *words: str) -> subprocess.Popen[str]:
         return subprocess.Popen(

@@ -70,7 +70,8 @@ def test_a_rolling_update_loses_nothing(cluster: Cluster, tmp_path: Path, tell: 
     cluster.kubectl("set", "env", "statefulset/ss", short)
     cluster.kubectl(*finished)
     wait_for_addresses(cluster, {f"{name}.ss-service:6000" for name in THREE})
-    before, client_before = cluster.ready_pods(), client_restarts(cluster)
+    before = cluster.ready_pods()
+    client_before = client_restarts(cluster)
     with Load(cluster, tmp_path / "rollout") as load:
         cluster.kubectl("rollout", "undo", "statefulset/ss")
         cluster.kubectl(*finished)

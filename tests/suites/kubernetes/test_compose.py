@@ -46,7 +46,8 @@ def compose(images: None, settings: dict[str, str]) -> Iterator[Compose]:
     """`docker-compose` for that project, which is removed at the end."""
     if shutil.which("docker-compose") is None:
         pytest.skip("docker-compose is not installed")
-    file, environment = str(ROOT / "deploy" / "compose.yaml"), os.environ | settings
+    file = str(ROOT / "deploy" / "compose.yaml")
+    environment = os.environ | settings
 
     def call(*words: str, check: bool = True) -> str:
         command = ["docker-compose", "--file", file, *words]

@@ -115,7 +115,8 @@ def test_a_disconnected_leader_is_replaced(
         pytest.skip("iptables is not installed")
     with Load(cluster, tmp_path / ("cut" if both_ways else "deaf")) as load:
         status = cluster.leader_status()
-        leader, term = status["name"], status["term"]
+        leader = status["name"]
+        term = status["term"]
         others = [pods[name].address for name in THREE if name != leader]
         deaf = [(other, pods[leader].address) for other in others]
         mute = [(pods[leader].address, other) for other in others] if both_ways else []

@@ -169,7 +169,8 @@ def test_two_clusters_share_a_namespace(orders: Release, bank: Release) -> None:
 
 def test_volumes_and_key_survive_the_removal(orders: Release, bank: Release) -> None:
     """The next installation must use them. The other cluster is not changed."""
-    pods, key = orders.ready_pods(), bank.key()
+    pods = orders.ready_pods()
+    key = bank.key()
     assert with_client(bank, bank.client, "call(b'cash alice 100')") == "b'100'"
     bank.uninstall()
     with pytest.raises(AssertionError, match="To continue with their data, add --set persistence"):
@@ -206,7 +207,8 @@ def test_upgrades_keep_the_data(orders: Release) -> None:
     """One replaces all replicas and adds one. A rollback undoes both."""
     orders.shell("put upgraded yes")
     orders.wait_for_ready_count(3)
-    before, key = orders.ready_pods(), orders.key()
+    before = orders.ready_pods()
+    key = orders.key()
     scale = block("guides/kubernetes/scale.md", "replicaCount=5")
     orders.follow(changed(scale, {"=5": "=4,resources.limits.memory=2Gi --wait-for-jobs"}))
     orders.wait_for_rollout(4)
@@ -271,7 +273,8 @@ def test_applications_follow_a_change_of_the_key(
     lines = unchained(script.replace(" && sleep 180", "")).splitlines()
     function, *preparation, first, second, third = lines
     orders.follow("\n".join(preparation))
-    old, new = orders.key(), (orders.home / "new").read_text()
+    old = orders.key()
+    new = (orders.home / "new").read_text()
     for step, (line, text) in enumerate({first: old + new, second: new + old, third: new}.items()):
         orders.follow(f"{function}\n{line}")
         label = f"app in ({orders.name}, {orders.name}-http)"

@@ -99,7 +99,8 @@ def test_all_three_killed_at_once_come_back_with_the_data(
     Each continues as the same instance, without an administrator. Requests from that time are
     answered later.
     """
-    before, pods = release.instance_ids(), release.ready_pods()
+    before = release.instance_ids()
+    pods = release.ready_pods()
     with Load(release, tmp_path / "three") as load:
         release.kill(*pods)
         release.wait_until_replaced(pods, *pods)

@@ -104,9 +104,11 @@ def change_key(release: Release) -> None:
 @contextmanager
 def drained_as_in_the_manual(release: Release, worker: str) -> Iterator[None]:
     """Drain the leader's node of all pods, or another replica's if the worker runs there."""
-    nodes, spared = placement(release), nodes_of(release, worker)[worker]
+    nodes = placement(release)
+    spared = nodes_of(release, worker)[worker]
     node = next(node for node in (nodes[release.leader()], *nodes.values()) if node != spared)
-    before, names = release.ready_pods(), {"node-1": node}
+    before = release.ready_pods()
+    names = {"node-1": node}
     try:
         release.follow(changed(block("guides/kubernetes/scale.md", "kubectl drain"), names))
         release.wait_until_recreated(before, *(name for name in nodes if nodes[name] == node))

@@ -86,7 +86,8 @@ def test_members_without_pods_are_reported_and_do_not_end_the_service(release: R
     scale(release, 3)
     told = advice(release, "tolerates no failure")
     assert "spelling" not in told
-    before, last = release.ready_pods(), release.replicas()[-1]
+    before = release.ready_pods()
+    last = release.replicas()[-1]
     release.kubectl("delete", "pod", last, "--wait=false")
     # This event comes after five seconds, so the usual timeout is over.
     release.wait_for_output("these members have no pods", "describe", "pod", last)

@@ -142,7 +142,8 @@ def test_a_deleted_pod_returns(cluster: Cluster, tmp_path: Path, tell: Tell) -> 
     with Load(cluster, tmp_path / "deleted") as load, FollowedLogs(cluster) as logs:
         logs.wait_for(*(f"{name}  .* is ready" for name in THREE))
         for choose in (cluster.follower, cluster.leader):
-            before, name = cluster.instance_ids(), choose()
+            before = cluster.instance_ids()
+            name = choose()
             cluster.delete(name)
             after = cluster.instance_ids()
             assert {n for n in THREE if before[n] != after[n]} == {name}

@@ -48,7 +48,8 @@ def check_runs(release: Release, version: str) -> None:
 
 def test_a_rollout_that_skips_a_release_stops_and_goes_back(release: Release) -> None:
     """Helm refuses it. If it is forced, the other replicas continue."""
-    before, (*others, last) = release.ready_pods(), release.replicas()
+    before = release.ready_pods()
+    *others, last = release.replicas()
     release.chart = Release.chart
     with pytest.raises(AssertionError, match=f"Upgrade to {PREVIOUS} first"):
         release.upgrade("--set", f"image.tag={TAG}")

@@ -138,7 +138,8 @@ def test_two_deleted_at_once_keep_their_identities(
 
     The second one stops only when the first one is a member again.
     """
-    before, leader = durable.instance_ids(), durable.leader()
+    before = durable.instance_ids()
+    leader = durable.leader()
     other = next(name for name in THREE if name != leader)
     with Load(durable, tmp_path / "two") as load:
         durable.delete(leader, other)
@@ -148,7 +149,8 @@ def test_two_deleted_at_once_keep_their_identities(
 
 def test_a_rolling_update_keeps_identities(durable: Cluster, tmp_path: Path, tell: Tell) -> None:
     """Under load. Every pod is replaced."""
-    pods, before = durable.ready_pods(), durable.instance_ids()
+    pods = durable.ready_pods()
+    before = durable.instance_ids()
     with Load(durable, tmp_path / "rollout") as load:
         durable.roll()
     assert durable.instance_ids() == before
@@ -158,7 +160,8 @@ def test_a_rolling_update_keeps_identities(durable: Cluster, tmp_path: Path, tel
 
 def test_a_replica_gets_its_data_back_on_a_new_volume(durable: Cluster) -> None:
     """That is how the manual moves a replica whose volume belongs to a node."""
-    before, instances = durable.ready_pods(), durable.instance_ids()
+    before = durable.ready_pods()
+    instances = durable.instance_ids()
     durable.follow(block("guides/kubernetes/scale.md", "kubectl delete pvc"))
     durable.wait_until_replaced(before, "ss-1")
     assert {name for name, _ in durable.instance_ids().items() - instances.items()} == {"ss-1"}

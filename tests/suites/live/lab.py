@@ -124,7 +124,8 @@ class Lab:
         stack.enter_context(made_namespace("wire"))
         for host, address in self.addresses.items():
             stack.enter_context(made_namespace(host))
-            cable, namespace = self._cables[host], namespace_of(host)
+            cable = self._cables[host]
+            namespace = namespace_of(host)
             run("ip", "link", "add", cable, "type", "veth", "peer", "name", f"{cable}w")
             try:
                 _leave_nothing_to_the_card(cable)

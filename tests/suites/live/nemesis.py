@@ -158,7 +158,8 @@ class Nemesis:
     def _storm(self) -> None:
         """Datagrams are delayed, reordered, repeated and lost."""
         delay_ms = self._random.choice([5.0, 30.0, 150.0])
-        doubling, loss = self._random.uniform(0.05, 0.5), self._random.uniform(0.03, 0.1)
+        doubling = self._random.uniform(0.05, 0.5)
+        loss = self._random.uniform(0.03, 0.1)
         self._lab.set_faults(DrawnFaults(loss, doubling, delay_ms))
 
     def _part(self, group: list[str], hosts: list[str]) -> None:

@@ -84,7 +84,8 @@ class RoutedLab(Lab):
             files = FILES / namespace_of(host)
             files.mkdir(parents=True)
             stack.callback(shutil.rmtree, files)
-            link, there = f"to-{host}", namespace_of(host)
+            link = f"to-{host}"
+            there = namespace_of(host)
             run(
                 *("ip", "-n", router, "link", "add", link, "mtu", f"{MTU}", "type", "veth"),
                 *("peer", "name", "eth0", "netns", there),

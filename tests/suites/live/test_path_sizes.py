@@ -43,7 +43,8 @@ with Client(sys.argv[1], key_file=sys.argv[2], timeout=60) as client:
 def running_client(cluster: RealCluster, lab: RoutedLab) -> Iterator[Callable[[], None]]:
     """A function that writes and reads a large value, and waits until all replicas have it."""
     words = [sys.executable, "-c", CLIENT, cluster.servers, str(cluster.key_file)]
-    pipe, settings = subprocess.PIPE, clean_environment()
+    pipe = subprocess.PIPE
+    settings = clean_environment()
     with subprocess.Popen(
         lab.command("client", *words), stdin=pipe, stdout=pipe, text=True, cwd=ROOT, env=settings
     ) as process:

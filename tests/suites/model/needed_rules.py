@@ -30,8 +30,11 @@ THREE = Bounds(restarts=False)
 THREE_TERMS = Bounds(terms=3, candidates="AB", restarts=False, commands=False)
 RETURN = Bounds(spares="C", losses=1, restarts=False)
 FOUR = Bounds(members=4, restarts=False, commands=False)
-ELECTION, COMPLETENESS = "ELECTION_SAFETY", "LEADER_COMPLETENESS"
-APPLIED, LOST, READS = "STATE_MACHINE_SAFETY", "NOTHING_LOST", "READS_ARE_CURRENT"
+ELECTION = "ELECTION_SAFETY"
+COMPLETENESS = "LEADER_COMPLETENESS"
+APPLIED = "STATE_MACHINE_SAFETY"
+LOST = "NOTHING_LOST"
+READS = "READS_ARE_CURRENT"
 NEEDED = [
     NeededRule("ONE_VOTE", ELECTION, "vote-reset-within-term", "one vote", THREE),
     NeededRule("VOTE_ON_DISK", ELECTION, "vote-lost-in-restart", "one vote", Bounds()),

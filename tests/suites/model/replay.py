@@ -102,7 +102,8 @@ def _describe_code(state: State) -> str:
         for n in range(BASE, state.log.last_index + 1)
     ]
     role = Role.FOLLOWER if state.role is Role.LEARNER else state.role
-    has_voted, commit = int(state.voted_for is not None), max(state.commit_index - BASE, 0)
+    has_voted = int(state.voted_for is not None)
+    commit = max(state.commit_index - BASE, 0)
     return _describe(role.name, (state.cluster.epoch, state.current_term, has_voted, commit), log)
 
 
@@ -156,7 +157,8 @@ class ModelScript(Script):
 
     def _do_start_election(self, name: str) -> None:
         """The server times out. The model has no pre-votes, so all of them are granted."""
-        state, machine = self._state(name), self.cluster.machines[name]
+        state = self._state(name)
+        machine = self.cluster.machines[name]
         if self._leads(name) or state.cluster is None:
             return
         machine.clock_ahead_us += state.election.deadline_us - self.cluster.clock_us(name)
@@ -206,7 +208,8 @@ class ModelScript(Script):
 
     def _do_append(self, name: str, *words: str) -> None:
         epoch, term, index, commit = (int(word.partition("=")[2]) for word in words)
-        held, state = self._entries.get((epoch, term, BASE + index)), self._state(name)
+        held = self._entries.get((epoch, term, BASE + index))
+        state = self._state(name)
         if held is None:
             return
         assert isinstance(held.message, AppendEntries)
@@ -222,7 +225,8 @@ class ModelScript(Script):
 
     def _do_commit(self, name: str, index: str) -> None:
         """All answers that name this index arrive, unless they are of a later term."""
-        state, wanted = self._state(name), BASE + int(index)
+        state = self._state(name)
+        wanted = BASE + int(index)
         if not self._leads(name):
             return
         for sent in self._sent(AppendEntriesResponse, receiver=name):
@@ -249,7 +253,8 @@ class ModelScript(Script):
         if not self._leads(name) or not self._runs(newcomer):
             return
         self._pause(name)
-        state, leader = self._state(newcomer), ServerId(name[0], ANY_INSTANCE)
+        state = self._state(newcomer)
+        leader = ServerId(name[0], ANY_INSTANCE)
         message = discovery.message_of(state)
         self._deliver(name, AddressedMessage(state.identity, leader, state.cluster, message))
         self._await_change(name, newcomer)
@@ -297,7 +302,8 @@ class ModelScript(Script):
     # ---- crashes
 
     def _do_restart(self, name: str) -> None:
-        state, disk = self._state(name), self.cluster.disk(name)
+        state = self._state(name)
+        disk = self.cluster.disk(name)
         unwritten = sum(len(step.entries) for step, _ in self.cluster.machines[name].unwritten)
         durable = disk.entries[: len(disk.entries) - unwritten]
         self.cluster.restart(name, disk._replace(entries=durable, was_member=state.was_member))
@@ -334,7 +340,8 @@ class ModelScript(Script):
 
     def _exchange(self, name: str, other: str, message: Message) -> None:
         """The message reaches the other server, and its answer comes back."""
-        state, receiver = self._state(name), self._state(other).identity
+        state = self._state(name)
+        receiver = self._state(other).identity
         addressed = AddressedMessage(state.identity, receiver, state.cluster, message)
         for answer in self._deliver(other, addressed):
             if answer.receiver == state.identity and answer.cluster == state.cluster:

@@ -20,7 +20,8 @@ def test_the_code_follows_the_model(name: str) -> None:
     actions: Counter[Action] = Counter()
     steps = 0
     for seed in range(1, SEEDS + 1):
-        text, script = script_of(random_run(bounds, seed), bounds), ModelScript()
+        text = script_of(random_run(bounds, seed), bounds)
+        script = ModelScript()
         lines = text.splitlines()
         for number, line in enumerate(lines, 1):
             try:

@@ -69,9 +69,11 @@ def _compiled(definition: Any, mutants: tuple[Mutant, ...]) -> list[CodeType]:
     outside = {id(definition.parent): definition.parent}
     copy, nodes = deepcopy((definition, [mutant.node for mutant in mutants]), outside)
     for mutant, node in zip(mutants, nodes, strict=True):
-        siblings, new = node.parent.children, OPERATORS[mutant.operator].mutate(node, mutant.place)
+        siblings = node.parent.children
+        new = OPERATORS[mutant.operator].mutate(node, mutant.place)
         siblings[:] = [new if one is node else one for one in siblings]
-    owner, (line, column) = definition.search_ancestor("classdef"), definition.start_pos
+    owner = definition.search_ancestor("classdef")
+    line, column = definition.start_pos
     text = f"class {owner.name.value}:" if owner else ""
     text += "\n" * (line - 1) + " " * column + copy.get_code(include_prefix=False)
     codes = [compile(text, Path(mutants[0].path).resolve(), "exec")]
@@ -112,7 +114,9 @@ def changed_lines(commit: str) -> dict[str, set[int]]:
     """By file. Long lines that were only moved do not count."""
     diff = subprocess.check_output(["git", "diff", "-M", "-U0", commit, "raftudp/*.py"], text=True)
     removed = set(re.findall(r"(?m)^- *(\S.{30,})", diff))
-    changed, path, number = defaultdict(set), "", 0
+    changed = defaultdict(set)
+    path = ""
+    number = 0
     for line in diff.splitlines():
         if line.startswith("+++ "):
             path = line.removeprefix("+++ b/")

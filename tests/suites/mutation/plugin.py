@@ -47,7 +47,9 @@ def passes(test: pytest.Item, following: pytest.Item | None) -> bool:
 def record(tests: Sequence[pytest.Item], changed: dict[str, set[int]]) -> dict[str, Any]:
     """The processor time of each test that passes, and its lines in changed files."""
     paths = {str(Path(path).resolve()): path for path in changed}
-    monitoring, records, lines = sys.monitoring, {}, defaultdict(list)
+    monitoring = sys.monitoring
+    records = {}
+    lines = defaultdict(list)
 
     def note(code: CodeType, line: int) -> object:
         if line in changed[path := paths[code.co_filename]]:
@@ -64,7 +66,8 @@ def record(tests: Sequence[pytest.Item], changed: dict[str, set[int]]) -> dict[s
     monitoring.register_callback(monitoring.COVERAGE_ID, monitoring.events.PY_START, enter)
     monitoring.set_events(monitoring.COVERAGE_ID, monitoring.events.PY_START)
     for test, following in zip_longest(tests, tests[1:]):
-        lines, began_s = defaultdict(list), time.process_time()
+        lines = defaultdict(list)
+        began_s = time.process_time()
         monitoring.restart_events()
         if passes(test, following):
             records[test.nodeid] = time.process_time() - began_s, dict(lines)
@@ -132,7 +135,9 @@ class Trials:
 
     def _in_order(self, mutant: Mutant, names: set[str]) -> list[str]:
         """Cheap tests first, and those that are about the mutant's file."""
-        path, ranks, spent = Path(mutant.path), {}, Counter[str]()
+        path = Path(mutant.path)
+        ranks = {}
+        spent = Counter[str]()
         for name in sorted(names, key=self._cost_s.__getitem__):
             file = name.partition("::")[0]
             spent[file] += self._cost_s[name]
@@ -190,20 +195,20 @@ class Trials:
 
 
 def pytest_runtestloop(session: pytest.Session) -> bool:
-    options, saved = session.config.option, session.config.cache
+    options = session.config.option
+    saved = session.config.cache
     options.tbstyle = "native"  # the cheapest
     changed = changed_lines(options.since)
-    records, results = (
-        json.loads(saved.get("mutation/lines", "{}")),
-        saved.get("mutation/results", {}),
-    )
+    records = json.loads(saved.get("mutation/lines", "{}"))
+    results = saved.get("mutation/results", {})
     records |= record([test for test in session.items if test.nodeid not in records], changed)
     saved.set("mutation/lines", json.dumps(records))  # without indentation
     wanted = tuple(f"raftudp/{beginning}" for beginning in options.mutate)
     paths = [path for path in changed if path.startswith(wanted)]
     mutants = [mutant for path in paths for mutant in mutants_of(path, changed[path])]
     random.Random(0).shuffle(mutants)
-    sample, trials = mutants[: options.sample], Trials(session, records, results)
+    sample = mutants[: options.sample]
+    trials = Trials(session, records, results)
     try:
         for mutant in sample:
             if results.get(str(mutant)) != "killed":

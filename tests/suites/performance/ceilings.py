@@ -38,7 +38,8 @@ def pin(processes: Iterable[int], processors: Iterable[int]) -> None:
 
 def row(measure: Callable[[], Values], roles: dict[int, str], rounds: int) -> list[str]:
     """Medians of rounds without and with pinning. `roles` has the processes of the servers."""
-    processors, everyone = sorted(os.sched_getaffinity(0)), [*roles, os.getpid()]
+    processors = sorted(os.sched_getaffinity(0))
+    everyone = [*roles, os.getpid()]
     figures = []
     for _ in range(rounds):
         before_s = {process: processor_s([process]) for process in roles}

@@ -151,10 +151,8 @@ def measure(group: Group, options: argparse.Namespace) -> Iterator[tuple[str, Me
     limit_s = ROUND_LIMIT_S * max(1, options.seconds, options.scale)
     while waiting:
         name = None
-        where, versions = (
-            (circumstances.commit(), circumstances.machine()),
-            circumstances.versions(),
-        )
+        where = (circumstances.commit(), circumstances.machine())
+        versions = circumstances.versions()
         try:
             with group.start(options.scale) as pair:
                 versions += [pair.version] if pair.version else []
@@ -175,7 +173,8 @@ def measure(group: Group, options: argparse.Namespace) -> Iterator[tuple[str, Me
 
 def text_of(name: str, measured: Measured) -> str:
     """All figures of a load, also those that the results leave out."""
-    rows, shown = [], {row.figure for row in ROWS if row.load == name}
+    rows = []
+    shown = {row.figure for row in ROWS if row.load == name}
     for (figure, ours), peer in product(measured.ours.items(), peers_of(name) or [""]):
         theirs = measured.theirs.get(key := data.key_of(figure, peer), [])
         cells = [spread_text(side) if side else "" for side in (ours, theirs)]
@@ -188,7 +187,8 @@ def text_of(name: str, measured: Measured) -> str:
 
 def run(options: argparse.Namespace) -> list[str]:
     """Print and save each load as soon as it is measured. Returns those that were not."""
-    missing, began_s = list(options.loads), time.monotonic()
+    missing = list(options.loads)
+    began_s = time.monotonic()
     try:
         for group in GROUPS:
             with closing(measure(group, options)) as results:

@@ -21,9 +21,17 @@ from jh2._hazmat import Decoder  # the public one is pure Python, and much slowe
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-DATA, HEADERS, RESET, SETTINGS, PING, WINDOW_UPDATE = 0, 1, 3, 4, 6, 8
-END_STREAM, ACKNOWLEDGE, END_HEADERS = 1, 1, 4
-INITIAL_WINDOW_SETTING, CANCEL = 4, 8
+DATA = 0
+HEADERS = 1
+RESET = 3
+SETTINGS = 4
+PING = 6
+WINDOW_UPDATE = 8
+END_STREAM = 1
+ACKNOWLEDGE = 1
+END_HEADERS = 4
+INITIAL_WINDOW_SETTING = 4
+CANCEL = 8
 FRAME_HEAD = struct.Struct(">IBI")
 """The length and the type, the flags, and the stream."""
 FRAME_BYTES, DEFAULT_WINDOW_BYTES, OWN_WINDOW_BYTES = 16_384, 65_535, 2**30
@@ -55,7 +63,8 @@ class Call:
     def __init__(
         self, on_message: Callable[[bytes], object], on_end: Callable[[str | None], object]
     ) -> None:
-        self.on_message, self.on_end = on_message, on_end
+        self.on_message = on_message
+        self.on_end = on_end
         self.id = self.window = 0
         self.is_complete = False
         """Whether no message follows those in `unsent`."""
@@ -100,7 +109,8 @@ class Connection(asyncio.Protocol):
         """Start a call such as `KV/Put`. Raises CallError."""
         if self.is_closed:
             raise CallError(CLOSED)
-        call.id, call.window = self._next_id, self._initial_window
+        call.id = self._next_id
+        call.window = self._initial_window
         self._next_id += 2
         self.calls[call.id] = call
         self._write(_frame(HEADERS, END_HEADERS, call.id, self._headers(method)))
@@ -173,7 +183,8 @@ class Connection(asyncio.Protocol):
         self._output.clear()
 
     def data_received(self, data: bytes) -> None:
-        data, start = self._input + data, 0
+        data = self._input + data
+        start = 0
         while len(data) - start >= FRAME_HEAD.size:
             length_and_kind, flags, stream = FRAME_HEAD.unpack_from(data, start)
             if (end := start + FRAME_HEAD.size + (length_and_kind >> 8)) > len(data):
@@ -189,7 +200,8 @@ class Connection(asyncio.Protocol):
         if kind == DATA and call:
             call.received += payload
             while len(call.received) >= (end := 5 + int.from_bytes(call.received[1:5])):
-                message, call.received = call.received[5:end], call.received[end:]
+                message = call.received[5:end]
+                call.received = call.received[end:]
                 call.on_message(message)
         elif kind == HEADERS:
             headers = self._decoder.decode(payload, False)  # always, because it has a table

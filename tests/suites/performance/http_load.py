@@ -52,7 +52,8 @@ def http_load(connections: int, target: Target, seconds: float) -> Values:
         ]
         try:
             await asyncio.sleep(WARM_UP_S)
-            meter, before = Meter(target), len(statuses)
+            meter = Meter(target)
+            before = len(statuses)
             await asyncio.sleep(seconds)
             return meter.result(len(statuses) - before)
         finally:

@@ -39,10 +39,12 @@ def run(options: argparse.Namespace) -> Figure:
     if is_read:
         load.run(iter(puts), Level(options.clients, options.clients), None)
     level = Level(options.clients, options.outstanding)
-    replicas_s, own_s = processor_s(replicas), time.process_time()
+    replicas_s = processor_s(replicas)
+    own_s = time.process_time()
     leader_s = processor_s([options.leader])
     load.run(workload.operations(puts), level, options.seconds)
-    replicas_s, own_s = processor_s(replicas) - replicas_s, time.process_time() - own_s
+    replicas_s = processor_s(replicas) - replicas_s
+    own_s = time.process_time() - own_s
     leader_s = processor_s([options.leader]) - leader_s
     load.close()
     tally = level.reads if is_read else level.writes

@@ -12,7 +12,8 @@ from tests.suites.performance.measuring import processor_s, program_options
 
 WATCHERS = 100
 WRITERS = 64
-WATCHED, VALUE = "watched", "v" * 64
+WATCHED = "watched"
+VALUE = "v" * 64
 
 
 async def follow(client: AsyncClient, started: asyncio.Semaphore) -> int:
@@ -34,7 +35,8 @@ async def measure(options: Namespace) -> dict[str, float]:
         watches = [asyncio.create_task(follow(client, started)) for _ in range(WATCHERS)]
         for _ in watches:
             await started.acquire()
-        servers_s, began = processor_s(options.processes), time.monotonic()
+        servers_s = processor_s(options.processes)
+        began = time.monotonic()
 
         async def write() -> None:
             while time.monotonic() - began < options.seconds:

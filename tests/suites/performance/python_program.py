@@ -28,7 +28,8 @@ from tests.suites.performance.measuring import AbsentError, processor_s
 KEYS = [f"benchmark-{number:06}" for number in range(10_000)]
 VALUE = "v" * 64
 WARM_UP_S = 0.2
-PUT, RANGE = "/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range"
+PUT = "/etcdserverpb.KV/Put"
+RANGE = "/etcdserverpb.KV/Range"
 
 
 class Measurement:
@@ -74,10 +75,12 @@ def run_threads(call: Callable[[int], object], workers: int, measurement: Measur
 
     def work(first: int) -> None:
         times = []
-        number, now = first, time.monotonic()
+        number = first
+        now = time.monotonic()
         while now < measurement.end:
             call(number % len(KEYS))
-            began, now = now, time.monotonic()
+            began = now
+            now = time.monotonic()
             times.append((began, now))
             number += workers
         measurement.record(times)
@@ -99,10 +102,12 @@ async def run_tasks(
 
     async def work(first: int) -> None:
         times = []
-        number, now = first, time.monotonic()
+        number = first
+        now = time.monotonic()
         while now < measurement.end:
             await call(number % len(KEYS))
-            began, now = now, time.monotonic()
+            began = now
+            now = time.monotonic()
             times.append((began, now))
             number += workers
         measurement.record(times)
@@ -114,7 +119,8 @@ async def run_tasks(
 
 
 def with_raftudp(options: argparse.Namespace, measurement: Measurement) -> Figure:
-    servers, is_read = options.servers.split(","), options.kind == "read"
+    servers = options.servers.split(",")
+    is_read = options.kind == "read"
     value = "v" * options.value_bytes
     if options.style == "threads":
         with (
@@ -153,7 +159,8 @@ def with_raftudp(options: argparse.Namespace, measurement: Measurement) -> Figur
 
 def field(number: int, text: str) -> bytes:
     """A text in the encoding of protobuf."""
-    head, length = [number << 3 | 2], len(text)
+    head = [number << 3 | 2]
+    length = len(text)
     while length > 0x7F:
         head.append(length & 0x7F | 0x80)
         length >>= 7
@@ -163,7 +170,8 @@ def field(number: int, text: str) -> bytes:
 def with_etcd(options: argparse.Namespace, measurement: Measurement) -> Figure:
     import grpc  # only here, because it takes a tenth of a second
 
-    is_read, value = options.kind == "read", field(2, "v" * options.value_bytes)
+    is_read = options.kind == "read"
+    value = field(2, "v" * options.value_bytes)
 
     def request(number: int) -> bytes:
         return field(1, KEYS[0]) if is_read else field(1, KEYS[number % options.keys]) + value

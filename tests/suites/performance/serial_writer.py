@@ -17,7 +17,8 @@ from multiprocessing.synchronize import Event
 from raftudp import AsyncClient, Client
 from tests.suites.performance.measuring import program_options
 
-OTHERS, INTERVAL_S = 50, 1 / 20
+OTHERS = 50
+INTERVAL_S = 1 / 20
 START_S = 30
 VALUE = "v" * 64
 
@@ -51,7 +52,8 @@ def measure(options: Namespace) -> dict[str, float]:
         client.put("serial", VALUE)
         if not all_write.wait(START_S):
             raise SystemExit("the other clients did not begin to write")
-        writes, began_s = 0, time.monotonic()
+        writes = 0
+        began_s = time.monotonic()
         while (took_s := time.monotonic() - began_s) < options.seconds:
             client.put("serial", VALUE)
             writes += 1

@@ -224,7 +224,8 @@ class Etcd(Side):
     def __init__(self, members: int = 3) -> None:
         super().__init__()
         addresses = [f"127.0.0.1:{port}" for port in free_ports(2 * members, socket.SOCK_STREAM)]
-        self._clients, self._peers = addresses[:members], addresses[members:]
+        self._clients = addresses[:members]
+        self._peers = addresses[members:]
         self._endpoints = f"--endpoints={','.join(self._clients)}"
 
     def urls(self) -> list[str]:

@@ -16,10 +16,12 @@ from contextlib import AsyncExitStack
 from raftudp import AsyncClient
 from tests.suites.performance.measuring import processor_s, program_options
 
-WRITERS, WATCHERS = 48, 3
+WRITERS = 48
+WATCHERS = 3
 PAUSE_S = 0.09
 """The average pause of each writer. Together they write about 500 times a second."""
-PREFIX, VALUE = "steady/", "v" * 64
+PREFIX = "steady/"
+VALUE = "v" * 64
 
 
 async def measure(options: Namespace) -> dict[str, float]:
@@ -39,7 +41,8 @@ async def measure(options: Namespace) -> dict[str, float]:
             await client.put(PREFIX, VALUE)
         for client in clients[:WATCHERS]:
             await stack.enter_async_context(client.mirror(PREFIX))
-        servers_s, end_s = processor_s(options.processes), time.monotonic() + options.seconds
+        servers_s = processor_s(options.processes)
+        end_s = time.monotonic() + options.seconds
         await asyncio.gather(*(write(*each) for each in enumerate(clients)))
         return {
             "rate_per_s": len(times_s) / options.seconds,

@@ -68,7 +68,8 @@ def test_the_quantiles_are_those_of_the_tables() -> None:
 )
 def test_ending_at_the_first_verdict_seldom_gives_a_false_one(truth: float, right: Verdict) -> None:
     """The ratios vary by 15%, as on a virtual machine. Equal clusters can differ by 7%."""
-    noise, options = Random(0), compare.parse_options(["--limit=1e6"])
+    noise = Random(0)
+    options = compare.parse_options(["--limit=1e6"])
 
     def one_round(mean: float, _seconds: float) -> Values:
         return {RATE: mean * noise.lognormvariate(0, 0.1)}
@@ -129,7 +130,8 @@ def test_a_comparison_with_a_release_saves_its_version(load: str, names_it: bool
 
 
 def test_several_peers_take_turns_and_the_readme_has_the_fastest_other_system() -> None:
-    load, order = "lock-one-name-8", []
+    load = "lock-one-name-8"
+    order = []
 
     def one_round(rate: float, _seconds: float) -> Values:
         order.append(rate)
@@ -167,7 +169,8 @@ def test_a_trial_is_not_published(option: str) -> None:
 def test_a_failed_load_keeps_its_figures_and_the_next_gets_new_clusters(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    starts, turns = count(1), count(1)
+    starts = count(1)
+    turns = count(1)
 
     @contextmanager
     def start(_scale: float) -> Iterator[Pair]:

@@ -152,7 +152,8 @@ class WholeKubernetes(Kubernetes):
 
     def start(self, store: str, options: Sequence[str] = ()) -> None:
         settings = {"KUBE_STORE": store, "KUBE_STORE_OPTIONS": " ".join(options)}
-        command, environment = [SCRIPTS / "up-current"], {**os.environ, **settings}
+        command = [SCRIPTS / "up-current"]
+        environment = {**os.environ, **settings}
         try:
             printed = subprocess.check_output(command, env=environment, text=True)
         except subprocess.CalledProcessError as error:
@@ -184,9 +185,11 @@ class ApiServerAlone(Kubernetes):
     def __init__(self, directory: Path) -> None:
         directory.mkdir(exist_ok=True)
         (port,) = tcp_ports(1)
-        self._address, self._token = f"127.0.0.1:{port}", secrets.token_hex()
+        self._address = f"127.0.0.1:{port}"
+        self._token = secrets.token_hex()
         self.log_file = directory / "kube-apiserver.log"
-        key, tokens = directory / "service-accounts.key", directory / "tokens.csv"
+        key = directory / "service-accounts.key"
+        tokens = directory / "tokens.csv"
         form = Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption()
         key.write_bytes(ec.generate_private_key(ec.SECP256R1()).private_bytes(*form))
         tokens.write_text(f"{self._token},admin,admin,system:masters\n")

@@ -138,7 +138,8 @@ def test_a_running_api_server_serves_exactly_a_restored_backup(
     for name in ("same", "changed", "deleted"):
         create(name)
         kubernetes("PATCH", f"{CONFIG_MAPS}/{name}", {"data": {"state": "saved"}})
-    saved, file = objects(), str(tmp_path / "backup")
+    saved = objects()
+    file = str(tmp_path / "backup")
     assert saved
     cluster_id = raftudp("backup", file)["cluster_id"]
     kubernetes("PATCH", f"{CONFIG_MAPS}/changed", {"data": {"state": "later"}})
@@ -188,7 +189,8 @@ def test_the_compactor_survives_a_backup_without_its_key(
     kubernetes: Kubernetes, tmp_path: Path
 ) -> None:
     """Such as one from before the first compaction. With etcd, the API server would panic."""
-    key, file = "compact_rev_key", str(tmp_path / "backup")
+    key = "compact_rev_key"
+    file = str(tmp_path / "backup")
     with Client() as client, LocalCluster(1) as other, other.client() as editor:
 
         def compactions() -> int:

@@ -90,7 +90,8 @@ class Operator:
     @contextmanager
     def etcd(self) -> Iterator[None]:
         """A real one, which accepts only clients with a certificate."""
-        url, peer = f"https://127.0.0.1:{self.ports[0]}", f"http://127.0.0.1:{tcp_ports(1)[0]}"
+        url = f"https://127.0.0.1:{self.ports[0]}"
+        peer = f"http://127.0.0.1:{tcp_ports(1)[0]}"
         command = [program("etcd"), "--unsafe-no-fsync", "--initial-cluster", f"default={peer}"]
         command += ["--listen-client-urls", url, "--advertise-client-urls", url]
         command += ["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer]
@@ -151,7 +152,8 @@ def create_objects(kubernetes: Kubernetes) -> None:
     def create(numbers: range) -> None:
         with kubernetes.connect() as api:
             for number in numbers:
-                path, name = KINDS[number % len(KINDS)], f"object-{number}"
+                path = KINDS[number % len(KINDS)]
+                name = f"object-{number}"
                 new = new_object(path, name, moved="yes")
                 new["metadata"]["annotations"] = {"text": os.urandom(800).hex()}
                 api("POST", path, new)
@@ -207,7 +209,8 @@ def test_raftudp_replaces_the_etcd_of_a_running_kubernetes(tmp_path: Path) -> No
             kubernetes.start(store.split(",")[0], options)
             deployment = Deployment(kubernetes, "web", 5)
             create_objects(kubernetes)
-            containers, before = deployment.containers(), versions_of_objects(kubernetes)
+            containers = deployment.containers()
+            before = versions_of_objects(kubernetes)
             assert len(before) == OBJECTS
             kubernetes.stop_api_server()
             operator.run(SAVE)

@@ -117,7 +117,8 @@ def outdate_backup(patroni: Patroni) -> tuple[str, str, str]:
     """Make a backup whose keys name a primary that lacks rows, and lack a later setting. Returns
     that stopped member, the primary and the standby.
     """
-    installation, (former, _) = patroni.installation, patroni.roles()
+    installation = patroni.installation
+    former, _ = patroni.roles()
     installation.command(*arguments(block(GUIDE, "raftudp backup")))
     installation.client.put("later", "")
     configure(patroni, ttl=settings_of(patroni)["ttl"] + 1)
@@ -238,7 +239,8 @@ def test_patroni_waits_after_a_total_loss(
 @pytest.mark.release
 def test_the_timeline_decides_if_the_primary_is_lost_too(patroni: Patroni) -> None:
     """Of the two that survive, the former primary has the higher LSN, and lacks committed rows."""
-    installation, (former, _) = patroni.installation, patroni.roles()
+    installation = patroni.installation
+    former, _ = patroni.roles()
     cluster_id = installation.client.cluster_id.hex()
     installation.command(*arguments(block(GUIDE, "raftudp backup")))
     standbys = sorted(patroni.databases.keys() - {former})

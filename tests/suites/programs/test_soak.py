@@ -76,7 +76,8 @@ def test_programs_keep_their_promises(tmp_path: Path) -> None:
     require("etcdctl")
     require("postgres")
     installation = Installation(tmp_path, PREVIOUS if RELEASE == NEW else RELEASE)
-    report, programs = installation.report, programs_on(installation)
+    report = installation.report
+    programs = programs_on(installation)
     report.show(f"seed {SEED}, {SECONDS} s, version {RELEASE}, logs in {tmp_path}")
     with installation.running(), ExitStack() as stack:
         for program in programs:
@@ -116,7 +117,8 @@ def test_a_hold_lasts_as_long_as_promised(ended: float, is_broken: bool) -> None
 
 
 def test_a_lock_that_is_lost_before_its_first_renewal_is_a_violation() -> None:
-    installation, contender = Mock(), Mock()
+    installation = Mock()
+    contender = Mock()
     contender.take.return_value = Grant(7, guaranteed_until=math.inf)
     contender.guaranteed_until.side_effect = HoldLost
     lock = ContendedLock(installation, "lock", [contender], SEED)

@@ -37,10 +37,8 @@ def test_kubernetes_keeps_its_promises(tmp_path: Path) -> None:
     require("kube-apiserver")
     require("kube-controller-manager")
     installation = installation_with_certificates(tmp_path)
-    report, kubernetes = (
-        installation.report,
-        ControlPlane(installation, OBJECTS, RATE, COMPACTION_S),
-    )
+    report = installation.report
+    kubernetes = ControlPlane(installation, OBJECTS, RATE, COMPACTION_S)
     report.show(f"seed {SEED}, {SECONDS} + {CALM_SECONDS} s, {OBJECTS} objects, logs in {tmp_path}")
     with installation.running(), kubernetes.running():
         try:

@@ -56,7 +56,8 @@ class Deployment:
     """Without pods, it is only an object."""
 
     def __init__(self, kubernetes: Kubernetes, name: str, replicas: int) -> None:
-        self._kubernetes, self._name = kubernetes, name
+        self._kubernetes = kubernetes
+        self._name = name
         labels = {"app": name}
         pod = {"containers": [{"name": "pause", "image": IMAGE}]}
         specification = {
@@ -103,7 +104,9 @@ class WatchedWriter:
     """
 
     def __init__(self, kubernetes: Kubernetes, path: str, name: str) -> None:
-        self._kubernetes, self._path, self._name = kubernetes, path, name
+        self._kubernetes = kubernetes
+        self._path = path
+        self._name = name
         self._selected = f"{path}?labelSelector=writer={name}"
         self.written: list[Change] = []
         self.seen: list[Change] = []

@@ -109,7 +109,8 @@ class Deployment:
         return answer
 
     def etcd(self, call: str, token: str = "", **fields: Any) -> Any:
-        method, caller = ETCD_METHODS[call], RawClient(self.world, self.etcd_gateway)
+        method = ETCD_METHODS[call]
+        caller = RawClient(self.world, self.etcd_gateway)
         headers = grpc_fields("", {":path": method.path} | ({"token": token} if token else {}))
         with caller.socket:
             response = caller.call(headers, message(method.request(**fields)))
@@ -127,7 +128,8 @@ class Deployment:
 
     def run(self, numbers: range) -> dict[str, Counter[str]]:
         """Run cycles, let short times pass, and count."""
-        world, store = self.world, self.world.store
+        world = self.world
+        store = self.world.store
         for number in numbers:
             if number == numbers[-1]:  # some tables drop old entries only when they are used
                 self._rest()
@@ -228,7 +230,8 @@ def http_token(at: Deployment, name: str) -> None:
 
 
 def etcd_lease_and_watch(at: Deployment, name: str) -> None:
-    key, token = name.encode(), at.add_token(name)
+    key = name.encode()
+    token = at.add_token(name)
     lease = at.etcd("LeaseGrant", token, TTL=DAY_S).ID
     watcher = RawClient(at.world, at.etcd_gateway)
     with watcher.socket:
@@ -266,8 +269,10 @@ def test_cycles_leave_nothing_behind(
         monkeypatch.setattr(f"raftudp.{name}", limit)
     time_of_day = time.time
     monkeypatch.setattr(time, "time", lambda: time_of_day() + world.skipped_s)
-    deployment, more = Deployment(world), range(count, 10 * count)
-    before, after = deployment.run(range(count)), deployment.run(more)
+    deployment = Deployment(world)
+    more = range(count, 10 * count)
+    before = deployment.run(range(count))
+    after = deployment.run(more)
     grown = {
         holder: (counts - before[holder]).most_common(8)
         for holder, counts in after.items()

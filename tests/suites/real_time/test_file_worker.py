@@ -17,7 +17,9 @@ WAIT_S = 60
 
 def test_jobs_wait_in_order_behind_a_blocked_one_up_to_the_limit() -> None:
     """The caller goes on meanwhile."""
-    worker, may_end, done = FileWorker("test", 3), threading.Event(), list[int]()
+    worker = FileWorker("test", 3)
+    may_end = threading.Event()
+    done = list[int]()
 
     def block() -> None:
         may_end.wait(WAIT_S)
@@ -50,7 +52,8 @@ def test_a_log_that_nobody_reads_does_not_block() -> None:
 
 def test_a_failed_job_does_not_end_the_worker(capsys: pytest.CaptureFixture[str]) -> None:
     """Otherwise a replica would never notice a new key file again."""
-    worker, later = FileWorker("test", 2), Mock()
+    worker = FileWorker("test", 2)
+    later = Mock()
     worker.run(Mock(side_effect=MemoryError))
     worker.run(later)
     worker.wait(WAIT_S)

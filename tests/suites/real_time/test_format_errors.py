@@ -129,9 +129,11 @@ def test_a_question_gets_an_invalid_answer(scene: Scene, fields: dict[str, Any])
 
 @pytest.mark.parametrize("invalid", [TimeoutNow(object()), ME], ids=["field", "class"])
 def test_only_the_invalid_message_of_a_batch_is_dropped(scene: Scene, invalid: Any) -> None:
-    running, peer = scene.running, ServerId("ss-1", b"p" * 16)
+    running = scene.running
+    peer = ServerId("ss-1", b"p" * 16)
     batch = [AddressedMessage(ME, peer, CLUSTER, one) for one in (invalid, TimeoutNow(7))]
-    address, loop = ("127.0.0.1", running.client.getsockname()[1]), running.loop
+    address = ("127.0.0.1", running.client.getsockname()[1])
+    loop = running.loop
     scene.patch.setattr(AddressBook, "address_of", lambda *_: address)
     scene.patch.setattr(loop, "_run_periodic_tasks", lambda: loop._transport.send_messages(batch))
     loop.request_periodic_tasks()

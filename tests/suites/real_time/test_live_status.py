@@ -34,7 +34,8 @@ with ending_by_signals():
     status = run_shell(Cluster(), named={}, commands=["status --live"], as_json=False)
 print("restored" if termios.tcgetattr(0) == before else "changed", "status", int(status))
 """
-BEGIN, END = "\x1b[?1049h\x1b[?25l", "\x1b[?25h\x1b[?1049l"
+BEGIN = "\x1b[?1049h\x1b[?25l"
+END = "\x1b[?25h\x1b[?1049l"
 
 
 @pytest.mark.parametrize(

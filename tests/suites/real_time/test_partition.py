@@ -97,7 +97,8 @@ def test_a_partition_holds_for_a_replica_that_starts_later(sockets: Sockets) -> 
     cut = Partition({name: one.getsockname()[1] for name, one in sockets.items()})
     cut.change([["a"]], dict.fromkeys("bc", ThisProcess()))
     assert heard(sockets) == {"bc", "cb", "ba", "ca"}
-    old, polls = sockets["a"], iter(range(9))
+    old = sockets["a"]
+    polls = iter(range(9))
 
     def bind_late() -> None:
         if next(polls) == 2:

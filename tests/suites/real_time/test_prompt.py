@@ -195,7 +195,8 @@ def test_hints(line: str, hint: str) -> None:
 def test_files_of_readline_and_libedit(file: Path, content: bytes) -> None:
     """They open, keep their entries when one is added, and become private."""
     file.write_bytes(content)
-    old, new = ["put a 'é", "get C:\\040"], "put b '\\040\n\n\t\udcff'"
+    old = ["put a 'é", "get C:\\040"]
+    new = "put b '\\040\n\n\t\udcff'"
     assert saved() == old
     SharedHistory(pytest.fail).add(new)
     assert saved() == [*old, new]

@@ -14,7 +14,9 @@ WAIT_S = 60
 
 def test_iterations_run_during_a_blocked_call_and_end_before_it_returns() -> None:
     """The iteration in progress is woken and waited for."""
-    began, woken, ended = threading.Event(), threading.Event(), threading.Event()
+    began = threading.Event()
+    woken = threading.Event()
+    ended = threading.Event()
 
     def iterate() -> None:
         began.set()

@@ -49,7 +49,8 @@ def messages(key: str) -> list[dict[str, object]]:
     """Some datagrams with each kind of message."""
     found: dict[tuple[str, str], list[dict[str, object]]] = {}
     sealer = Sealer(KeyRing.parse(key), b"p" * 16)
-    sender, receiver = ServerId("ss-0", b"s" * 16), ServerId("ss-1", b"r" * 16)
+    sender = ServerId("ss-0", b"s" * 16)
+    receiver = ServerId("ss-1", b"r" * 16)
     families = (
         (Kind.SERVER, strategies.messages, encode_message),
         (Kind.REQUEST, strategies.requests, encode_request),
@@ -123,7 +124,8 @@ def main() -> None:
     (directory / "messages.json").write_text(f"[\n{lines}\n]\n")
     print("messages written", flush=True)
 
-    first, second = free_port(), free_port()
+    first = free_port()
+    second = free_port()
     server = f"ss-0=127.0.0.1:{first}"
     options = ["--servers", server, "--key-file", str(directory / "key")]
     replicas = [serve(directory, "ss-0", first, server)]

@@ -47,10 +47,12 @@ def write_more(client: Client) -> None:
 
 def main() -> None:
     """Write the files of this version into the directory that is given."""
-    files, raftudp = Path(sys.argv[1]), [sys.executable, "-m", "raftudp"]
+    files = Path(sys.argv[1])
+    raftudp = [sys.executable, "-m", "raftudp"]
     has_level_6 = KEY_BYTES_MAXIMUM > KIB
     with tempfile.TemporaryDirectory() as directory:
-        data, marker = Path(directory, "data"), ["--marker", f"{directory}/marker"]
+        data = Path(directory, "data")
+        marker = ["--marker", f"{directory}/marker"]
         address = f"127.0.0.1:{free_ports(1)[0]}"
         servers = ["--servers", f"ss-0={address}"]
         serve = [*raftudp, "serve", "--name", "ss-0", "--listen", address, "--address", address]

@@ -59,8 +59,11 @@ def draw_txn(random: Random, depth: int) -> Any:
 
 def draw(random: Random, machine: ReplicatedState) -> Any:
     """An operation whose conditions often hold."""
-    choice, index = random.choice, machine.last_applied
-    key, value, lease = choice(KEYS), choice(VALUES), choice(LEASES)
+    choice = random.choice
+    index = machine.last_applied
+    key = choice(KEYS)
+    value = choice(VALUES)
+    lease = choice(LEASES)
     ttl_ms = choice(TTLS_MS)
 
     def expected(key: bytes) -> bytes | int:
@@ -71,7 +74,8 @@ def draw(random: Random, machine: ReplicatedState) -> Any:
         return choice((1, found.renewed_at if found else index))
 
     present = choice((None, value, *(item.value for item in [machine.get(key)] if item)))
-    changed, cut = random.sample(KEYS, random.randrange(4)), random.randrange(4)
+    changed = random.sample(KEYS, random.randrange(4))
+    cut = random.randrange(4)
     puts = tuple((one, value) for one in changed[:cut])
     older = (
         c.Put(key, value),
@@ -118,7 +122,8 @@ def draw_restore(random: Random, machine: ReplicatedState, backups: list[Any]) -
     frozen = machine.freeze(only_data=True)
     backups.append(tuple(one for one in iter(frozen.read, None) if isinstance(one, r.DataSlice)))
     frozen.release()
-    source, expects_empty = random.choice([*r.Source]), random.random() < 0.1
+    source = random.choice([*r.Source])
+    expects_empty = random.random() < 0.1
     begin = r.BeginRestore(9, "file", source, 1, 1, expects_empty, revision=machine.revision)
     keeping = r.Keeping(random.choice([*r.LeaseRule]), random.choice(((), (), (b"a", b"c"))))
     steps = (
@@ -134,7 +139,9 @@ def draw_log(seed: int, highest_level: int) -> list[entries.Entry]:
     """Some commands are repeated, damaged, in no session, above the level, or in several entries.
     A change of term leaves some of these incomplete.
     """
-    random, machine, term = Random(seed), ReplicatedState(decode_command), 1
+    random = Random(seed)
+    machine = ReplicatedState(decode_command)
+    term = 1
     log: list[entries.Entry] = []
     backups: list[Any] = []
 
@@ -148,7 +155,8 @@ def draw_log(seed: int, highest_level: int) -> list[entries.Entry]:
             add("part", b"incomplete")
             add("level", level)
         for _ in range(500 if level >= 7 else 120 if level >= min(5, highest_level) else 30):
-            operation, drawn = draw(random, machine), random.random()
+            operation = draw(random, machine)
+            drawn = random.random()
             if level >= 6 and random.random() < (0.5 if machine.restore else 0.05):
                 operation = draw_restore(random, machine, backups)
             sequence = 0 if isinstance(operation, c.OF_LEADERS) else len(log)
@@ -156,7 +164,8 @@ def draw_log(seed: int, highest_level: int) -> list[entries.Entry]:
             data = encode_command(c.Command(*session, operation))
             if level < 6 and random.random() < 0.15:
                 add("part", data[:20])
-                data, term = data[20:], term + (random.random() < 0.2)
+                data = data[20:]
+                term = term + (random.random() < 0.2)
             for _ in range(1 + (random.random() < 0.03)):
                 add("command", data[:-1] if drawn > 0.99 else data)
     return log

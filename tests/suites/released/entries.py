@@ -22,7 +22,9 @@ def apply(machine: Any, entry: Entry, has_digest: bool = True) -> list[Any]:
     """Returns the result of a command, the revision and value of a key, and the digest. The
     versions 0.1.0 and 0.2.0 had other digests, so one of their snapshot stands for it.
     """
-    (term, kind, data), index, result = entry, machine.last_applied + 1, None
+    term, kind, data = entry
+    index = machine.last_applied + 1
+    result = None
     if isinstance(data, int):
         machine.apply_level(index, data)
     elif kind == "part":
@@ -35,7 +37,8 @@ def apply(machine: Any, entry: Entry, has_digest: bool = True) -> list[Any]:
 
 
 def _digest_of_snapshot(machine: Any) -> bytes:
-    frozen, contents = machine.freeze(), []
+    frozen = machine.freeze()
+    contents = []
     while (part := frozen.read()) is not None:
         contents += zip(*part, strict=True) if hasattr(part, "records") else part
     frozen.release()

@@ -19,7 +19,9 @@ def apply(machine: ReplicatedState, entry: int | str, *, is_native: bool = False
     if isinstance(entry, int):
         machine.apply_level(index, entry)
         return [machine.digest().hex()[:8]]
-    data, growth, result = bytes.fromhex(entry), None, [0, index]
+    data = bytes.fromhex(entry)
+    growth = None
+    result = [0, index]
     with suppress(DecodeError):
         operation = decode_command(data).operation
         # For etcd's transaction it is only an upper limit, and for an expiry nobody asks.

@@ -55,6 +55,7 @@ def unpack_package(release: str, directory: Path) -> None:
 
 def build_native_module(directory: Path, optimization: str) -> None:
     """Compile it for a package that was unpacked."""
-    folder, headers = directory / "raftudp" / "native", f"-I{sysconfig.get_path('include')}"
+    folder = directory / "raftudp" / "native"
+    headers = f"-I{sysconfig.get_path('include')}"
     files = [*folder.glob("*.c"), "-o", folder / "_native.abi3.so"]
     subprocess.run([*COMPILER, optimization, headers, *files], check=True)

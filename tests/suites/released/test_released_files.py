@@ -62,10 +62,8 @@ def released_keys() -> KeyRing:
 
 def test_datagrams() -> None:
     """Each is decrypted, and encrypted to the same bytes again."""
-    decryptor, encryptor = (
-        DatagramDecryptor(released_keys()),
-        DatagramEncryptor(released_keys(), b"p" * 16),
-    )
+    decryptor = DatagramDecryptor(released_keys())
+    encryptor = DatagramEncryptor(released_keys(), b"p" * 16)
     datagrams = [bytes.fromhex(message["datagram"]) for message in MESSAGES]
     decrypted = [(decryptor.decrypt(datagram), datagram) for datagram in datagrams]
     for one, datagram in sorted(decrypted, key=lambda pair: pair[0].counter):
@@ -88,7 +86,8 @@ def test_messages() -> None:
             message["kind"],
             message["type"],
         )
-        fields, count = plain(decoded), len(message["content"])
+        fields = plain(decoded)
+        count = len(message["content"])
         assert fields[:count] == message["content"] and not any(fields[count:])  # later fields
         assert encode(decoded) == decrypted.body
 

@@ -37,7 +37,8 @@ def test_the_client_has_its_earlier_module() -> None:
 
 def test_released_calls_still_work() -> None:
     """Each parameter keeps its name, position and default. A new one has a default."""
-    current, changed = signatures(), {}
+    current = signatures()
+    changed = {}
     for name, released in json.loads(SIGNATURES.read_text()).items():
         now = set(current.get(name, ()))
         required = {one for one in now if "=" not in one}

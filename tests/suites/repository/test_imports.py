@@ -58,7 +58,8 @@ def test_each_folder_of_a_group_has_a_layer() -> None:
 def test_a_folder_imports_only_those_below_it_in_the_picture() -> None:
     """raftudp/README.md says so. A folder and its subfolders may import each other."""
     picture = (ROOT / "raftudp/README.md").read_text().split("```")[1]
-    folders, parent = [], ""
+    folders = []
+    parent = ""
     for indent, name in re.findall(r"(?m)^(.*)[├└]── (\w+)/", picture):
         folders.append(f"{parent}{name}." if indent else (parent := f"raftudp.{name}."))
 

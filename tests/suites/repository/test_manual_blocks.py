@@ -80,7 +80,8 @@ def test_each_block_is_run_or_has_a_reason() -> None:
         if any(module in path.read_text() for module in ("suites.manual ", ".s3_store "))
         for one in blocks_named_in(path)
     }
-    counts, forgotten = Counter[str](), []
+    counts = Counter[str]()
+    forgotten = []
     for one in (one for page in GUIDES for one in blocks(page)):
         if one in excused:
             counts["not run"] += 1

@@ -30,7 +30,8 @@ def after_crash(
     after.aside = dict(files.aside)
     for name, file in files.files.items():
         copy = after.files[name] = SimulatedFile(after, bytes(file.durable))
-        copy.data, copy.dirty = file.data.copy(), file.dirty.copy()
+        copy.data = file.data.copy()
+        copy.dirty = file.dirty.copy()
         survivors = {
             sector
             for number, sector in enumerate(sorted(copy.dirty))

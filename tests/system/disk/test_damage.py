@@ -68,7 +68,8 @@ def history(files: SimulatedFiles) -> Iterator[tuple[Kept, Callable[[], None]]]:
 
 def whole() -> tuple[SimulatedFiles, Kept]:
     """A directory without a write in progress, and its content."""
-    files, kept = SimulatedFiles(), Kept()
+    files = SimulatedFiles()
+    kept = Kept()
     for kept, step in history(files):  # noqa: B007  # the last one is returned
         step()
     return files, kept
@@ -248,7 +249,8 @@ Change = Callable[[SimulatedFiles], None]
 @st.composite
 def changes(draw: st.DrawFn) -> Change:
     """A change in a directory: of bytes, a length, a name or a position."""
-    name, other = draw(st.sampled_from(DAMAGED)), draw(st.sampled_from(DAMAGED))
+    name = draw(st.sampled_from(DAMAGED))
+    other = draw(st.sampled_from(DAMAGED))
     at = draw(st.integers(0, 2**16))
     mask = draw(st.integers(1, 255))
 

@@ -234,7 +234,8 @@ def test_data_that_was_set_aside_has_its_feature_level(directory: Path, place: s
         recovery.log.set_aside()
     aside = directory / "set-aside-000001"
     if place == "snapshot":
-        encoder, head = SnapshotEncoder(), head_at(5, 1)._replace(level=MACHINES)
+        encoder = SnapshotEncoder()
+        head = head_at(5, 1)._replace(level=MACHINES)
         records = [encoder.head(head), encoder.slice(PartsSlice(0, 0, b"")), encoder.end()]
         (aside / snapshot_name(5)).write_bytes(b"".join(records))
     assert f"feature level {MACHINES}\n" in inspect(aside).output

@@ -142,7 +142,8 @@ def test_zeros_are_written_only_for_small_batches(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """And if the file system can't reserve room. A start finds all entries in each case."""
-    files, segment_bytes = RealFiles(tmp_path), 4 * size_bytes // 512 * 512 + 2_048
+    files = RealFiles(tmp_path)
+    segment_bytes = 4 * size_bytes // 512 * 512 + 2_048
     log = recover(files, NAME, empty_machine, segment_bytes).log
     log.begin(ME)
     write(log, creation())

@@ -61,7 +61,8 @@ def test_a_single_sync(
 
 def test_the_thread_ticks_until_the_writer_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
     """Without ticks, all time would count as a pause, and no disk as slow."""
-    ticks, before = threading.Semaphore(0), set(threading.enumerate())
+    ticks = threading.Semaphore(0)
+    before = set(threading.enumerate())
     monkeypatch.setattr(process_pauses, "TICK_US", 1_000)
     monkeypatch.setattr(ProcessPauses, "tick", lambda _: ticks.release())
     with closing(DiskWriter(Mock(), Mock(), "data", lambda: None)):

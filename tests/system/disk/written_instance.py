@@ -42,7 +42,8 @@ MEMBERSHIP = Membership(
         Member("ss-1", "h-1:6000", OTHER.instance_id),
     )
 )
-KEY, VALUE = b"key", b"value"
+KEY = b"key"
+VALUE = b"value"
 ASIDE = "aside-snapshot-1"
 SEGMENT_BYTES = 7 * 512
 

@@ -37,7 +37,8 @@ def write_certificate(directory: Path, name: str) -> tuple[Path, Path]:
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), False)
         .sign(key, hashes.SHA256())
     )
-    certificate_file, key_file = directory / f"{name}.crt", directory / f"{name}.key"
+    certificate_file = directory / f"{name}.crt"
+    key_file = directory / f"{name}.key"
     certificate_file.write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
     key_file.write_bytes(_private_bytes(key))
     return certificate_file, key_file
@@ -212,7 +213,8 @@ class _Handler(BaseHTTPRequestHandler):
     def _answer(self, status: int, content: dict[str, Any]) -> None:
         body = json.dumps(content).encode()
         if self.headers["Authorization"] != f"Bearer {TOKEN}":
-            status, body = 401, b'{"message": "Unauthorized"}'
+            status = 401
+            body = b'{"message": "Unauthorized"}'
         if self.server.answer is not None:
             status, body = self.server.answer
         self.send_response(status)

@@ -20,7 +20,8 @@ from tests.system.kubernetes.api_server import ApiServer, running_api_server
 
 pytestmark = pytest.mark.thorough
 
-KEY, TOKEN = SecretName("here", "key"), SecretName("here", "token")
+KEY = SecretName("here", "key")
+TOKEN = SecretName("here", "token")
 APPLICATIONS = (SecretName("here", "application"), SecretName("there", "application"))
 
 
@@ -42,7 +43,8 @@ def application_keys(server: ApiServer) -> set[bytes | None]:
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
 def test_the_application_key_follows_the_cluster_key(server: ApiServer, encoding: str) -> None:
     """In each step of a change. The token stays the same."""
-    old, new = new_key_text(), new_key_text()
+    old = new_key_text()
+    new = new_key_text()
     sync = SecretSync(server.api(), KEY, APPLICATIONS, TOKEN)
     tokens = set()
     for text in (old, old + new, new + old, new):

@@ -88,7 +88,8 @@ def test_members_that_joined_later_are_kept(tmp_path: Path) -> None:
 
 def test_a_change_keeps_a_link_and_the_access_rights(tmp_path: Path) -> None:
     """Others may read the file, and it may be in another directory."""
-    place, link = tmp_path / "shared", tmp_path / "link"
+    place = tmp_path / "shared"
+    link = tmp_path / "link"
     FileMarker(place).create(CREATED)
     place.chmod(0o640)
     link.symlink_to(place)

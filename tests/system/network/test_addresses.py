@@ -23,9 +23,13 @@ from raftudp.system.network.addresses import (
 )
 from raftudp.system.network.udp import SocketAddress
 
-A, A2, B = ServerId("a", b"1" * 16), ServerId("a", b"2" * 16), ServerId("b", b"3" * 16)
+A = ServerId("a", b"1" * 16)
+A2 = ServerId("a", b"2" * 16)
+B = ServerId("b", b"3" * 16)
 ANY_INSTANCE_OF_A = ServerId("a", ANY_INSTANCE)
-FIRST, SECOND, THIRD = ("10.0.0.1", 6000), ("10.0.0.2", 6000), ("10.0.0.3", 6000)
+FIRST = ("10.0.0.1", 6000)
+SECOND = ("10.0.0.2", 6000)
+THIRD = ("10.0.0.3", 6000)
 
 
 @pytest.mark.parametrize(

@@ -129,7 +129,8 @@ def test_a_lost_first_probe_costs_one_round() -> None:
 def test_losses_and_reordering_do_not_change_the_size() -> None:
     """A tenth of the probes is lost, and the small ones often overtake the large ones."""
     network = Network(1_372)
-    network.loss, network.jitter_us = 0.1, 50_000
+    network.loss = 0.1
+    network.jitter_us = 50_000
     network.run(10 * SECOND_US)
     network.used.clear()
     network.run(600 * SECOND_US)

@@ -138,7 +138,8 @@ def test_errors_do_not_affect_other_datagrams(pair: tuple[UdpSocket, UdpSocket])
     datagrams in one call, they are sent one by one.
     """
     sender, receiver = pair
-    good, nowhere = receiver.local_address, (receiver.local_address[0], 0)
+    good = receiver.local_address
+    nowhere = (receiver.local_address[0], 0)
     sender.send_batch([(b"a", good), *[(b"-", nowhere)] * 3, (b"b", good), (bytes(70_000), good)])
     assert sender.errors == {"send EINVAL": 4, "send EMSGSIZE": 1}
     (refusal,) = sender.take_gso_refusals()
@@ -207,8 +208,10 @@ def test_a_refusal_leaves_offload_on_for_other_peers_and_smaller_datagrams(
         if not (sender.has_gso and other.has_gro):
             pytest.skip("the kernel has no segmentation offload")
         sender._note_refusal(narrow.local_address, 100, OSError(errno.EMSGSIZE, "too long"))
-        large, small = Segments(bytes(300), 100), Segments(bytes(297), 99)
-        to_narrow, to_other = narrow.local_address, other.local_address
+        large = Segments(bytes(300), 100)
+        small = Segments(bytes(297), 99)
+        to_narrow = narrow.local_address
+        to_other = other.local_address
         sender.send_batch([(large, to_narrow), (large, to_other), (small, to_narrow)])
         for receiver, expected in ((other, [large]), (narrow, [*[bytes(100)] * 3, small])):
             batches = take_batches(receiver, 3 if receiver is other else 6)

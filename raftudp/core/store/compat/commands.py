@@ -79,10 +79,12 @@ def _has_large_field(part: object) -> bool:
     """
     if type(part) is Txn:
         return any(map(_has_large_field, (*part.compares, *part.success, *part.failure)))
-    key_maximum, value_maximum = KEY_BYTES_OLD, VALUE_BYTES_OLD
+    key_maximum = KEY_BYTES_OLD
+    value_maximum = VALUE_BYTES_OLD
     if type(part) is Transaction:
         pairs = (*part.expected, *part.puts)
-        keys, values = [*part.deletes, *[key for key, _ in pairs]], [value for _, value in pairs]
+        keys = [*part.deletes, *[key for key, _ in pairs]]
+        values = [value for _, value in pairs]
     else:
         keys = [getattr(part, name, b"") for name in ("key", "end", "prefix")]
         values = [getattr(part, name, b"") for name in ("value", "expected", "operand")]

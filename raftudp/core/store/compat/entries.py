@@ -37,7 +37,9 @@ class CommandParts:
     def add(self, term: int, data: bytes, level: int) -> None:
         """Add the data of the next entry. A new term drops the earlier parts."""
         if term != self.term:
-            self.term, self._size_bytes, self._parts = term, 0, []
+            self.term = term
+            self._size_bytes = 0
+            self._parts = []
         self._size_bytes += len(data)
         if self._size_bytes <= format_at(level).command_bytes_maximum:
             self._parts.append(data)
@@ -69,7 +71,8 @@ def raise_level(store: KeyValueStore, index: int, before: int, level: int) -> No
     """
     if before < KEYSPACE <= level:
         # Earlier snapshots don't say when the latest change was.
-        store.counts_versions, store.changed_at = True, index
+        store.counts_versions = True
+        store.changed_at = index
     if before < ONE_REVISION <= level:
         # Clients hold log indexes up to here. None of them may become a future revision.
         store.revisions = store.revisions.unified(index)

@@ -67,7 +67,8 @@ class Block:
         """The position of the block's first change. Positions count all changes that were ever
         added to the `ChangeLog`, from 0.
         """
-        self.keys, self.records = keys, records
+        self.keys = keys
+        self.records = records
         self.previous: Sequence[bytes] | None = previous
         """The record of each key before its change; an empty record means that the key was absent.
         None after these records were dropped to save memory.
@@ -88,7 +89,9 @@ class Block:
         """Find the changes of keys in [start, end), from the position `first` in this block on.
         Deletions of whole ranges always match. Returns the positions and the units of work used.
         """
-        keys, indexed, passed = self.keys, len(self._order), PASSED_PER_KEY
+        keys = self.keys
+        indexed = len(self._order)
+        passed = PASSED_PER_KEY
         if len(keys) - max(first, indexed) > UNSORTED_MAXIMUM:
             order = sorted([*self._order, *range(indexed, len(keys))], key=keys.__getitem__)
             self._order, self._sorted_keys = array("I", order), tuple([keys[at] for at in order])
@@ -183,7 +186,8 @@ class ChangeLog:
         The changes of the latest revision are never dropped, because watches have not seen them
         yet.
         """
-        block, blocks = self._open, self.blocks
+        block = self._open
+        blocks = self.blocks
         block.keys, block.records = tuple(self.keys), tuple(self.records)
         block.previous, block.previous_bytes = tuple(self.previous), sum(map(len, self.previous))
         block.size_bytes = self.open_bytes - block.previous_bytes
@@ -234,7 +238,8 @@ class ChangeLog:
         self._without_previous += 1
         self.previous_bytes -= block.previous_bytes
         work = 1 + work_of(len(block.keys), block.previous_bytes) // PASSED_PER_KEY
-        block.previous, block.previous_bytes = None, 0
+        block.previous = None
+        block.previous_bytes = 0
         return work
 
     def share_end_of(self, other: ChangeLog, bytes_maximum: int) -> None:
@@ -287,7 +292,8 @@ class ChangeLog:
         for number in range(self._block_number(position), len(self.blocks) + 1):
             block = self.blocks[number] if number < len(self.blocks) else self._open
             entries, searched = block.search(position - block.first, start, end)
-            position, work = block.first + len(block.keys), work + searched
+            position = block.first + len(block.keys)
+            work = work + searched
             if entries or work >= STEP_WORK:
                 break
         return FoundChanges(block, entries, position, work)

@@ -74,7 +74,8 @@ class Leftovers:
         """
         self.unused.append(deleted.records)
         deleted.records = deleted.records.with_same_blocks()
-        deleted.has_values, deleted.size_bytes = False, deleted.keys_bytes
+        deleted.has_values = False
+        deleted.size_bytes = deleted.keys_bytes
         self.with_values.append((deleted.records, 0))
 
     def free_some(self) -> int:

@@ -48,7 +48,9 @@ def read_events(
     If the history has a gap, the changes before the gap are returned. If there are none,
     ChangesMissing is raised.
     """
-    history, last, end = store.history, store.changed_at, store.history.changes.end
+    history = store.history
+    last = store.changed_at
+    end = store.history.changes.end
     if place.after >= last:
         return [], place  # this replica may be behind the one that was asked before
     if all(_is_one_old_key(store, interval, place.after) for interval in intervals):
@@ -129,9 +131,12 @@ class _Events:
         """Collect the events from `place` up to the `ChangeLog` position `end`. If the answer fills
         up first, returns the place after its last event; otherwise None.
         """
-        log, events, with_previous = self._history.changes, self.events, self._with_previous
+        log = self._history.changes
+        events = self.events
+        with_previous = self._with_previous
         first = position = self._history.position_of(place)
-        low, high = self._intervals[0][0], self._intervals[-1][1]
+        low = self._intervals[0][0]
+        high = self._intervals[-1][1]
         while position < end:
             self.position = position
             block, entries, position, work = log.find(position, low, high)
@@ -142,7 +147,8 @@ class _Events:
                 after_key = place.key if block.first + at == first else None
                 work += SEEK_WORK * (block.keys[at] is RANGE_KEY)
                 for key, record, previous in self._changes(block, at, after_key):
-                    revision, kept = index_of(record), previous if with_previous else b""
+                    revision = index_of(record)
+                    kept = previous if with_previous else b""
                     if kept is None:
                         raise ChangesMissing(revision)
                     size_bytes = len(key) + len(record) + len(kept) + ITEM_OVERHEAD_BYTES
@@ -167,7 +173,8 @@ class _Events:
         """Yield (key, record, previous record) for each watched key that the entry `at` of `block`
         changes. In a deleted range, keys up to `after_key` are skipped.
         """
-        key, record = block.keys[at], block.records[at]
+        key = block.keys[at]
+        record = block.records[at]
         for first, end in self._intervals:
             if key is RANGE_KEY:
                 start = first if after_key is None else max(first, after_key + b"\0")
@@ -181,7 +188,8 @@ class _Events:
         """Return the position in the history between the last collected event and the next event,
         which belongs to the entry `at` of `block`.
         """
-        latest, position = self.events[-1], block.first + at
+        latest = self.events[-1]
+        position = block.first + at
         if latest.revision < revision:
             return Place(revision - 1)
         entries = position - self._history.changes.position_after(revision - 1)
@@ -204,7 +212,8 @@ def _skip_forgotten(
     history up to which `intervals` have not changed since `place`. Raises ChangesMissing if they
     have changed before the history begins, or if that can't be ruled out.
     """
-    history, until = store.history, store.changed_at
+    history = store.history
+    until = store.changed_at
     for interval in intervals:
         changed_at = yield from _next_change(history.changes, history.begins_after, interval, True)
         until = min(until, until if changed_at is None else changed_at - 1)
@@ -231,7 +240,8 @@ def _next_change(
     log: ChangeLog, after: int, interval: Interval, skips_dropped: bool
 ) -> Stepwise[int | None]:
     """The first revision above `after` at which the interval may have changed."""
-    position, end = log.position_after(after), log.end
+    position = log.position_after(after)
+    end = log.end
     while position < end:
         block, entries, position, work = log.find(position, *interval)
         yield work

@@ -158,7 +158,8 @@ class _Comparisons:
         return self._holds_for(compare, record)
 
     def _holds(self, compare: Compare) -> Stepwise[bool]:
-        place, is_empty = Place(self._after), True
+        place = Place(self._after)
+        is_empty = True
         value_bytes = len(compare.operand) + 1 if isinstance(compare.operand, bytes) else 0
         yield COMPARISON_WORK
         for first, last in USER_KEYS.of_range(compare.key, compare.end):
@@ -236,7 +237,9 @@ class KeyspaceExecutor:
     def keep_receipt(self, index: int, receipt: Receipt) -> None:
         """Keep the receipt of the command at this log index. The native module calls this too."""
         if self._numbers_kept > RECEIPT_NUMBERS_KEPT:
-            self._older_receipts, self._receipts, self._numbers_kept = self._receipts, {}, 0
+            self._older_receipts = self._receipts
+            self._receipts = {}
+            self._numbers_kept = 0
         self._receipts[index] = receipt
         self._numbers_kept += 1 + len(receipt.succeeded) + len(receipt.numbers)
 
@@ -303,7 +306,8 @@ class KeyspaceExecutor:
         return CHANGE_WORK + seeking + LEASED_KEY_WORK * count
 
     def _work_of_txn(self, txn: Txn) -> int:
-        work, records = 0, self.store.records
+        work = 0
+        records = self.store.records
         for element in (*txn.compares, *txn.success, *txn.failure):
             if isinstance(element, Txn):
                 work += self._work_of_txn(element)
@@ -371,7 +375,8 @@ class KeyspaceExecutor:
     def change_in_steps(self, changes: KeyWrites, index: int) -> Stepwise[None]:
         """Like `change`, for any number of puts and deletes."""
         assert not changes.times_to_live, "no command has many"
-        put, delete = self.store.put, self.store.delete
+        put = self.store.put
+        delete = self.store.delete
         for key, value in changes.puts:
             put(key, value, index)
             yield CHANGE_WORK
@@ -400,13 +405,16 @@ class KeyspaceExecutor:
 
     def _transact(self, txn: Txn, index: int) -> Stepwise[Receipt]:
         """Execute a transaction completely, or not at all."""
-        store, before = self.store, self.store.revision
+        store = self.store
+        before = self.store.revision
         comparisons = _Comparisons(store)
         steps = yield from comparisons.steps_of(txn)
         if failure := self._failure_of(steps):
             return Receipt(failure, before, before)
         succeeded = tuple(comparisons.succeeded)
-        changes, numbers, first = [], [], store.history.changes.end
+        changes = []
+        numbers = []
+        first = store.history.changes.end
         for step in steps:
             deleted = 0
             if isinstance(step, PutKey):
@@ -421,7 +429,8 @@ class KeyspaceExecutor:
         """Return why the transaction's `steps` would fail, or `Failure.NONE`. As in etcd, all
         writes are checked before the reads.
         """
-        refusal, keeps_values = Failure.NONE, False
+        refusal = Failure.NONE
+        keeps_values = False
         for step in steps:
             if isinstance(step, PutKey):
                 if not USER_KEYS.shows(step.key):
@@ -470,7 +479,8 @@ class KeyspaceExecutor:
 
     def _delete_intervals(self, intervals: list[Interval], index: int) -> Stepwise[int]:
         """Delete the keys in intervals, and return their number."""
-        deleted, changes = 0, self.store.history.changes
+        deleted = 0
+        changes = self.store.history.changes
         for start, end in intervals:
             first = changes.end
             deleted += self.store.delete_interval(start, end, index)
@@ -514,7 +524,8 @@ class KeyspaceExecutor:
         return Failure.NONE, 0
 
     def _increment(self, operation: Increment, index: int) -> tuple[Failure, int]:
-        store, (key, by, new_lease, ttl_ms) = self.store, operation
+        store = self.store
+        key, by, new_lease, ttl_ms = operation
         if not USER_KEYS.shows(key):
             return Failure.RESERVED_KEY, 0
         record = store.records.get(key)
@@ -547,7 +558,8 @@ class KeyspaceExecutor:
     def _change_lease(
         self, operation: KeepLease | LogRenewal | RevokeLease | ExpireLease, index: int
     ) -> Stepwise[tuple[Failure, int]]:
-        leases, name = self.store.leases, lease_name(operation.lease)
+        leases = self.store.leases
+        name = lease_name(operation.lease)
         lease = leases.get(operation.lease)
         if lease is None:
             return Failure.LEASE_NOT_FOUND, 0
@@ -566,7 +578,8 @@ class KeyspaceExecutor:
         return Failure.NONE, lease.ttl_ms
 
     def _advance_epoch(self, operation: AdvanceEpoch, index: int) -> Stepwise[None]:
-        store, (minimum, epoch, confirmed) = self.store, operation
+        store = self.store
+        minimum, epoch, confirmed = operation
         if epoch <= store.revisions.epoch:
             return  # a leader may propose it twice
         more = confirmed is not None and confirmed < store.changed_at
@@ -579,7 +592,8 @@ class KeyspaceExecutor:
             yield SEEK_WORK + len(keys)
             for after, record in zip(keys, records, strict=True):
                 if index_of(record) > confirmed:
-                    own_ttl, item = store.ttls.get(after), key_value_of(after, record)
+                    own_ttl = store.ttls.get(after)
+                    item = key_value_of(after, record)
                     store.write(item._replace(mod_revision=store.revision), index)
                     if own_ttl is not None:
                         store.ttls.begin(after, index, own_ttl.ttl_ms, is_window=own_ttl.is_window)
@@ -600,8 +614,10 @@ class KeyspaceExecutor:
         # Other clients or another restore may have written meanwhile, or a lease may have ended.
         #
         # Revisions don't show that: a write before the advance may have one below the snapshot's.
-        store, checksum = self.store, 0
-        after, more = None, True
+        store = self.store
+        checksum = 0
+        after = None
+        more = True
         while more:
             keys, records, more = store.records.page(after)
             yield SEEK_WORK + len(keys) // PASSED_PER_KEY

@@ -16,7 +16,8 @@ _ABSENT = b""
 """The record that is saved for a key that did not exist at the freeze. A real record is never
 empty.
 """
-_START, _END = itemgetter(0), itemgetter(1)
+_START = itemgetter(0)
+_END = itemgetter(1)
 
 
 class FrozenKeys:
@@ -78,7 +79,8 @@ class FrozenKeys:
             if low < high:
                 insort(self._deleted, (low, high, deleted), key=_START)
         if earlier:
-            start, end = min(start, earlier[0][0]), max(end, earlier[-1][1])
+            start = min(start, earlier[0][0])
+            end = max(end, earlier[-1][1])
         self._covered[first:last] = [(start, end)]
 
     def read(self, bytes_maximum: int) -> RecordsSlice | None:
@@ -150,7 +152,8 @@ def _slices_of(
     if sum(map(len, keys)) + sum(map(len, records)) <= bytes_maximum:
         return [RecordsSlice(keys, records)]
     ends = [0, *accumulate(map(add, map(len, keys), map(len, records)))]
-    slices, begin = [], 0
+    slices = []
+    begin = 0
     while begin < len(keys):
         end = max(bisect_right(ends, ends[begin] + bytes_maximum) - 1, begin + 1)
         slices.append(RecordsSlice(keys[begin:end], records[begin:end]))

@@ -24,7 +24,8 @@ def range_after(prefix: bytes, after: bytes | None) -> tuple[bytes, bytes]:
     """Return the etcd range (start, end) of the keys that begin with `prefix` and sort after
     `after`. The start may be one byte longer than the maximum key length.
     """
-    start, end = prefix if after is None else max(prefix, after + b"\0"), prefix_end(prefix)
+    start = prefix if after is None else max(prefix, after + b"\0")
+    end = prefix_end(prefix)
     return start, NO_END if end is ABOVE_ALL_KEYS else end
 
 

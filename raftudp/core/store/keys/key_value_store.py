@@ -93,7 +93,8 @@ class KeyValueStore:
     @property
     def history_reach(self) -> HistoryReach:
         """The size of the history, and how far back it reaches."""
-        history, revisions = self.history, self.revisions
+        history = self.history
+        revisions = self.revisions
         oldest = max(history.begins_after + revisions.offset, revisions.compacted)
         return HistoryReach(history.size_bytes, oldest, oldest - revisions.offset)
 
@@ -319,7 +320,8 @@ class KeyValueStore:
     def successor(self, index: int) -> KeyValueStore:
         """An empty store that replaces this one at a log index. Its history begins there."""
         new = KeyValueStore(self._history_limits, self.clock)
-        new.counts_versions, new.has_windows = True, self.has_windows
+        new.counts_versions = True
+        new.has_windows = self.has_windows
         new.finish_loading(index)
         return new
 

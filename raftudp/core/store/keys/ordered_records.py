@@ -245,7 +245,8 @@ class OrderedRecords:
     def _split(self, position: int) -> None:
         block = self.blocks[position]
         keys = sorted(block)
-        lower, upper = keys[: self.block_keys // 2], keys[self.block_keys // 2 :]
+        lower = keys[: self.block_keys // 2]
+        upper = keys[self.block_keys // 2 :]
         self.blocks[position : position + 1] = [
             untracked({key: block[key] for key in lower}),
             untracked({key: block[key] for key in upper}),

@@ -70,7 +70,8 @@ def read_page(
         if limit and not fetch.keys_only and (is_alone or size_bytes <= room):
             yield work_of(1, size_bytes)
             return Page(1, (fetch.key,), (found,))
-    total, wanted = 0, limit if counts else limit + 1
+    total = 0
+    wanted = limit if counts else limit + 1
     keys: list[bytes] = []
     records: list[bytes] = []
     for first, end in view.of_range(fetch.key, fetch.end):
@@ -80,7 +81,8 @@ def read_page(
             items, start = yield from window_at(store, start, end, place, wanted - total)
             total += len(items)
             del items[limit - len(keys) :]
-            more_keys, more_records = [key for key, _ in items], [record for _, record in items]
+            more_keys = [key for key, _ in items]
+            more_records = [record for _, record in items]
             if fetch.keys_only:
                 more_records = [record[: head_bytes(record)] for record in more_records]
             count, room = _fitting(more_keys, more_records, room)
@@ -126,7 +128,8 @@ def window_at(
     """The first keys that an interval had at the history position `place`. Raises
     ChangesMissing.
     """
-    live, is_single = store.records, end == start + b"\0"
+    live = store.records
+    is_single = end == start + b"\0"
     if is_single:
         record = live.get(start)
         is_old = record is not None and index_of(record) <= place.after
@@ -168,7 +171,8 @@ def _was_unchanged(
     if place.entries or any(index_of(record) > place.after for _, record in items):
         return False
     deletions = store.history.deletions
-    position, last = deletions.position_after(place.after), deletions.end
+    position = deletions.position_after(place.after)
+    last = deletions.end
     while position < last:
         block, entries, position, work = deletions.find(position, start, end)
         for at in entries:
@@ -187,7 +191,8 @@ def _undo(
     Returns the records by key (empty for a key that was absent), the end of the interval covered,
     and the units of work of the last step. The end is below `end` if too many keys have changed.
     """
-    history, is_single = store.history, end == start + b"\0"
+    history = store.history
+    is_single = end == start + b"\0"
     earlier: dict[bytes, bytes] = {}
     position = history.position_of(place)
     while True:
@@ -219,14 +224,17 @@ def _cut(earlier: dict[bytes, bytes], end: bytes) -> tuple[dict[bytes, bytes], b
 
 def _count_at(store: KeyValueStore, start: bytes, end: bytes, place: Place) -> Stepwise[int]:
     """How many keys an interval had at the history position `place`."""
-    history, lost, work = store.history, 0, 0
+    history = store.history
+    lost = 0
+    work = 0
     position = history.changes.end
     if place.after < store.changed_at:
         position = history.position_of(place)
     while position < history.changes.end:
         yield work
         block, entries, position, work = history.changes.find(position, start, end)
-        records, single = block.records, entries
+        records = block.records
+        single = entries
         if block.ranges:
             single = [at for at in entries if block.keys[at] is not RANGE_KEY]
         if single:

@@ -66,11 +66,13 @@ def next_record(previous: bytes | None, value: bytes, index: int, offset: int, l
     if previous is None:
         if not offset and not lease:
             return index.to_bytes(REVISION_BYTES) + value
-        created, version = index + offset, 0
+        created = index + offset
+        version = 0
     elif previous[0] & LONG_FLAG:
         created, version = _created_and_version(previous)
     else:
-        created, version = int.from_bytes(previous[:REVISION_BYTES]), 1
+        created = int.from_bytes(previous[:REVISION_BYTES])
+        version = 1
     return _LONG_HEAD.pack(index | _LONG_BIT, index + offset, created, version + 1, lease) + value
 
 
@@ -198,7 +200,8 @@ def restamped(records: Sequence[bytes], index: int, revision: int | None) -> lis
     leases are unchanged.
     """
     head = long_start(index) + (b"" if revision is None else _NUMBER.pack(revision))
-    head_end, kept_revisions = len(head), 2 if revision is None else 1
+    head_end = len(head)
+    kept_revisions = 2 if revision is None else 1
     return [
         head + record[head_end:]
         if record[0] & LONG_FLAG

@@ -132,7 +132,8 @@ class TimesToLive:
 
     def take_renewed(self) -> Sequence[bytes]:
         """The keys that were written or renewed since the last call, in any order."""
-        renewed, self._renewed = self._renewed, {}
+        renewed = self._renewed
+        self._renewed = {}
         return tuple(renewed)
 
     def page(self, after: bytes | None) -> tuple[Sequence[bytes], bool]:

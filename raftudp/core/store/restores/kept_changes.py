@@ -32,7 +32,8 @@ class KeptChanges:
         replaced store.
         """
         store.history.changes.share_end_of(replaced.history.changes, KEPT_CHANGES_BYTES)
-        store.revisions, store.changed_at = replaced.revisions, replaced.changed_at
+        store.revisions = replaced.revisions
+        store.changed_at = replaced.changed_at
         self._intervals: list[Interval] = []
         for start, end in sorted(one for prefix in prefixes for one in USER_KEYS.of_prefix(prefix)):
             if not self._intervals or end > self._intervals[-1][1]:

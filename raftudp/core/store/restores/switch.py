@@ -58,7 +58,8 @@ def revisions_after(
     earlier revisions count as compacted.
     """
     begin = restore.begin
-    source, saved = begin.source, max(begin.revision, restore.highest_revision)
+    source = begin.source
+    saved = max(begin.revision, restore.highest_revision)
     # The same cluster is behind its backup if it was started from older copies of its disks.
     if source is not Source.SAME_CLUSTER or saved >= index + present.offset:
         lead = ETCD_LEAD if source is Source.ETCD else STEP
@@ -90,7 +91,8 @@ def work_of_switch(present: KeyValueStore, restore: PendingRestore) -> int:
     """Estimate the units of work for a `SwitchRestore`: loading the backup's blocks, and adding the
     current keys that the restore keeps.
     """
-    keeping, leases = restore.begin.keeping, present.leases
+    keeping = restore.begin.keeping
+    leases = present.leases
     kept = sum(present.records.count_roughly(one, prefix_end(one)) for one in keeping.prefixes)
     if keeping.has_living_leases:
         kept += len(leases.times) + len(leases.index)
@@ -105,15 +107,19 @@ class Switch:
     def __init__(
         self, present: KeyValueStore, restore: PendingRestore, command: SwitchRestore, index: int
     ) -> None:
-        self._present, self._restore, self._index = present, restore, index
-        self._source, self._keeping = restore.begin.source, restore.begin.keeping
+        self._present = present
+        self._restore = restore
+        self._index = index
+        self._source = restore.begin.source
+        self._keeping = restore.begin.keeping
         new = self._new = restore.new_store = present.successor(index)
         new.revisions = revisions_after(present.revisions, restore, command.clock_revision, index)
         new.ttls.latest_token = max(present.ttls.latest_token, command.latest_token)
 
     def build(self) -> Stepwise[KeyValueStore]:
         """Returns the new store. The restore has no blocks afterwards."""
-        new, restore = self._new, self._restore
+        new = self._new
+        restore = self._restore
         # All times begin again. An expiry from before the switch then deletes no key.
         if self._keeping.leases is not LeaseRule.NONE:
             for leases in (yield from restore.slices_of(LeasesSlice)):
@@ -154,7 +160,9 @@ class Switch:
         """Return the backup's slice without the keys that are not restored: locks, process records,
         revoked tokens, keys with a kept prefix, and leased keys that `_returns` rejects.
         """
-        new, keys, keeping = self._new, saved.keys, self._keeping
+        new = self._new
+        keys = saved.keys
+        keeping = self._keeping
         ended = {key for key, lease in leased if not self._returns(key, lease)}
         if any(keys[0][: len(prefix)] <= prefix <= keys[-1] for prefix in keeping.prefixes):
             ended |= {key for key in keys if has_kept_prefix(key, keeping)}
@@ -188,7 +196,8 @@ class Switch:
         to live.
         """
         # A key that does not change keeps its record, because clients may hold its revision.
-        present, new = self._present, self._new
+        present = self._present
+        new = self._new
         chosen = earlier_if_same(present.records.get_sorted(keys), written)
         interval = keys[0], keys[-1] + b"\0"
         if all(one.ttls.records.first_between(*interval) is None for one in (present, new)):
@@ -209,7 +218,8 @@ class Switch:
         """Copy raftudp's internal keys that a restore keeps into the new store, with their
         revisions and times to live unchanged.
         """
-        present, new = self._present, self._new
+        present = self._present
+        new = self._new
         for key, record in present.records.items_between(RESERVED_PREFIX, _RESERVED_END):
             time_to_live = present.ttls.records.get(key)
             is_revoked = key in self._restore.revoked  # in a full store, its record is emptied
@@ -228,7 +238,8 @@ class Switch:
             self._new.leases.times.records.put(name, time_to_live)
             yield 2
         # The index may still have deleted keys, and loses them between the steps.
-        entry, has_more = None, True
+        entry = None
+        has_more = True
         while has_more:
             entries, _, has_more = present.leases.index.page(entry)
             for entry in entries:

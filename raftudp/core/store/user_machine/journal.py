@@ -42,5 +42,7 @@ class MachineJournal:
 
     def discard(self) -> None:
         """Free the memory of a full journal, because the state can't be saved."""
-        self.saved, self.steps, self.is_complete = None, [], False
+        self.saved = None
+        self.steps = []
+        self.is_complete = False
         self._free_bytes = BYTES_MINIMUM

@@ -137,7 +137,8 @@ class OwnMachine:
 
     def _replace(self, piece: RestoreMachine) -> CallAnswer:
         whole = b"".join([*self._restored, piece.data])
-        data, digest = whole[:-DIGEST_BYTES], whole[-DIGEST_BYTES:]
+        data = whole[:-DIGEST_BYTES]
+        digest = whole[-DIGEST_BYTES:]
         if hashlib.sha256(data).digest() != digest:
             return CallAnswer(CallStatus.REJECTED, b"another restore ran at the same time")
         assert self.in_use is not None, "checked before"
@@ -167,7 +168,9 @@ class OwnMachine:
         """Replace the machine's state with that of a runner that the method `loaded` has
         returned.
         """
-        self._saved, self._restored, self._savable_after = None, [], 0
+        self._saved = None
+        self._restored = []
+        self._savable_after = 0
         self._running().continue_with(loaded)
 
     def read(self, query: bytes) -> CallAnswer | None:
@@ -195,7 +198,8 @@ class OwnMachine:
         elif leader.with_state:
             self._has_all_results = False  # the others may be able to save theirs
         self.compared = index, self._results.digest() if self._has_all_results else b""
-        self._results, self._has_all_results = hashlib.sha256(), True
+        self._results = hashlib.sha256()
+        self._has_all_results = True
         self.has_new_results = False
 
     def is_savable(self) -> bool:
@@ -245,7 +249,8 @@ class OwnMachine:
     def finish_loading(self) -> None:
         """Load the user's state machine from the snapshot slices that `load` has collected."""
         if self.in_use is not None:
-            pieces, self._pieces = self._pieces, []
+            pieces = self._pieces
+            self._pieces = []
             self.size_bytes = sum(map(len, pieces))
             self._running().load(pieces)
 

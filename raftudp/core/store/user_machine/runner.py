@@ -174,7 +174,8 @@ class MachineRunner:
                 raise error.__cause__ from None  # as in `_answer`
             self._report("load", error)
             return CallAnswer(CallStatus.FAILED, b"MachineError")
-        self._object, self._journal = new._object, new._journal
+        self._object = new._object
+        self._journal = new._journal
         return CallAnswer(CallStatus.DONE, RESTORED)
 
     def is_new(self, version: UseMachine) -> bool:
@@ -198,7 +199,8 @@ class MachineRunner:
 
     def continue_with(self, new: MachineRunner) -> None:
         """Continue with the object and the journal of a runner that `loaded` has returned."""
-        self._object, self._journal = new._object, new._journal
+        self._object = new._object
+        self._journal = new._journal
 
     @contextmanager
     def _attempt(self) -> Iterator[None]:

@@ -48,7 +48,9 @@ class PartsReceived(PartsArrived):
         arrived = ((1 << end) - 1) & ~sum(1 << number for number in dict.fromkeys(missing))
         bits = arrived.to_bytes(-(-end // 8), "little")
         self = super().__new__(cls, (ArrivedParts(transfer, bits),))
-        self.transfer, self.received_below, self.missing = transfer, received_below, missing
+        self.transfer = transfer
+        self.received_below = received_below
+        self.missing = missing
         return self
 
     def __iter__(self) -> Iterator[Any]:
@@ -74,7 +76,8 @@ class PartReceiver(current.PartReceiver):
         """Build the messages that tell the sender `process` which parts of `transfers` have
         arrived.
         """
-        paced, messages = [], []
+        paced = []
+        messages = []
         for transfer in transfers:
             if transfer >= PACED:
                 paced.append(transfer)

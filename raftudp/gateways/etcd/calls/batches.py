@@ -38,7 +38,8 @@ class Batches:
 
     async def _run(self, key: _Key) -> None:
         batch = self._open.pop(key)
-        first, token = next(iter(batch.calls), None), None
+        first = next(iter(batch.calls), None)
+        token = None
         if first is not None and first.method.needs_token:
             batch.is_checking = True
             try:

@@ -40,7 +40,8 @@ class StreamLimits:
         if not method.needs_token:
             quota = self._open
         elif method.request is pb.LeaseKeepAliveRequest:
-            quota, takes_connection = self._renewals, False
+            quota = self._renewals
+            takes_connection = False
         else:
             quota = self._waits if method.waits else self._watches
         with quota.use(1, caller_name), self._connections.use(takes_connection, caller_name):

@@ -92,8 +92,11 @@ class Submissions:
         A write is dropped if its caller has disconnected. The caller may have retried the write
         elsewhere and made newer writes since, which this late write could overwrite.
         """
-        reads, writes = self._reads, self._writes
-        self._reads, self._writes, self._will_submit = {}, [], False
+        reads = self._reads
+        writes = self._writes
+        self._reads = {}
+        self._writes = []
+        self._will_submit = False
         for operation, submission in reads.items():
             self._begin(operation, submission)
         connected = None
@@ -122,7 +125,8 @@ class Submissions:
     def _answer(self) -> None:
         """Answer the calls whose requests have ended."""
         # Sockets are written after this, so the log gets each audit line before its answer.
-        ended, self._ended = self._ended, []
+        ended = self._ended
+        self._ended = []
         self._log.hold_changes()
         try:
             for submission, outcome in ended:

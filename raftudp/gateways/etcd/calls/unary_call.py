@@ -123,7 +123,8 @@ class UnaryCall:
         self._run(request)
 
     def _run(self, request: Proto) -> None:
-        method, caller = self.method, self.caller
+        method = self.method
+        caller = self.caller
         if method.plan is None:
             assert method.answer is not None, "only a lasting method has neither"
             self._wait(partial(self._run_long, Later(method.answer, caller, request)))
@@ -140,7 +141,8 @@ class UnaryCall:
 
     def _submit(self, plan: Plan) -> None:
         submission = self._submissions.add(plan, self, self.caller.origin.connection)
-        self._submitted, self._change = (submission, plan.respond), plan.change
+        self._submitted = (submission, plan.respond)
+        self._change = plan.change
 
     async def _run_long(self, later: Later) -> None:
         """Answer a call with the result of the coroutine function `later`, instead of a `Plan`."""
@@ -156,7 +158,8 @@ class UnaryCall:
     def complete(self, outcome: Value | Exception) -> None:
         """Answer the call with the result of its request to the cluster."""
         assert self._submitted is not None, "a cancelled call leaves its submission"
-        (_, respond), self._submitted = self._submitted, None
+        _, respond = self._submitted
+        self._submitted = None
         if isinstance(outcome, Exception):
             self.end(outcome)
             return
@@ -213,7 +216,9 @@ class UnaryCall:
         """End the call: write any pending audit line, release its resources, and end its stream."""
         if self._has_ended:
             return
-        self._has_ended, self._next_wait, self._task = True, None, None
+        self._has_ended = True
+        self._next_wait = None
+        self._task = None
         if self.leave_batch is not None:
             self.leave_batch(self)
         if self._submitted is not None:

@@ -26,13 +26,15 @@ async def warn_of_all_rights(gateway: Gateway, settings: EtcdSettings) -> None:
     The warning is logged once. It is also stored as an expiring key for `raftudp access`, which
     this coroutine renews until it is cancelled.
     """
-    authenticator, clock = gateway.authenticator, asyncio.get_running_loop().time
+    authenticator = gateway.authenticator
+    clock = asyncio.get_running_loop().time
     default = settings.default_name(has_users_file=authenticator.has_users_file)
     if default != ADMINISTRATOR or not authenticator.takes_certificates:
         return
     gateway.log.warning("certificates_have_all_rights", message=_MESSAGE)
     key = ALL_RIGHTS_REPORT_PREFIX + socket.gethostname().encode(errors="replace")
-    reported_in, renewal_s = None, 0.0
+    reported_in = None
+    renewal_s = 0.0
     while True:
         if (cluster := gateway.cluster) != reported_in or clock() >= renewal_s:
             with suppress(ClientError):

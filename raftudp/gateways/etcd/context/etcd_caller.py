@@ -185,7 +185,8 @@ class EtcdCaller:
         """Authenticate the caller by the token that it sent, or else by the name in its
         certificate, or else as the default user or token.
         """
-        authenticator, token = self.gateway.authenticator, self.origin.token
+        authenticator = self.gateway.authenticator
+        token = self.origin.token
         common_name = self.origin.certificate_name or ""
         default = self.shared.settings.default_name(has_users_file=authenticator.has_users_file)
         if token:

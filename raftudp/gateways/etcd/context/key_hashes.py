@@ -60,7 +60,8 @@ class KeyHashes:
         """The hash at a revision, where 0 is the present. Also returns the current revision.
         Raises ClientError.
         """
-        space, checksum = keyspace_of(self._client), _Checksum()
+        space = keyspace_of(self._client)
+        checksum = _Checksum()
         nothing = ReadRange(_ALL_KEYS._replace(end=b""), revision)
         # Fails for a compacted or future revision.
         current = (await space.read_into(checksum, nothing)).current

@@ -107,7 +107,8 @@ class LatestRevision:
     def _take(self, revision: int) -> None:
         self._is_recent = True
         self.saw(revision)
-        known, self._cluster_id = self._cluster_id, self._gateway.client.cluster_id
+        known = self._cluster_id
+        self._cluster_id = self._gateway.client.cluster_id
         if known not in (None, self._cluster_id):
             self.revision = revision  # the revisions of a new cluster may be lower
             self._on_new_cluster()

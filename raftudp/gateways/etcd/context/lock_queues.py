@@ -163,7 +163,8 @@ class LockQueue(FeedReader):
         """
         places = self._places
         changes = [change for change in batch.changes if change.revision > after]
-        first, is_written = places.first, False
+        first = places.first
+        is_written = False
         for at, change in enumerate(changes, 1):
             if change.value is None:
                 places.delete(change.key)
@@ -174,7 +175,8 @@ class LockQueue(FeedReader):
             if at == len(changes) or changes[at].revision != change.revision:
                 if is_written or places.first != first:
                     self._tell_of_first(change.revision)
-                first, is_written = places.first, False
+                first = places.first
+                is_written = False
 
     def _tell_of_first(self, revision: int) -> None:
         if (first := self._places.first) is not None:
@@ -200,7 +202,8 @@ class LockQueue(FeedReader):
                 pause_s = await (self._read_changes() if has_keys else self._read_keys())
                 has_keys = True
             except Compacted:
-                has_keys, pause_s = False, JOIN_RETRY_S
+                has_keys = False
+                pause_s = JOIN_RETRY_S
             except ClientError:
                 pause_s = RETRY_S
 

@@ -91,7 +91,8 @@ class MemberUrls:
             host, port = used.hostname or "", used.port
         except ValueError:
             return [used_url]
-        ips, announced = await self._ips_of(host), self._announced
+        ips = await self._ips_of(host)
+        announced = self._announced
         # Go's client may name its first endpoint in the calls to all others.
         named = [
             one
@@ -126,11 +127,13 @@ class MemberUrls:
 
     async def follow(self) -> None:
         """Announce this gateway and read the announcements, until this is cancelled."""
-        listen, clock = self._settings.listen, asyncio.get_running_loop().time
+        listen = self._settings.listen
+        clock = asyncio.get_running_loop().time
         if listen is None or self._settings.advertise_urls:
             self._has_begun.set()
             return
-        announced_in, renewal_s = None, 0.0
+        announced_in = None
+        renewal_s = 0.0
         while not self._gateway.is_ready:
             await self._gateway.readiness_checked.wait()
         while True:
@@ -147,7 +150,8 @@ class MemberUrls:
             await asyncio.sleep(INTERVAL_S)
 
     async def _announce(self, listen: HostPort, cluster: str) -> None:
-        gateway, file = self._gateway, self._gateway.settings.tls_certificate_file
+        gateway = self._gateway
+        file = self._gateway.settings.tls_certificate_file
         ip = await asyncio.to_thread(own_ip, listen.host, [*gateway.statuses])
         host = await asyncio.to_thread(certified_host, file, ip) if ip and file else ip
         if not (ip and host):
@@ -161,7 +165,8 @@ class MemberUrls:
         await gateway.client.put(key, json.dumps(own._asdict()), ttl=ANNOUNCED_S)
 
     async def _read(self, *, stale: bool) -> None:
-        client, announced = self._gateway.client, []
+        client = self._gateway.client
+        announced = []
         for item in await client.list(ETCD_GATEWAY_PREFIX, stale=stale):
             with suppress(ValueError, LookupError, TypeError):  # skip the format of a later version
                 fields = json.loads(item.value)

@@ -130,7 +130,8 @@ class _Json(Format):
         fields = fields_of(message)
         if not elements:
             return [json.dumps(fields).encode()]
-        before, after = "", ""
+        before = ""
+        after = ""
         for name, value in fields.items():
             if message.DESCRIPTOR.fields_by_name[name].number < field.number:
                 before += f'"{name}": {json.dumps(value)}, '
@@ -138,7 +139,8 @@ class _Json(Format):
                 after += f', "{name}": {json.dumps(value)}'
         opening, closing = ("[", "]") if field.is_repeated else ("", "")
         elements[0] = elements[0].removeprefix(_SEPARATOR)
-        start, end = f'{{{before}"{field.name}": {opening}', f"{closing}{after}}}"
+        start = f'{{{before}"{field.name}": {opening}'
+        end = f"{closing}{after}}}"
         return [start.encode(), *elements, end.encode()]
 
     def response(self, _kind: Proto, message: Parts, /) -> JsonParts:

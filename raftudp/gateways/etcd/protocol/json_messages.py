@@ -65,7 +65,8 @@ def _arguments(pairs: object, kind: Descriptor, depth: int) -> dict[str, Any]:
         raise ValueError(f"a {kind.name} must be a JSON object")  # noqa: TRY004  # it is input
     if depth > DEPTH_MAXIMUM:
         raise ValueError(f"objects are nested more than {DEPTH_MAXIMUM} deep")
-    fields, choice = _fields_by_name(kind), None
+    fields = _fields_by_name(kind)
+    choice = None
     arguments: dict[str, Any] = {}
     for name, value in pairs:
         if (field := fields.get(name)) is None:

@@ -140,9 +140,11 @@ def _add_field(message: descriptor_pb2.DescriptorProto, text: str) -> None:
         if not message.oneof_decl:
             message.oneof_decl.add(name="choice")
     if kind in _ENUMS:
-        field.type, field.type_name = field.TYPE_ENUM, f".etcdserverpb.{kind}.{kind}"
+        field.type = field.TYPE_ENUM
+        field.type_name = f".etcdserverpb.{kind}.{kind}"
     elif kind in _MESSAGES:
-        field.type, field.type_name = field.TYPE_MESSAGE, f".etcdserverpb.{kind}"
+        field.type = field.TYPE_MESSAGE
+        field.type_name = f".etcdserverpb.{kind}"
     else:
         field.type = getattr(field, f"TYPE_{kind.upper()}")
 

@@ -14,7 +14,8 @@ def change_of(operation: str, parts: Iterable[Compare | Step]) -> AuditedChange 
     """Describe the writes among `parts` for the audit log; None if there are none. A range is named
     by its start and its end.
     """
-    keys, size_bytes = [], 0
+    keys = []
+    size_bytes = 0
     for part in parts:
         if isinstance(part, PutKey):
             keys.append(part.key)

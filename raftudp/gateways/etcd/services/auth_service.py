@@ -14,8 +14,10 @@ async def authenticate(caller: EtcdCaller, request: Proto) -> Proto:
     """Auth.Authenticate: check a name and password, and return a token for later calls. That is a
     user's signed login token, or the access token that was given as the password.
     """
-    authenticator, origin = caller.gateway.authenticator, caller.origin
-    name, password = request.name, request.password
+    authenticator = caller.gateway.authenticator
+    origin = caller.origin
+    name = request.name
+    password = request.password
     is_user = authenticator.users.has_password(name)
     if caller.default_name and not (is_user or name == ADMINISTRATOR or name_in(password)):
         # After NOT_ENABLED, a program goes on without its password, and may get more rights.

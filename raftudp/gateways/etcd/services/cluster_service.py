@@ -44,7 +44,8 @@ async def _ask_replica(caller: EtcdCaller) -> _Replica:
     address, answer = max(answers.items(), key=lambda one: (one[1].role == "leader", one[1].term))
     diagnosis = (await client.ask_diagnosis([address])).get(address)
     figures = {figure.name: figure.value for figure in diagnosis.figures} if diagnosis else {}
-    used, maximum = figures.get("data_memory_bytes", 0), figures.get("data_bytes_maximum", 0)
+    used = figures.get("data_memory_bytes", 0)
+    maximum = figures.get("data_bytes_maximum", 0)
     full = is_full(used, maximum, has_refused=bool(figures.get("data_full")))
     return _Replica(answer if answer.role == "leader" else None, used, maximum, full)
 
@@ -67,8 +68,10 @@ async def status(caller: EtcdCaller, _request: Proto) -> Proto:
     and the log indexes are reported only to callers with the right `status`.
     """
     response = caller.response(pb.StatusResponse, await caller.space.revision(stale=True))
-    replica, may_see = await _ask_replica(caller), Right.STATUS in caller.token.rights.others
-    response.version, response.dbSizeQuota = VERSION, replica.bytes_maximum
+    replica = await _ask_replica(caller)
+    may_see = Right.STATUS in caller.token.rights.others
+    response.version = VERSION
+    response.dbSizeQuota = replica.bytes_maximum
     response.dbSize = response.dbSizeInUse = max(replica.used_bytes if may_see else 0, SIZE_MINIMUM)
     if (leader := replica.leader_status) is None:
         response.errors.append("etcdserver: no leader")

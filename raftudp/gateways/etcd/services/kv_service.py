@@ -70,7 +70,8 @@ _RELATIONS: Final = tuple(Relation)
 
 def read_range(caller: EtcdCaller, request: Proto) -> Plan | Later:
     """KV.Range: check the caller's rights, and plan the read of a key or a range of keys."""
-    wanted, stale = range_of(request), request.serializable
+    wanted = range_of(request)
+    stale = request.serializable
     caller.may_read(wanted.key, wanted.end)
     if wanted.end and (wanted.limit != 1 or ranges.needs_all(wanted)):
         return Later(read_many, caller, wanted, stale=stale)
@@ -104,7 +105,8 @@ def _key_response(caller: EtcdCaller, result: RangeResult) -> Proto | int:
     if result.items and len(result.items[0].value) > ETCD_UNCOUNTED_BYTES:
         return one_large_key(caller, result)
     response = caller.response(pb.RangeResponse, result.revision)
-    response.more, response.count = result.more, result.total
+    response.more = result.more
+    response.count = result.total
     for item in result.items:
         fill_item(response.kvs.add(), item)
     return response
@@ -112,7 +114,8 @@ def _key_response(caller: EtcdCaller, result: RangeResult) -> Proto | int:
 
 def put(caller: EtcdCaller, request: Proto) -> Plan:
     """KV.Put: check the caller's rights, and plan the write of one key."""
-    key, value = key_of(request), request.value
+    key = key_of(request)
+    value = request.value
     change = "put", (key,), len(key) + len(value)
     has_options = request.lease or request.prev_kv or request.ignore_value or request.ignore_lease
     if has_options or not USER_KEYS.shows(key):
@@ -274,7 +277,9 @@ def _read(request: Proto, earlier: _Earlier) -> Step:
 
 
 def _comparison(request: Proto) -> Compare:
-    key, target, relation = key_of(request), request.target, request.result
+    key = key_of(request)
+    target = request.target
+    relation = request.result
     if not (0 <= target < len(_OPERANDS) and 0 <= relation < len(_RELATIONS)):
         raise EtcdError(Code.INVALID_ARGUMENT, "raftudp: a comparison has an unknown kind")
     key, end = ranges.bounds(key, request.range_end)
@@ -289,9 +294,11 @@ def _count_parts(request: Proto, room: int) -> int:
     `room` is the maximum length of each list. As in etcd, the limit of a nested transaction is that
     of its parent minus the length of the parent's longest list.
     """
-    success, failure = request.success, request.failure
+    success = request.success
+    failure = request.failure
     lengths = len(request.compare), len(success), len(failure)
-    room, count = room - max(lengths), sum(lengths)
+    room = room - max(lengths)
+    count = sum(lengths)
     if room < 0:
         raise EtcdError(*failures.TOO_MANY_OPERATIONS)
     if count > TRANSACTION_KEYS_MAXIMUM:
@@ -345,7 +352,8 @@ def _refuse_duplicates(parts: Sequence[Step | Txn]) -> tuple[set[bytes], list[De
 
     for part in parts:
         if isinstance(part, Txn):
-            one, other = _refuse_duplicates(part.success), _refuse_duplicates(part.failure)
+            one = _refuse_duplicates(part.success)
+            other = _refuse_duplicates(part.failure)
             add(one[0] | other[0])  # only one branch runs, so both may put the same key
             deletes += one[1] + other[1]
     own = [part.key for part in parts if isinstance(part, PutKey)]

@@ -63,7 +63,8 @@ class LargeAnswer:
                 if not self.is_measuring:
                     return self._finish(parts)
                 del parts
-                self._needed_bytes, self._was_measured = self.size_bytes, True
+                self._needed_bytes = self.size_bytes
+                self._was_measured = True
             if self.size_bytes > self._maximum:
                 raise AnswerTooLarge(
                     f"the answer needs more than {size_text(self._maximum)} of the gateway's"
@@ -75,7 +76,9 @@ class LargeAnswer:
             needed = max(self._needed_bytes * 9 // 8, 2 * self.caller.reserved_bytes)
             maximum = self._maximum if self._needed_bytes > HTTP_SMALL_BYTES else HTTP_SMALL_BYTES
             await self.caller.wait_for_memory(min(needed, maximum))
-            self.size_bytes, self._needed_bytes, self.is_measuring = 0, 0, False
+            self.size_bytes = 0
+            self._needed_bytes = 0
+            self.is_measuring = False
 
     def _finish(self, parts: Parts) -> Parts:
         """Adjust the reservation to the complete answer. Ends the attempt if there is no room."""
@@ -123,7 +126,9 @@ class AnswerKeys:
     """Collects the keys of one range read, page by page. It keeps only their encoded form."""
 
     def __init__(self, answer: LargeAnswer, field: Field, wanted: Range) -> None:
-        self._answer, self._field, self._wanted = answer, field, wanted
+        self._answer = answer
+        self._field = field
+        self._wanted = wanted
         self._size_bytes = 0
         self._count = 0
         self._parts: Parts = []
@@ -174,7 +179,8 @@ class SortedKeys(AnswerKeys):
 
     def add(self, page: Page) -> bool:
         """Filter and keep a page of keys. Returns False to stop the read for lack of memory."""
-        wanted, (total, keys, records) = self._wanted, page
+        wanted = self._wanted
+        total, keys, records = page
         items = ranges.filtered(wanted, map(key_value_of, keys, records))
         self._count += len(items)
         self._items += items
@@ -194,12 +200,15 @@ class SortedKeys(AnswerKeys):
     async def finish(self, _total: int) -> tuple[Parts, bool]:
         """Return the encoded keys, and whether the range has more keys than its limit allowed."""
         self._answer.check()
-        wanted, items = self._wanted, self._items
+        wanted = self._wanted
+        items = self._items
         ranges.sort(wanted, items)
         del items[wanted.limit or len(items) :]
         items.reverse()  # so that each is freed when it is encoded
         while items:
-            keys, records, size_bytes = list[bytes](), list[bytes](), 0
+            keys = list[bytes]()
+            records = list[bytes]()
+            size_bytes = 0
             while items and len(keys) < PIECE_WORK and size_bytes < LIST_BYTES_MAXIMUM:
                 item = items.pop()
                 keys.append(item.key)

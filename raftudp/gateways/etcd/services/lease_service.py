@@ -47,7 +47,8 @@ async def grant(caller: EtcdCaller, request: Proto) -> Proto:
     async with caller.audited("grant"):
         lease = await caller.space.grant(max(request.TTL, TTL_S_MINIMUM), request.ID)
     response = caller.response(pb.LeaseGrantResponse, lease.revision)
-    response.ID, response.TTL = lease.id, lease.ttl
+    response.ID = lease.id
+    response.TTL = lease.ttl
     return response
 
 
@@ -158,7 +159,8 @@ class _KeepAlive:
     async def _send(self, leases: list[int], renewed: dict[int, LeaseInfo]) -> None:
         if not renewed:
             return
-        caller, kind = self._caller, pb.LeaseKeepAliveResponse
+        caller = self._caller
+        kind = pb.LeaseKeepAliveResponse
         # A new leader renews leases before it has applied all that this gateway has seen.
         seen = caller.shared.streams.latest.revision
         header = caller.response(
@@ -182,7 +184,8 @@ async def time_to_live(caller: EtcdCaller, request: Proto) -> Proto:
     """Lease.LeaseTimeToLive: return a lease's remaining time, and its keys if requested. The time
     is -1 if the lease does not exist.
     """
-    answer, kind = LargeAnswer(caller), pb.LeaseTimeToLiveResponse
+    answer = LargeAnswer(caller)
+    kind = pb.LeaseTimeToLiveResponse
 
     async def attempt() -> Parts:
         elements: Parts = []
@@ -206,23 +209,28 @@ async def time_to_live(caller: EtcdCaller, request: Proto) -> Proto:
         return answer.format.response(kind, await answer.build(attempt))
     except LeaseNotFound:
         response = caller.response(kind, await caller.space.revision())
-        response.ID, response.TTL = request.ID, -1
+        response.ID = request.ID
+        response.TTL = -1
         return response
 
 
 async def list_leases(caller: EtcdCaller, _request: Proto) -> Proto:
     """Lease.LeaseLeases: list the IDs of all leases."""
-    answer, kind = LargeAnswer(caller), pb.LeaseLeasesResponse
+    answer = LargeAnswer(caller)
+    kind = pb.LeaseLeasesResponse
 
     async def attempt() -> Parts:
         elements: Parts = []
-        after, since, more = None, 0, True
+        after = None
+        since = 0
+        more = True
         while more:
             page, more = await caller.space.leases_page(after, since=since)
             since = page.revision
             for leases, work in pieces(page.leases, lambda _: 1):
                 await caller.share.take(work)
-                some, after = kind(leases=[{"ID": lease} for lease in leases]), leases[-1]
+                some = kind(leases=[{"ID": lease} for lease in leases])
+                after = leases[-1]
                 answer.append(elements, answer.format.elements(_LEASES, some))
         return answer.format.whole(caller.response(kind, page.revision), _LEASES, elements)
 

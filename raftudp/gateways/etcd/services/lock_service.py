@@ -96,7 +96,8 @@ async def _wait_to_lead(caller: EtcdCaller, name: bytes, entering: asyncio.Task[
 
 async def proclaim(caller: EtcdCaller, request: Proto) -> Proto:
     """Election.Proclaim: replace the value of the leader's key. Fails if that key was deleted."""
-    is_leader, leader = _leader_test(caller, request), request.leader
+    is_leader = _leader_test(caller, request)
+    leader = request.leader
     put = PutKey(leader.key, request.value, leader.lease or await _grant(caller, new_lease_id()))
     await caller.known.wait_for_log()
     result = await _write(caller, "proclaim", put, Txn((is_leader,), (put,)))
@@ -117,7 +118,8 @@ async def resign(caller: EtcdCaller, request: Proto) -> Proto:
 
 async def read_leader(caller: EtcdCaller, request: Proto) -> Proto:
     """Election.Leader: return the key and value of the election's current leader."""
-    prefix, places = _prefix_of(caller, request.name), QueuePlaces()
+    prefix = _prefix_of(caller, request.name)
+    places = QueuePlaces()
     async with caller.large_call():
         while True:
             await places.read(caller.space, prefix)
@@ -192,7 +194,8 @@ async def _join(
     """Write the caller's key into the queue of the lock or election `name`. Returns the finished
     task of that write, which holds its result or error.
     """
-    prefix, chosen = _prefix_of(caller, name), lease or new_lease_id()
+    prefix = _prefix_of(caller, name)
+    chosen = lease or new_lease_id()
     put = PutKey(b"%s%x" % (prefix, chosen), value, chosen)
     _check_key(caller, put.key)
     caller.known.finishes_changes = True  # only the write's result tells which key to delete
@@ -263,8 +266,10 @@ async def _leave(caller: EtcdCaller, prefix: bytes, entering: asyncio.Task[_Entr
     await asyncio.wait([entering])
     if entering.cancelled() or entering.exception() is not None:
         return
-    entry, gateway = entering.result(), caller.gateway
-    key, cluster_id = entry.item.key, gateway.client.cluster_id
+    entry = entering.result()
+    gateway = caller.gateway
+    key = entry.item.key
+    cluster_id = gateway.client.cluster_id
     is_unchanged = Compare(key, b"", Target.MOD, Relation.EQUAL, entry.item.mod_revision)
     delete: DeleteRange | Txn = DeleteRange(key)
     if entry.item.version > 1:

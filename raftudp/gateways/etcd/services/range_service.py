@@ -61,7 +61,9 @@ def range_of(request: Proto) -> Range:
     """Convert a RangeRequest to a `Range`. Raises EtcdError if its key or sort options
     are invalid.
     """
-    key, end, limit = key_of(request), request.range_end, request.limit
+    key = key_of(request)
+    end = request.range_end
+    limit = request.limit
     if len(request.ListFields()) == 1 + bool(end) + bool(limit):  # reading the others takes longer
         return Range(key, end, max(limit, 0))
     if not (0 <= request.sort_order <= 2 and 0 <= request.sort_target <= 4):
@@ -106,12 +108,14 @@ def one_large_key(caller: EtcdCaller, result: RangeResult) -> Response | int:
     """Encode the response to a read of one key with a large value. If its memory can't be reserved
     now, return the number of bytes to wait for instead.
     """
-    encoding, (item,) = LargeAnswer(caller).format, result.items
+    encoding = LargeAnswer(caller).format
+    (item,) = result.items
     part = encoding.items(_KVS, (item.key,), (record_of(0, item),))
     if not caller.reserve(len(part)):
         return len(part)
     response = caller.response(pb.RangeResponse, result.revision)
-    response.more, response.count = result.more, result.total
+    response.more = result.more
+    response.count = result.total
     return encoding.response(pb.RangeResponse, encoding.whole(response, _KVS, [part]))
 
 
@@ -157,7 +161,8 @@ class _ResponseBuilder:
     def __init__(
         self, answer: LargeAnswer, result: TxnResult, reads: RangeReads, pages: list[Page | None]
     ) -> None:
-        self._answer, self._format = answer, answer.format
+        self._answer = answer
+        self._format = answer.format
         self._outcomes = iter(result.outcomes)
         self._steps = iter(result.steps)
         self._reads = iter(reads.values())
@@ -171,7 +176,8 @@ class _ResponseBuilder:
         elements: Parts = []
         for each in branch[:]:
             choice = each.WhichOneof("choice")
-            inner_request, field = getattr(each, choice), _OPERATIONS[choice]
+            inner_request = getattr(each, choice)
+            field = _OPERATIONS[choice]
             kind, parts_of = _RESPONSES[type(inner_request)]
             inner = kind()
             inner.header.revision = 0
@@ -190,17 +196,21 @@ class _ResponseBuilder:
         return self._format.whole(response, _PREV_KVS, previous)
 
     async def range(self, response: Proto, request: Proto) -> Parts:
-        wanted, response.header.revision = range_of(request), next(self._steps).revision
-        read, first = next(self._reads), next(self._pages, None)
+        wanted = range_of(request)
+        response.header.revision = next(self._steps).revision
+        read = next(self._reads)
+        first = next(self._pages, None)
         if wanted.revision:  # the command can't read at an earlier revision
-            read, first = ReadRange(ranges.fetch_of(wanted), wanted.revision, 0), None
+            read = ReadRange(ranges.fetch_of(wanted), wanted.revision, 0)
+            first = None
         keys = keys_for(self._answer, _KVS, wanted)
         total = await self._answer.caller.space.read_rest(keys, read, first)
         return await _range_parts(self._answer, response, keys, total)
 
     async def _previous(self, field: Field) -> Parts:
         next(self._steps)
-        keys, space = AnswerKeys(self._answer, field, _ALL), self._answer.caller.space
+        keys = AnswerKeys(self._answer, field, _ALL)
+        space = self._answer.caller.space
         total = await space.read_rest(keys, next(self._reads), next(self._pages, None))
         return (await keys.finish(total))[0]
 

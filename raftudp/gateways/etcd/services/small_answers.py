@@ -90,6 +90,7 @@ class _ResponseBuilder:
         items = next(self._found)
         result = ranges.result_of(range_of(request), self._next_step(), items, len(items))
         response.header.revision = result.revision
-        response.more, response.count = result.more, result.total
+        response.more = result.more
+        response.count = result.total
         for item in result.items:
             fill_item(response.kvs.add(), item)

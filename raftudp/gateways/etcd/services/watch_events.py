@@ -44,7 +44,8 @@ def form_of(request: Proto, *, is_json: bool) -> Form:
     """The encoding and the event filters that a WatchCreateRequest asks for."""
     puts = deletions = True
     if filters := request.filters:
-        puts, deletions = pb.FilterType.NOPUT not in filters, pb.FilterType.NODELETE not in filters
+        puts = pb.FilterType.NOPUT not in filters
+        deletions = pb.FilterType.NODELETE not in filters
     return _shared_form(is_json, request.prev_kv, puts, deletions, request.fragment)
 
 
@@ -77,7 +78,8 @@ async def _encode_all(batch: Batch, after: int, form: Form, share: Share) -> lis
         return work_of(bytes_of(numbered[1]), 2) * (MESSAGE_WORK if form.is_json else 1)
 
     fragments: list[list[bytes]] = []
-    size, encoding = 0, (form.is_json, form.with_previous)
+    size = 0
+    encoding = (form.is_json, form.with_previous)
     # One transaction may have put a key and then deleted it. Both name the key before it.
     before_revision: dict[tuple[bytes, int], KeyValue | None] = {}
     for piece, work in pieces(enumerate(batch.changes), work_of_change):

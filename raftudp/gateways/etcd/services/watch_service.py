@@ -205,14 +205,16 @@ class _Outbox:
                 self._is_sending = False
 
     async def _send_some(self) -> None:
-        caller, count = self._caller, min(len(self._unsent), RESPONSES_MAXIMUM)
+        caller = self._caller
+        count = min(len(self._unsent), RESPONSES_MAXIMUM)
         await caller.share.take(MESSAGE_WORK * count)
         responses: list[Proto] = []
         batches: list[Batch] = []  # watches that are behind can share them until they are sent
         freed_bytes = event_bytes = counted = 0
         while count and event_bytes < RESPONSES_BYTES:
             unsent, size = self._unsent.popleft()
-            freed_bytes, count = freed_bytes + size, count - 1
+            freed_bytes = freed_bytes + size
+            count = count - 1
             if not isinstance(unsent, _Delivery):
                 responses.append(unsent)
                 continue
@@ -300,7 +302,8 @@ class _Watches:
                     if not is_recent:
                         await self._latest.refresh(requires_leader=self._open.requires_leader)
                     await self.caller.take_new_rights()
-                    is_recent, self._burst_ends_s = True, time.monotonic() + BURST_S
+                    is_recent = True
+                    self._burst_ends_s = time.monotonic() + BURST_S
                     response = self._create(request.create_request, self._latest.revision)
                     if len(requests) == 1:  # the caller probably waits for this response
                         await self.outbox.send(response)
@@ -322,14 +325,18 @@ class _Watches:
         """
         response = self.caller.response(pb.WatchResponse, current)
         response.created = True
-        key_range, watch_id = (request.key or b"\0", request.range_end), request.watch_id
+        key_range = (request.key or b"\0", request.range_end)
+        watch_id = request.watch_id
         if (reason := self._refusal(request, *key_range)) is not None:
-            response.watch_id, response.canceled, response.cancel_reason = NO_WATCH, True, reason
+            response.watch_id = NO_WATCH
+            response.canceled = True
+            response.cancel_reason = reason
             return response
         if not watch_id:
             while self._next_id in self._running:
                 self._next_id += 1
-            watch_id, self._next_id = self._next_id, self._next_id + 1
+            watch_id = self._next_id
+            self._next_id = self._next_id + 1
         new = self._running[watch_id] = _Watch(self, watch_id, key_range, request, current)
         self.outbox.room_bytes += UNSENT_BYTES_PER_WATCH
         if new.is_new or not new.join(current):
@@ -364,7 +371,8 @@ class _Watches:
         if watch_id in self._running:
             self._stop(watch_id)
             response = _response(self.caller, watch_id, revision)
-            response.canceled, response.compact_revision = True, compact_revision
+            response.canceled = True
+            response.compact_revision = compact_revision
             self.outbox.post(response)
             self._end_if_unused()
 

@@ -124,7 +124,8 @@ class GrpcCall(StreamCall):
 
     def run_lasting(self, work: Callable[[GrpcCall], Awaitable[None]]) -> None:
         """Answer a call that may stay open for ever, in a task."""
-        self.is_stream, self._lasting_work = True, work
+        self.is_stream = True
+        self._lasting_work = work
         super().start()
 
     async def answer(self) -> None:
@@ -310,8 +311,10 @@ class GrpcCall(StreamCall):
         if encoding not in _ZLIB_FORMATS:
             text = "raftudp: this grpc-encoding is not known. Use gzip, deflate or none"
             raise EtcdError(Code.UNIMPLEMENTED, text)
-        inflater, maximum = zlib.decompressobj(_ZLIB_FORMATS[encoding]), self._bytes_maximum
-        parts, size_bytes = [], 0
+        inflater = zlib.decompressobj(_ZLIB_FORMATS[encoding])
+        maximum = self._bytes_maximum
+        parts = []
+        size_bytes = 0
         while not inflater.eof:
             if size_bytes >= HTTP_SMALL_BYTES and self._reservation is None:
                 await self._hold(maximum)  # the decompressed size is known only at the end
@@ -322,7 +325,8 @@ class GrpcCall(StreamCall):
             if not part:
                 break
             parts.append(part)
-            data, size_bytes = inflater.unconsumed_tail, size_bytes + len(part)
+            data = inflater.unconsumed_tail
+            size_bytes = size_bytes + len(part)
             if size_bytes > maximum:
                 text = f"grpc: received message after decompression larger than max {maximum}"
                 raise EtcdError(Code.RESOURCE_EXHAUSTED, text)

@@ -40,7 +40,8 @@ class Http2Request(StreamCall):
         self._connection = connection
         self._application = application
         self.certificate_name = certificate_name
-        self.share, self.urgent_share = connection.share, connection.urgent_share
+        self.share = connection.share
+        self.urgent_share = connection.urgent_share
         self.closed: asyncio.Future[None] = socket.loop.create_future()
         self.task_to_cancel: asyncio.Task[Any] | None = None
         self._is_body_read = False
@@ -96,7 +97,8 @@ class Http2Request(StreamCall):
         stream = self._stream
         while not stream.is_closed:
             if stream.received or (stream.has_all and not self._is_body_read):
-                part, self._is_body_read = bytes(stream.received), stream.has_all
+                part = bytes(stream.received)
+                self._is_body_read = stream.has_all
                 stream.received.clear()
                 self._acknowledge()
                 return {"type": "http.request", "body": part, "more_body": not stream.has_all}

@@ -116,9 +116,11 @@ class StreamCall(ABC):
         If the caller reads nothing for a long time, the stream is reset to free its memory. A
         long-lived call, such as a watch, is spared while its connection has memory left for events.
         """
-        stream, sender = self._stream, self._http2.sender
+        stream = self._stream
+        sender = self._http2.sender
         while stream.unsent_bytes:
-            unsent_bytes, sent_bytes = stream.unsent_bytes, sender.sent_bytes
+            unsent_bytes = stream.unsent_bytes
+            sent_bytes = sender.sent_bytes
             self._departure = self._socket.loop.create_future()
             try:
                 async with StallTimer(HTTP_TRANSFER_TIMEOUT_S):
@@ -168,7 +170,8 @@ class Http2Socket:
         self._will_flush = False
         self._is_stopping = False
         self._has_ended = False
-        self._unpaid_work, self._unpaid_until_s = 0, 0.0
+        self._unpaid_work = 0
+        self._unpaid_until_s = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self._sent_bytes = 0
         """The value of `Sender.sent_bytes` when `GO_PING` was last acknowledged before its delay
@@ -217,7 +220,8 @@ class Http2Socket:
         parsing step, so further calls wait in the socket. Connections with long-lived calls are
         exempt, because lease renewals must not wait.
         """
-        http2, calls = self.http2, len(self.calls)
+        http2 = self.http2
+        calls = len(self.calls)
         work = http2.parse(self.loop.time())
         self._handle_changes()
         is_crowd = len(self.calls) >= SOME_CALLS and self._limits.open_calls >= CROWD_CALLS
@@ -284,7 +288,8 @@ class Http2Socket:
             call.is_lasting and self._events.has_room()
         ):
             return
-        stalled, since_s = {stream: call}, self.loop.time() - HTTP_TRANSFER_TIMEOUT_S
+        stalled = {stream: call}
+        since_s = self.loop.time() - HTTP_TRANSFER_TIMEOUT_S
         if with_others and not call.is_lasting:
             stalled |= {
                 other: each

@@ -151,7 +151,8 @@ class JsonCall:
         and the next call raises the error.
         """
         found: list[Proto] = []
-        text, at = self._unparsed, 0
+        text = self._unparsed
+        at = 0
         while len(found) < STREAM_OBJECTS_MAXIMUM and (start := _NO_SPACE.search(text, at)):
             is_whole = self._has_all or start[0] != "{"
             try:

@@ -78,7 +78,8 @@ class Monitor:
         """Ask the servers for their status and history, record the new events, and return the
         answers.
         """
-        client, controls = self._client, self._controls
+        client = self._client
+        controls = self._controls
         status_us = monotonic_us()
         reports = await client.status(timeout=STATUS_TIMEOUT_S)
         answering = {report.server for report in reports if report.answer is not None}

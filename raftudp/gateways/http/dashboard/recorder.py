@@ -71,7 +71,8 @@ class Recorder:
             if past.action == Action.TIMEOUT and past.other in self._records:
                 self._records[past.other].ran_at(history_us - past.ago_us)
         for server, address in evidence.addresses.items():
-            record, answer = self._record_of(server), evidence.answers.get(server)
+            record = self._record_of(server)
+            answer = evidence.answers.get(server)
             if answer is not None:
                 history = evidence.histories.get(address)
                 told = record.new_events(history, history_us)
@@ -145,7 +146,9 @@ class _ServerRecord:
         if name in {*ENDS_PROCESS, "paused", "unreachable"}:
             self._absence = event
         elif name in {"started", "resumed", "reachable"}:
-            self._absence, self._is_silent, self._ran_us = None, False, at_us
+            self._absence = None
+            self._is_silent = False
+            self._ran_us = at_us
         if name == "resumed" and self._answer is not None:
             self._set_role(self._answer, at_us)
 
@@ -163,9 +166,12 @@ class _ServerRecord:
         """
         if history is None:
             return []
-        before, self._told_us, found = self._told_us, {}, []
+        before = self._told_us
+        self._told_us = {}
+        found = []
         for past in history.events:
-            key, at_us = past._replace(ago_us=0), asked_us - past.ago_us
+            key = past._replace(ago_us=0)
+            at_us = asked_us - past.ago_us
             self._told_us[key] = at_us
             action = _ACTIONS.get(past.action)
             is_known = key in before and (action in _REPEATED or at_us < before[key] + TOLERANCE_US)
@@ -194,13 +200,16 @@ class _ServerRecord:
         if before is not None and answer.commit_index > before.commit_index:
             text = f"All entries up to index {answer.commit_index} are committed."
             self.commits.append(Event(asked_us, self._server, "commit", text))
-        self._answer, self._answered_us, self._is_silent = answer, asked_us, False
+        self._answer = answer
+        self._answered_us = asked_us
+        self._is_silent = False
 
     def _handle_return(self, answer: StatusAnswer, first_event_us: int, asked_us: int) -> None:
         """Record an event if `answer` shows that the server has restarted, resumed or become
         reachable again.
         """
-        before, started_us = self._answer, asked_us - answer.uptime_s * 1_000_000
+        before = self._answer
+        started_us = asked_us - answer.uptime_s * 1_000_000
         if before is not None:
             earlier_start_us = self._answered_us - before.uptime_s * 1_000_000
         else:

@@ -44,7 +44,8 @@ def cluster_view(evidence: Evidence, faults: Faults | None) -> JsonObject:
 
 def _why(finding: Finding) -> JsonObject:
     """Convert a diagnosis of the `why` command to the JSON fields that the live page shows."""
-    step, remedy = finding.step.strip(), finding.remedy
+    step = finding.step.strip()
+    remedy = finding.remedy
     if remedy is not None:
         step = f"{step} {remedy.text}:".strip()
     elif finding.cause in _PASSING:
@@ -67,15 +68,20 @@ def _button(finding: Finding, faults: Faults) -> JsonObject:
     they lose no data.
     """
     if faults.paused:
-        action, names = "resume", Names(faults.paused)
+        action = "resume"
+        names = Names(faults.paused)
     elif faults.cut_off:
-        action, names = "heal", Names(faults.cut_off)
+        action = "heal"
+        names = Names(faults.cut_off)
     elif finding.survivor is not None and finding.command == f"recover {finding.survivor}":
-        action, names = "recover", Names([finding.survivor])
+        action = "recover"
+        names = Names([finding.survivor])
     elif faults.stopped and finding.command is not None:
-        action, names = "start", Names(faults.stopped)
+        action = "start"
+        names = Names(faults.stopped)
     elif finding.command == INIT:
-        action, names = "init", Names(())
+        action = "init"
+        names = Names(())
     else:
         return {}
     button = {"action": action, "servers": names}
@@ -83,7 +89,8 @@ def _button(finding: Finding, faults: Faults) -> JsonObject:
 
 
 def _server(evidence: Evidence, name: str) -> JsonObject:
-    address, answer = evidence.addresses[name], evidence.answers.get(name)
+    address = evidence.addresses[name]
+    answer = evidence.answers.get(name)
     if answer is None:
         role = "not running" if evidence.runs(name) is False else "no answer"
         if evidence.is_open and evidence.processes is None and name not in evidence.members:

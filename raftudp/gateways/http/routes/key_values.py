@@ -29,7 +29,8 @@ _WRITTEN: Final = b'{"outcome": "done", "revision": %d}\n'
 
 def _key_and_query(request: Request, *known: str) -> tuple[bytes, Query | None]:
     query = Query(request, "key", *known) if request.scope["query_string"] else None
-    in_path, in_query = path_after(request, _PATH), query.get("key") if query else None
+    in_path = path_after(request, _PATH)
+    in_query = query.get("key") if query else None
     if bool(in_path) == (in_query is not None):
         raise HttpError(400, "name one key: /v1/keys/KEY or /v1/keys?key=KEY")
     return in_query or in_path, query

@@ -29,7 +29,8 @@ async def _list(request: Request, caller: Caller) -> Response:
 
 
 async def _show(request: Request, caller: Caller) -> Response:
-    lease, query = lease_in(request.path_params["lease"]), Query(request, "keys", "after", "since")
+    lease = lease_in(request.path_params["lease"])
+    query = Query(request, "keys", "after", "since")
     if not query.flag("keys"):
         for name in ("after", "since"):
             if query.get(name) is not None:

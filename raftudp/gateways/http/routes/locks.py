@@ -41,10 +41,8 @@ async def _list(request: Request, caller: Caller) -> Response:
 
 
 async def _take(request: Request, caller: Caller) -> Response:
-    name, query = (
-        path_after(request, _PATH),
-        await query_without_body(request, "ttl", "wait", "owner"),
-    )
+    name = path_after(request, _PATH)
+    query = await query_without_body(request, "ttl", "wait", "owner")
     owner = query.text("owner") or f"{caller.identity.name}@{caller.address}"
     wait_s = query.seconds("wait", 0, HTTP_LOCK_WAIT_S_MAXIMUM) or 0
     taking = caller.take_lock(name, owner, query.ttl_s() or LOCK_TTL_S, wait_s)
@@ -62,7 +60,8 @@ async def _take(request: Request, caller: Caller) -> Response:
 async def _take_again(request: Request, caller: Caller, earlier: Response) -> Response:
     """Answer a repeated lock request by renewing the lock of the `earlier` response."""
     # The lock of an earlier attempt may have ended. Renew it, so that `left_s` is true.
-    fields, began_us = json.loads(bytes(earlier.body)), boot_us()
+    fields = json.loads(bytes(earlier.body))
+    began_us = boot_us()
     ttl_s = Query(request, "ttl", "wait", "owner").ttl_s() or LOCK_TTL_S
     await caller.renew_lock(LockClaim(path_after(request, _PATH), fields["token"]), ttl_s)
     left_s = max(ttl_s - (boot_us() - began_us) / 1_000_000, 0)
@@ -71,7 +70,8 @@ async def _take_again(request: Request, caller: Caller, earlier: Response) -> Re
 
 async def _renew(request: Request, caller: Caller) -> Response:
     query = await query_without_body(request, "token", "ttl")
-    lock, ttl_s = _claim(request, query), query.ttl_s()
+    lock = _claim(request, query)
+    ttl_s = query.ttl_s()
     if ttl_s is None:  # a default could end the lock earlier than its holder expects
         raise HttpError(400, "the new time to live is missing: add &ttl=SECONDS")
     await caller.renew_lock(lock, ttl_s)

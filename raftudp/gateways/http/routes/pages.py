@@ -15,7 +15,8 @@ from raftudp.gateways.http.versioned_keys import VersionedPage
 def page_wanted(request: Request) -> PageWanted:
     """Parse the query parameters that select a page of keys or locks."""
     query = Query(request, *PageWanted._fields)
-    prefix, after = query.get("prefix") or b"", query.get("after") or None
+    prefix = query.get("prefix") or b""
+    after = query.get("after") or None
     return PageWanted(prefix, after, query.limit(), query.revision())
 
 
@@ -23,7 +24,8 @@ def page_fields(wanted: PageWanted, page: VersionedPage, key_prefix: bytes = b""
     """Return the JSON fields `revision`, `more` and `next` for one page of a list. `key_prefix` is
     removed from the key in the `next` link.
     """
-    revision, following = page.position.revision, None
+    revision = page.position.revision
+    following = None
     if page.more:
         after = page.items[-1].key.removeprefix(key_prefix)
         following = wanted._replace(after=after, revision=revision)._asdict()

@@ -43,7 +43,8 @@ async def _new_code(request: Request, caller: Caller) -> Response:
 
 async def _sign_in(request: Request) -> Response:
     Query(request)
-    sign_in, body = shared_of(request).sign_in, await json_body(request, KIB)
+    sign_in = shared_of(request).sign_in
+    body = await json_body(request, KIB)
     require_known(body, ("code",), "field")
     if "code" not in body:
         _require_token(request)
@@ -82,7 +83,8 @@ def _require_token(request: Request) -> None:
 
 async def _describe(request: Request, caller: Caller) -> Response:
     Query(request)
-    name, rights = caller.identity.name, caller.identity.rights
+    name = caller.identity.name
+    rights = caller.identity.rights
     is_administrator = Right.ADMINISTER in rights.others
     return json_response({"name": name, "administrator": is_administrator, **rights.fields()})
 
@@ -92,7 +94,8 @@ async def _sign_out(request: Request) -> Response:
     if cookie := request.cookies.get(cookie_name(request)):
         if not await shared_of(request).sign_in.sign_out(cookie):
             response = json_response({"outcome": DONE, "warning": _COPIES_STAY})
-    name, path = cookie_name(request), public_path(request) or "/"
+    name = cookie_name(request)
+    path = public_path(request) or "/"
     if name in request.cookies:  # the name depends on the token file, so strangers don't get it
         response.delete_cookie(name, path, httponly=True, samesite="strict")
     return response

@@ -48,7 +48,8 @@ class _EventStream(Response):
             if events:
                 await send({"type": "http.response.body", "body": events, "more_body": True})
 
-        caller, last = self._caller, b""
+        caller = self._caller
+        last = b""
         watching = caller.watch(self._prefix, self._after, send_events)
         try:
             await while_connected(Request(scope, receive), watching, caller.wait_for_end())

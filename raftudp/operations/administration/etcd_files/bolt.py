@@ -33,7 +33,8 @@ _BRANCH_ELEMENT: Final = struct.Struct("<IIQ")
 _LEAF_ELEMENT: Final = struct.Struct("<IIII")
 _ELEMENT_BYTES: Final = _LEAF_ELEMENT.size
 _BUCKET: Final = struct.Struct("<Q8x")
-_BRANCH, _LEAF = 1, 2
+_BRANCH = 1
+_LEAF = 2
 _IS_BUCKET: Final = 1
 _PAGE_SIZES: Final = [KIB << shift for shift in range(7)]
 _USUAL_PAGE_BYTES: Final = 4 * KIB
@@ -124,7 +125,8 @@ class BoltFile:
         _, value, offset = bucket
         if len(value) >= _BUCKET.size:
             (root,) = _BUCKET.unpack_from(value)
-            walk, inline = _Walk(self, self._meta, 0), value[_BUCKET.size :]
+            walk = _Walk(self, self._meta, 0)
+            inline = value[_BUCKET.size :]
             if root:
                 return walk.leaves(root)
             if len(inline) >= _PAGE.size:
@@ -167,21 +169,25 @@ class _Walk:
         The rest is read element by element, because a damaged page can claim any size.
         """
         _, kind, count, _ = _PAGE.unpack_from(data)
-        at, free = _PAGE.size, _PAGE.size + count * _ELEMENT_BYTES
+        at = _PAGE.size
+        free = _PAGE.size + count * _ELEMENT_BYTES
         if kind not in (_BRANCH, _LEAF) or free > size_bytes or (depth and not count):
             raise _invalid_page(start)
-        is_leaf, read_bytes = kind == _LEAF, len(data)
+        is_leaf = kind == _LEAF
+        read_bytes = len(data)
         table = data[at:free] if free <= read_bytes else self._read(start + at, free - at)
         for fields in (_LEAF_ELEMENT if is_leaf else _BRANCH_ELEMENT).iter_unpack(table):
             flags, distance, key_bytes, value_bytes = fields if is_leaf else (0, *fields[:2], 0)
             # Keys and values follow the elements without gaps. So a wrong count or size shows.
-            key_at, value_at = free, free + key_bytes
+            key_at = free
+            value_at = free + key_bytes
             free = value_at + value_bytes
             if at + distance != key_at or free > size_bytes or key_bytes > _KEY_BYTES_MAXIMUM:
                 raise _invalid_page(start)
             at += _ELEMENT_BYTES
             if free <= read_bytes:
-                key, value = data[key_at:value_at], data[value_at:free]
+                key = data[key_at:value_at]
+                value = data[value_at:free]
             else:
                 key = self._read(start + key_at, key_bytes)
                 value = self._read(start + value_at, value_bytes)

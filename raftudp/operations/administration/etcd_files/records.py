@@ -70,12 +70,14 @@ def _usual_change(record: bytes) -> Fields | None:
     if (numbers := _AFTER_KEY.match(record, key_end)) is None:
         return None
     created, modified, version, value_bytes = numbers.groups()
-    value_at, lease = numbers.end(), 0
+    value_at = numbers.end()
+    lease = 0
     if (value_end := value_at + _number(value_bytes)) != len(record):
         if (rest := _AFTER_VALUE.fullmatch(record[value_end:])) is None:
             return None
         lease = _number(rest[1])
-    key, value = record[2:key_end], record[value_at:value_end]
+    key = record[2:key_end]
+    value = record[value_at:value_end]
     return [key, _number(created), _number(modified), _number(version), value, lease, value_at]
 
 
@@ -107,7 +109,10 @@ def _fields(record: bytes, absent: Fields) -> Fields:
     """Decode the fields 1, 2 and so on of a protobuf message. `absent` has their defaults, which
     tell their types.
     """
-    fields, at, last, size_bytes = [*absent], 0, 0, len(record)
+    fields = [*absent]
+    at = 0
+    last = 0
+    size_bytes = len(record)
     try:
         while at < size_bytes:
             field, kind, number = record[at] >> 3, record[at] & 7, record[at + 1]

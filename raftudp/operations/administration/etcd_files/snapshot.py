@@ -179,12 +179,14 @@ class EtcdSnapshot:
             yield from self._lease_slices()
 
     def _key_slices(self) -> Iterator[RecordsSlice]:
-        rows, size_bytes = list[_Row](), 0
+        rows = list[_Row]()
+        size_bytes = 0
         for row in self._index.execute("SELECT * FROM keys ORDER BY key"):
             size_bytes += (row_bytes := len(row[0]) + LONG_HEAD_BYTES + row[_VALUE_BYTES])
             if size_bytes > SNAPSHOT_SLICE_BYTES and rows:
                 yield self._slice_of(rows)
-                rows, size_bytes = [], row_bytes
+                rows = []
+                size_bytes = row_bytes
             rows.append(row)
         if rows:
             yield self._slice_of(rows)
@@ -216,7 +218,8 @@ class EtcdSnapshot:
         database's pages fill whole sectors, so any bytes after the last whole sector must be the
         checksum.
         """
-        bolt, digest = self._bolt, sha256()
+        bolt = self._bolt
+        digest = sha256()
         rest_bytes = bolt.size_bytes % SECTOR_BYTES
         if not rest_bytes:
             return False
@@ -248,7 +251,8 @@ class EtcdSnapshot:
             size_bytes += _ROW_BYTES + len(key)
             if size_bytes > ETCD_INDEX_CACHE_BYTES:
                 self._update_index(latest)
-                latest, size_bytes = {}, 0
+                latest = {}
+                size_bytes = 0
         self._update_index(latest)
         return revision, changes
 

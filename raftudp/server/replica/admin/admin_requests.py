@@ -211,7 +211,8 @@ class Administration:
         if isinstance(action, RaiseLevel):
             return [LevelRequested(token, action.level)]
         own = self._state_machine.own_machine
-        machine, used = own.latest, own.in_use
+        machine = own.latest
+        used = own.in_use
         is_latest = machine is None or machine == used
         if used is not None:
             self._end(known, None)

@@ -48,7 +48,8 @@ class SkipRequests:
 
     def advance(self, allowance: int) -> int:
         """Check the next entries. Returns the units of work used."""
-        check, self._check = self._check, None
+        check = self._check
+        self._check = None
         assert check is not None, "only called while `is_checking`"
         try:
             work = self._apply_next(check, allowance)
@@ -58,7 +59,8 @@ class SkipRequests:
         return work
 
     def _apply_next(self, check: SkipCheck, allowance: int) -> int:
-        count, work = min(self._goal - check.last_applied, max(allowance, 1)), 0
+        count = min(self._goal - check.last_applied, max(allowance, 1))
+        work = 0
         first, entries = self._server.latest_entries(check.last_applied + count, count)
         for index, (term, kind, data) in enumerate(entries, first):
             if kind is EntryKind.COMMAND:

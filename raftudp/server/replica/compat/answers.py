@@ -59,7 +59,9 @@ def range_answer(
     count = readable_count(keys, records)
     if keys and not count:
         return _refusal(page.request)
-    is_last, keys, records = page.is_last or count < len(keys), keys[:count], records[:count]
+    is_last = page.is_last or count < len(keys)
+    keys = keys[:count]
+    records = records[:count]
     if isinstance(request, old.RangeRequest):
         return old.RangeAnswer(page.request, page.failure, page.current, Page(total, keys, records))
     if page.failure:

@@ -47,7 +47,8 @@ class OldWaiter:
         """Whether this watch request is the client's short wait before it tries to take the lock.
         Such a request must get no changes, so that the lock still appears free.
         """
-        released_at, self._released_at = self._released_at, None
+        released_at = self._released_at
+        self._released_at = None
         if released_at is not None:
             self._due_us = now_us + PROMPT_INTERVAL_US
         return request.after == released_at and 0 < request.wait_ms <= SPREAD_MS

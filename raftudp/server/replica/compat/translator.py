@@ -58,7 +58,8 @@ class Translator:
         addressed, and the converted request. Raises DecodeError if the request is invalid.
         """
         if type(request) in TRANSLATED:
-            asked, request = request, _current(request)
+            asked = request
+            request = _current(request)
             if not asked.request & old.NEW_CLIENT:
                 if type(asked) is old.WatchRequest:
                     origin, request = self._watch(origin, asked, request, now_us)

@@ -144,7 +144,8 @@ class SwitchLookahead:
         if not key.startswith(LOCK_PREFIX) or key in self._changed_keys:
             return False
         if self.copies.records.get(key) is None:
-            record, ttl = self._present.records.get(key), self._present.ttls.get(key)
+            record = self._present.records.get(key)
+            ttl = self._present.ttls.get(key)
             if record is None or ttl is None or lease_of(record):
                 return False
             self.copies.adopt(key, record)
@@ -226,7 +227,8 @@ class SwitchLookahead:
     def _execute_for_lock(
         self, key: bytes, operation: short_commands.ShortCommand, index: Index
     ) -> EarlyResult | None:
-        copies, before = self.copies, self.copies.records[key]
+        copies = self.copies
+        before = self.copies.records[key]
         outcome = finish(short_commands.execute(self._executor, operation, index))
         if copies.records.get(key) is not before:
             self.work += work_of(0, len(before))

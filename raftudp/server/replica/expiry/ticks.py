@@ -64,7 +64,8 @@ class Ticks:
         if work := sum(expiry.forget_ended_long() for expiry in self._expiries):
             return [], work
         if not self._is_needed():
-            self._since_us, self._due_us = None, NOW
+            self._since_us = None
+            self._due_us = NOW
             return [], 1
         self._due_us = now_us + TICK_INTERVAL_US
         if self._since_us is None:

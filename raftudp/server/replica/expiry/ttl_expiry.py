@@ -135,7 +135,8 @@ class TtlExpiry:
         return NOW if self._unswept else self._first_end_us()
 
     def _first_end_us(self) -> int:
-        keys, locks = self._queue, self._lock_queue
+        keys = self._queue
+        locks = self._lock_queue
         first_us = min(keys[0][0] if keys else NEVER, locks[0][0] if locks else NEVER)
         for heap in self._unswept:
             first_us = min(first_us, heap[0][0] if heap else NEVER)
@@ -161,14 +162,16 @@ class TtlExpiry:
         once the log is applied up to `inherited_index` and the store has reached `epoch`.
         """
         self.stop()
-        self.inherited_index, self._epoch = inherited_index, epoch
+        self.inherited_index = inherited_index
+        self._epoch = epoch
         self._ttls.take_renewed()
         self._is_leading = self.is_loading = True
         self.alarm.set()
 
     def reload(self) -> None:
         """A restore has replaced the store: read all times to live again."""
-        self.is_loading, self._loaded = self._is_leading, None
+        self.is_loading = self._is_leading
+        self._loaded = None
         self.alarm.reset()
 
     def stop(self) -> None:
@@ -178,8 +181,13 @@ class TtlExpiry:
         used = (self._ends, self._queue, self._lock_queue, self._queued, self._long)
         self._unused += [one for one in used if one]
         self._unused += self._unswept
-        self._ends, self._queue, self._queued, self._proposed = {}, [], {}, {}
-        self._lock_queue, self._unswept, self._long = [], [], {}
+        self._ends = {}
+        self._queue = []
+        self._queued = {}
+        self._proposed = {}
+        self._lock_queue = []
+        self._unswept = []
+        self._long = {}
         self._leadership += 1
         self.alarm.reset()
 
@@ -192,7 +200,8 @@ class TtlExpiry:
             excess = len(self._queue) + len(self._lock_queue) - SWEEP_SLACK
             if excess > 0 and not self._unswept and excess > 2 * len(self._ttls):
                 self._unswept = [self._lock_queue, self._queue]
-                self._lock_queue, self._queue = [], []
+                self._lock_queue = []
+                self._queue = []
             if self.is_loading or self._unswept:
                 self.alarm.set()
 
@@ -414,7 +423,8 @@ class LeaseExpiry(TtlExpiry):
 
     def begin_renewal(self, request: RenewLeases, now_us: int) -> Renewal:
         """Extend the leases at once, so that none expires while its renewal waits."""
-        joined, size = request.names, LEASE_ID_BYTES
+        joined = request.names
+        size = LEASE_ID_BYTES
         names = [joined[at : at + size] for at in range(0, len(joined), size)]
         if self._is_leading:
             for name in names:
@@ -425,7 +435,8 @@ class LeaseExpiry(TtlExpiry):
     def _log_renewal(self, name: bytes, now_us: int) -> None:
         # Clients ask again until the entry is applied. It is only repeated in case it was refused.
         if now_us >= self._logging_until_us:
-            self._logging, self._logging_until_us = set(), now_us + RETRY_US
+            self._logging = set()
+            self._logging_until_us = now_us + RETRY_US
         if (renewal := (name, self._state_machine.store.clock.reading_us)) not in self._logging:
             self._logging.add(renewal)
             self._unlogged[name] = None

@@ -86,7 +86,8 @@ class UnappliedCommands:
 
     def search(self, committed: Index, allowance: int) -> int:
         """Search further entries, up to a committed index. Returns the units of work used."""
-        start, work = self.searched, 0
+        start = self.searched
+        work = 0
         count = min(committed - start, allowance)
         first, entries = self._latest_entries(start + count, count)
         assert first == start + 1 and entries, "the log has all entries that are not applied"
@@ -120,7 +121,9 @@ class UnappliedCommands:
         return self._is_pending((_TOKEN, key)) or self._is_pending(_ANY_TOKEN)
 
     def _is_pending(self, change: tuple[int, bytes]) -> bool:
-        (kind, name), switch, lookahead = change, self._switch, self.lookahead
+        kind, name = change
+        switch = self._switch
+        lookahead = self.lookahead
         if (
             lookahead
             and switch <= max(lookahead.switch, lookahead.index)  # a second one has no restore
@@ -131,7 +134,8 @@ class UnappliedCommands:
         return max(self._changes.get(change, 0), switch) > self._state_machine.last_applied
 
     def _search_command(self, data: bytes) -> int:
-        kind, work = operation_type(data), work_of(0, len(data))
+        kind = operation_type(data)
+        work = work_of(0, len(data))
         if kind is SwitchRestore:
             self._switch = self._searched
         # A Txn can't reach the keys of the system. A block changes no key.

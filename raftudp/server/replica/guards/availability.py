@@ -109,7 +109,8 @@ class Availability:
         A new cluster may start by restoring a backup. So an empty store must not be read until the
         cluster has opened for clients.
         """
-        state, status = self._state_machine, self.status
+        state = self._state_machine
+        status = self.status
         has_opened = status.is_open and state.last_applied >= status.opened_at
         return state.level >= SERVING_LEVEL and (has_opened or state.keys_count > 0)
 

@@ -48,7 +48,8 @@ class TokenAudit:
         """The keys that an operation may change, and for each whether it is deleted."""
         if not isinstance(operation, DeletePrefix):
             return changed_keys(operation)
-        records, first = self._state_machine.store.records, TOKEN_RECORD_PREFIX
+        records = self._state_machine.store.records
+        first = TOKEN_RECORD_PREFIX
         return [
             (key, True)
             for start, end in deletable_intervals(operation.prefix)

@@ -116,7 +116,8 @@ class EarlyAnswers:
             or (budget := self._budget_of(origin.process, now_us)) is None
         ):
             return
-        name, late_us = (origin.process, request.key), now_us + budget.wait_us(None, now_us)
+        name = (origin.process, request.key)
+        late_us = now_us + budget.wait_us(None, now_us)
         quiet_at = None if has_news else self._state_machine.store.changed_at
         self._forget(name)
         sent = self._sent[name] = _Sent(origin, request, answer, budget, now_us, late_us, quiet_at)
@@ -168,7 +169,8 @@ class EarlyAnswers:
     def repeat_late(self, allowance: int, now_us: int) -> int:
         """Resend the answers whose clients have not asked again in time. Returns the units of
         work used."""
-        work, times = 0, self._times
+        work = 0
+        times = self._times
         while work < allowance and self.parked and self._matters(next(iter(self.parked))):
             work += self._repeat(self.parked.popitem(last=False)[0], now_us)
         while work < allowance and times:

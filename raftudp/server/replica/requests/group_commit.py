@@ -61,7 +61,8 @@ class GroupCommit:
         writes = [one for one in requests if type(one.request) is Write]
         if not writes and now_us < self.due_us:
             return requests
-        earlier, group = self._group, self._group + writes
+        earlier = self._group
+        group = self._group + writes
         clients = {one.origin.process for one in group}
         if (
             len(self._awaited - clients) > MISSING_CLIENTS
@@ -69,10 +70,12 @@ class GroupCommit:
             and now_us < self.due_us
             and all(map(_may_wait, requests))
         ):
-            self._group, self.due_us = group, min(self.due_us, now_us + WAIT_US_MAXIMUM)
+            self._group = group
+            self.due_us = min(self.due_us, now_us + WAIT_US_MAXIMUM)
             return [one for one in requests if type(one.request) is not Write]
         self._note_round(clients, now_us)
-        self._group, self.due_us = [], NEVER
+        self._group = []
+        self.due_us = NEVER
         return [*earlier, *requests]
 
     def _note_round(self, clients: set[bytes], now_us: int) -> None:

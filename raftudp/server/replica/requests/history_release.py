@@ -69,14 +69,16 @@ class HistoryRelease:
         """Begin to free history after a `Compact` command. Call this when
         `state_machine.history.given_up` differs from `self.given_up`.
         """
-        self.given_up, self._next_step_us = self._state_machine.history.given_up, NOW
+        self.given_up = self._state_machine.history.given_up
+        self._next_step_us = NOW
         self.alarm.set()
 
     def note_page(self, reader: Hashable, revision: int, *, is_first: bool, has_more: bool) -> None:
         """Keep the history at `revision` for a paginated list of which a page was just read.
         After the last page the history is kept briefly, because the client may have to ask for
         that page again."""
-        hold, soon_us = self._readers.get((reader, revision)), self.now_us + REPEATED_WITHIN_US
+        hold = self._readers.get((reader, revision))
+        soon_us = self.now_us + REPEATED_WITHIN_US
         if hold is None and not has_more:
             return
         is_shared = hold is not None and hold.until_us > soon_us and (is_first or hold.is_shared)
@@ -108,7 +110,8 @@ class HistoryRelease:
             self._settled = min(self._recent[0], self.given_up)
             self._recent = self.given_up, now_us + LATEST_KEPT_US
         held = [after for after, until_us, _ in self._readers.values() if until_us > now_us]
-        unread, changes = min([self.given_up, *held]), store.history.changes
+        unread = min([self.given_up, *held])
+        changes = store.history.changes
         # A watch may still start with the changes of the revision that `Compact` has named.
         work = (
             changes.drop_up_to(min(self.given_up - 1, unread), LATEST_BYTES)

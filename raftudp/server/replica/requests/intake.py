@@ -120,8 +120,10 @@ class Intake:
 
     def take_in(self, allowance: int, now_us: int) -> int:
         """Handle new requests and those that wait. Returns the units of work used."""
-        requests, self._new = self._new, ()
-        self._left, have_waited = allowance, self._has_backlog
+        requests = self._new
+        self._new = ()
+        self._left = allowance
+        have_waited = self._has_backlog
         self._admit(requests, now_us)
         # If none had waited, a large request may have been handled already. One is enough.
         if self._has_backlog and (have_waited or self._left > 0):

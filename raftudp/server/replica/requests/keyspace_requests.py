@@ -205,7 +205,8 @@ class KeyspaceRequests:
             case LeasesRequest(number, after):
                 yield LIST_ITEMS_MAXIMUM
                 names, more = store.leases.times.page(None if after is None else lease_name(after))
-                revision, leases = store.revision, tuple(map(lease_id, names))
+                revision = store.revision
+                leases = tuple(map(lease_id, names))
                 yield SEEK_WORK + len(leases)
                 return LeasesAnswer(number, Failure.NONE, revision, leases, more)
             case _:
@@ -221,7 +222,8 @@ class KeyspaceRequests:
         return bool(keys) or following is None
 
     def _transaction(self, request: TxnRequest) -> Stepwise[TxnAnswer | None]:
-        keyspace, size_bytes = self._state_machine.keyspace, len(request.transaction)
+        keyspace = self._state_machine.keyspace
+        size_bytes = len(request.transaction)
         branches = None if size_bytes > 4 * SMALL_WORK else decode_reading(request.transaction)
         yield size_bytes if branches is None else keyspace.work_of(branches)
         branches = branches or decode_reading(request.transaction)
@@ -245,11 +247,13 @@ class KeyspaceRequests:
         count = _lease_page_keys(request)
         while first_key is not None and not keys:  # the index may still have deleted keys
             keys, first_key = store.leases.keys_of(lease, first_key, count)
-            revision, visited = store.revision, len(keys) if first_key is None else count
+            revision = store.revision
+            visited = len(keys) if first_key is None else count
             count = LIST_ITEMS_MAXIMUM
             yield work_of(SEEK_WORK + 2 * visited, sum(map(len, keys)))
         count = bisect_right([*accumulate(map(len, keys))], LIST_BYTES_MAXIMUM)
-        more, keys = first_key is not None or count < len(keys), keys[:count]
+        more = first_key is not None or count < len(keys)
+        keys = keys[:count]
         return LeaseAnswer(number, Failure.NONE, revision, found.ttl_ms, left_us, tuple(keys), more)
 
     def left_us(self, key: bytes, now_us: int) -> int | None:

@@ -157,7 +157,8 @@ class LargeMessages:
         message if this call completes it, and otherwise None. Raises DecodeError if the parts
         contradict earlier ones.
         """
-        body, part = self._receiver.receive(origin.process, parts, now_us), first_part(parts)
+        body = self._receiver.receive(origin.process, parts, now_us)
+        part = first_part(parts)
         self._unacknowledged.add(origin, part.transfer, len(part.data), now_us)
         if body is not None:  # the result may follow at once, and would end the client's transfer
             self._unacknowledged.due_us = now_us
@@ -237,7 +238,8 @@ class LargeMessages:
         from the store only if `may_read`."""
         taken: list[AnswerTo] = []
         served: list[_Client] = []
-        timers, room = self._timers, allowance
+        timers = self._timers
+        room = allowance
         while timers and timers[0][0] <= now_us and room > 0:
             due_us, process = heapq.heappop(timers)
             client = self._clients.get(process)

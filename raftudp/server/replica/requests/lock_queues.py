@@ -132,7 +132,8 @@ class LockQueues:
     def receive(self, origin: Origin, request: LockWait, now_us: int) -> None:
         """Queue a client's request for a lock. If the lock is free, it can be offered in this
         same iteration."""
-        queue, place = self.by_key.get(request.key), (origin.process, request.request)
+        queue = self.by_key.get(request.key)
+        place = (origin.process, request.request)
         turn = None if queue is None else queue.turns.get(place)
         if turn is not None and request.wait_ms not in (0, turn.wait_ms):
             # This copy has crossed its turn. In the queue it would get a second turn, which nobody
@@ -197,7 +198,8 @@ class LockQueues:
 
     def refuse_all(self, reason: RefusalReason) -> None:
         """Refuse all requests, because this replica is not the leader any more."""
-        queues, self.by_key = self.by_key, {}
+        queues = self.by_key
+        self.by_key = {}
         self._responses.add_later(self._refuse(queues, reason))
         self._due.clear()
         self._ticks.clear()
@@ -215,7 +217,8 @@ class LockQueues:
         changes may take twice the allowance."""
         if not self._state_machine.is_half_applied:
             self._visit_due(allowance, now_us)
-        work, self._work = self._work, 0
+        work = self._work
+        self._work = 0
         return work
 
     def _visit_due(self, allowance: int, now_us: int) -> None:
@@ -236,7 +239,8 @@ class LockQueues:
 
     def _changed(self, allowance: int) -> list[bytes]:
         """The keys of the locks that have a queue and may have changed since the last call."""
-        since, self._searched = self._searched, self._state_machine.last_applied
+        since = self._searched
+        self._searched = self._state_machine.last_applied
         history = self._state_machine.history
         if since == self._searched:
             return []
@@ -290,7 +294,8 @@ class LockQueues:
             del ended[STEP_WORK // CHANGE_WORK :]
             self._due[key] = True
         for place in ended:
-            origin, request = queue.waiting[place].origin, queue.waiting[place].request
+            origin = queue.waiting[place].origin
+            request = queue.waiting[place].request
             del queue.waiting[place]
             self._count -= 1
             self._work += CHANGE_WORK

@@ -53,7 +53,8 @@ def series(
     """Yield the pages of a range read. Each page is read on demand, at the revision of the first
     page. So later pages need no new read index, even if this replica no longer leads.
     """
-    view, counts = _view(origin, wanted), wanted.for_etcd
+    view = _view(origin, wanted)
+    counts = wanted.for_etcd
     while True:
         page = yield from _read(state, view, wanted, counts=counts)
         _keep_history(release, state, origin, wanted, page)
@@ -64,7 +65,8 @@ def series(
         yield page._replace(is_last=is_last)
         if is_last:
             return
-        after, counts = keys[-1], False
+        after = keys[-1]
+        counts = False
         wanted = wanted._replace(
             fetch=wanted.fetch._replace(key=after + b"\0", limit=limit),
             revision=page.revision,
@@ -118,10 +120,14 @@ def _numbers(state: ReplicatedState, wanted: RangePages) -> tuple[int, int, int]
 def _read(
     state: ReplicatedState, view: View, wanted: RangePages, *, counts: bool
 ) -> Stepwise[RangePage]:
-    store, fetch, page = state.store, wanted.fetch, _NO_PAGE
-    revisions, (current, revision, offset) = store.revisions, _numbers(state, wanted)
+    store = state.store
+    fetch = wanted.fetch
+    page = _NO_PAGE
+    revisions = store.revisions
+    current, revision, offset = _numbers(state, wanted)
     own = revisions.continued(revision) if wanted.for_etcd else revision
-    has_indexes, index = offset != revisions.offset, own - offset
+    has_indexes = offset != revisions.offset
+    index = own - offset
     failure = Failure.NONE
     if revision > current:
         failure = Failure.FUTURE_REVISION

@@ -265,7 +265,8 @@ class Reads:
 
     def take_saved_backup(self) -> bool:
         """Whether a client has reported since the last call that it saved its backup."""
-        was_saved, self._has_saved_backup = self._has_saved_backup, False
+        was_saved = self._has_saved_backup
+        self._has_saved_backup = False
         return was_saved
 
     def _gather(self, origin: Origin, reads: Sequence[ReadItem], now_us: int) -> None:
@@ -383,7 +384,9 @@ class Reads:
         used. Urgent reads and the others each get `allowance`. In the middle of a command, only
         urgent reads are answered.
         """
-        due, records, work = self._due, self._state_machine.store.records, 0
+        due = self._due
+        records = self._state_machine.store.records
+        work = 0
         revision = self._state_machine.revision
         is_restoring = self._state_machine.restore is not None
         while self._with_urgent and work < allowance:
@@ -425,7 +428,8 @@ class Reads:
         """Answer a read while a restore replaces the store. Returns the units of work used, or None
         if the read must wait.
         """
-        machine, copies = self._state_machine, lookahead.copies
+        machine = self._state_machine
+        copies = lookahead.copies
         if refuses_read(machine, one):
             return None
         match one:
@@ -484,7 +488,9 @@ class Reads:
     ) -> int | None:
         """Answer an urgent read. Returns the units of work used, or None if it must wait like an
         ordinary read. `is_early`: its read index is not applied yet."""
-        machine, keyspace, unapplied = self._state_machine, self._keyspace, self._unapplied
+        machine = self._state_machine
+        keyspace = self._keyspace
+        unapplied = self._unapplied
         if is_early and machine.level < SERVING_LEVEL:
             self._responses.add_refused(origin, RefusalReason.NOT_READY, one.request)
             return REFUSAL_WORK
@@ -537,7 +543,8 @@ class Reads:
         if not record[0] & LONG_FLAG:
             result = GetResult(request, record[REVISION_BYTES:], modified)
         else:
-            value, numbers = record[LONG_HEAD_BYTES:], record[NUMBERS_AT:LONG_HEAD_BYTES]
+            value = record[LONG_HEAD_BYTES:]
+            numbers = record[NUMBERS_AT:LONG_HEAD_BYTES]
             result = LongGetResult(request, value, modified, numbers)
         self._responses.add_value(origin, revision, result)
         return GET_WORK + len(record) // BYTES_PER_KEY
@@ -632,10 +639,8 @@ class Reads:
         """Answer a query of the user's state machine."""
         # The work of a user's own code is not known. Only its bytes are counted.
         yield 1
-        applied, answer = (
-            self._state_machine.last_applied,
-            self._state_machine.own_machine.read(one.query),
-        )
+        applied = self._state_machine.last_applied
+        answer = self._state_machine.own_machine.read(one.query)
         if answer is None:
             self._refuse(origin, one, RefusalReason.NO_MACHINE, 0)
             return None

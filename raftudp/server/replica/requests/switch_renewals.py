@@ -43,9 +43,11 @@ class SwitchRenewals:
         known before the `SwitchRestore` ends. Call this after commands were applied, while a
         restore is pending or `followed` is set. Returns the units of work used.
         """
-        machine, lookahead = self._state_machine, self._unapplied.lookahead
+        machine = self._state_machine
+        lookahead = self._unapplied.lookahead
         if machine.last_applied >= self.followed:
-            self.followed, self._writes.early_results = 0, {}
+            self.followed = 0
+            self._writes.early_results = {}
             self._unapplied.early_revision = 0
         is_switching = machine.restore is not None and machine.restore.new_store is not None
         if not (is_switching and leads) or self._keyspace.refusal_of_all():
@@ -61,7 +63,8 @@ class SwitchRenewals:
         unapplied = self._unapplied
         unapplied.early_revision = max(unapplied.early_revision, lookahead.copies.revision)
         self.followed = max(self.followed, lookahead.index, lookahead.switch)
-        work, lookahead.work = lookahead.work, 0
+        work = lookahead.work
+        lookahead.work = 0
         if lookahead.knows_revision:
             work += self._reads.answer_in_switch(lookahead, allowance, now_us)
         return work

@@ -71,7 +71,8 @@ def index_after(request: Watch, revisions: Revisions) -> int:
 def search_of(request: Watch, origin: Origin, revisions: Revisions, searched: int) -> Search:
     """Build the history search for a watch. The search skips the log up to index `searched`,
     where the watch is known to have no changes."""
-    after, (_, entries, key) = index_after(request, revisions), request.place
+    after = index_after(request, revisions)
+    _, entries, key = request.place
     place = Place(searched) if searched > after else Place(after, entries, key)
     if request.for_etcd:
         intervals = USER_KEYS.of_range(request.key, request.end)
@@ -88,10 +89,13 @@ def search_before_switch(
 ) -> Search | None:
     """Build a search in the changes that were kept from before the latest restore. Returns None
     if the watch is already past the restore, or can't continue across it."""
-    kept, now, after = machine.kept_changes, machine.store.revisions, request.place.after
+    kept = machine.kept_changes
+    now = machine.store.revisions
+    after = request.place.after
     if kept is None or now.continued(after) > now.before_advance:
         return None
-    switch, then = kept.index + now.offset, kept.store.revisions
+    switch = kept.index + now.offset
+    then = kept.store.revisions
     if now.before_advance + 1 != switch or after < then.before_advance:
         return None  # a recovery or another restore is in between
     if request.for_etcd and request.is_new and not searched:
@@ -107,7 +111,8 @@ def failure_of(machine: ReplicatedState, request: Watch, search: Search) -> Watc
     or None if there is no failure."""
     if not request.for_etcd or search.kept:
         return None
-    place, revisions = request.place, machine.store.revisions
+    place = request.place
+    revisions = machine.store.revisions
     is_new = request.is_new and search.place.after == index_after(request, revisions)
     after = revisions.continued(place.after)
     if (is_new and after + 1 < revisions.compacted) or after < revisions.before_advance:
@@ -123,11 +128,14 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Stepwise[Wat
     requested. Only an answer without changes depends on it.
     """
     intervals, place, with_previous, form, revisions, is_whole, kept = search
-    store, offset = kept.store if kept else machine.store, machine.store.revisions.offset
-    changed_at, current = store.changed_at, machine.revision
+    store = kept.store if kept else machine.store
+    offset = machine.store.revisions.offset
+    changed_at = store.changed_at
+    current = machine.revision
     revision_of: Callable[[int], int] = revisions.of_index
     if form is EventsAnswer:
-        current, revision_of = machine.store.revision, revisions.offset.__add__
+        current = machine.store.revision
+        revision_of = revisions.offset.__add__
     if place.after < (known := revisions.first_known):
         return WatchResult(_lacking(form, Loss.DROPPED, revision_of(known)))
     try:
@@ -168,7 +176,8 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Stepwise[Wat
 
 
 def _loss_of(machine: ReplicatedState, place: Place, missing: ChangesMissing) -> Loss:
-    history, revisions = machine.history, machine.store.revisions
+    history = machine.history
+    revisions = machine.store.revisions
     # A recovery advances the revisions too, but a watch from before it names another epoch.
     if revisions.before_advance and place.after + revisions.offset <= revisions.before_advance:
         return Loss.RESTORED

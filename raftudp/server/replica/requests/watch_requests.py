@@ -201,7 +201,8 @@ class Watches:
     def _find_changed(self, allowance: int) -> int:
         """Find the watches whose prefixes have changed since the last call. Returns the units of
         work used."""
-        since, self._searched = self._searched, self._state_machine.last_applied
+        since = self._searched
+        self._searched = self._state_machine.last_applied
         if since == self._searched:
             return 0
         self._shared.clear()
@@ -211,7 +212,8 @@ class Watches:
         keys = self._state_machine.history.keys_after(since, lookups_maximum // len(self._lengths))
         if keys is None:  # after a snapshot, or very many changes: each watch uses the index
             self._woken.append((since, self._without_changes))
-            self._without_changes, self._lengths = {}, {}
+            self._without_changes = {}
+            self._lengths = {}
             return 0
         work = len(keys) * len(self._lengths) // PASSED_PER_KEY
         waiting = self._without_changes
@@ -262,7 +264,8 @@ class Watches:
     # ---- searching
 
     def _add_turn(self, watch: _Watch, now_us: int) -> None:
-        caller, drop = (watch.origin.process, _Watch), partial(self._end, watch)
+        caller = (watch.origin.process, _Watch)
+        drop = partial(self._end, watch)
         if not self._turns.add(caller, watch, self._settle(watch), now_us, on_drop=drop):
             self._refuse(watch, RefusalReason.OVERLOADED)
 
@@ -270,7 +273,8 @@ class Watches:
         """Search the history for a watch, in steps. Answer or refuse the watch if it has changes
         or has timed out, and otherwise let it wait. Returns the units of work to encode the
         answer."""
-        machine, request = self._state_machine, watch.request
+        machine = self._state_machine
+        request = watch.request
         after = max(watch.after, index_after(request, machine.store.revisions))
         yield min(machine.store.changed_at - after, LIST_ITEMS_MAXIMUM)
         while not watch.is_answered:
@@ -288,14 +292,16 @@ class Watches:
                 self._refuse(watch, refusal)
             else:
                 self._end(watch)
-                answer, now_us = answer._replace(request=request.request), self._turns.now_us
+                answer = answer._replace(request=request.request)
+                now_us = self._turns.now_us
                 self.early.send(watch.origin, request, answer, now_us, has_news=quiet_until is None)
                 return encoding_work(answer)
         return 0
 
     def _search(self, watch: _Watch) -> Stepwise[WatchResult]:
         """Search the history, in steps, for changes that a watch has not received yet."""
-        machine, request = self._state_machine, watch.request
+        machine = self._state_machine
+        request = watch.request
         switched_at = machine.switched_at
         search = search_before_switch(machine, request, watch.origin, watch.after)
         search = search or search_of(request, watch.origin, machine.store.revisions, watch.after)

@@ -237,7 +237,8 @@ class WriteRequests:
         is_restoring = self._state_machine.restore is not None
         if is_restoring or self.data_limit.is_near or self._keyspace.refusal_of_all():
             return requests, 0
-        others, work = [], 0
+        others = []
+        work = 0
         behind: set[Origin] = set()  # a client's requests keep their order
         for received in requests:
             origin, write, named = received
@@ -260,7 +261,8 @@ class WriteRequests:
         """Add all commands of `write` to the proposal, if they are new small writes and no limit is
         near. Returns the units of work used, or 0 if nothing was added.
         """
-        commands, pending = write.commands, self.pending
+        commands = write.commands
+        pending = self.pending
         work = CHANGE_WORK * (1 + len(commands)) + sum(map(len, commands)) // _BYTES_PER_WORK
         if work > allowance or not (small := self._state_machine.new_small_writes(commands)):
             return 0
@@ -301,10 +303,12 @@ class WriteRequests:
         expensive to apply are postponed too, if `LogWork.has_room` or `may_be_long` is false.
         Raises DecodeError, and changes nothing, unless the Write has valid commands of one client.
         """
-        state_machine, pending = self._state_machine, self.pending
+        state_machine = self._state_machine
+        pending = self.pending
         proposed = ProposedWrite(origin, write.attempt, now_us, self._proposal, [])
         is_application = origin.is_application
-        keys, may_refuse = proposed.keys, refusal is not None or is_application
+        keys = proposed.keys
+        may_refuse = refusal is not None or is_application
         is_level_too_low = state_machine.level < SERVING_LEVEL
         may_refuse_all = is_level_too_low or self._keyspace.epoch > FIRST_EPOCH
         refusal_of_new = self._keyspace.refusal_of_all() if may_refuse_all else None
@@ -369,7 +373,9 @@ class WriteRequests:
         """Validate and decode the commands of a Write, until the work reaches `STEP_WORK`. Returns
         these commands and the units of work used.
         """
-        read_command, commands, work = self._state_machine.read_command, [], 0
+        read_command = self._state_machine.read_command
+        commands = []
+        work = 0
         for data in write.commands:
             if work >= STEP_WORK:
                 break
@@ -485,7 +491,8 @@ class WriteRequests:
         """The input for the core: a proposal with the commands of this iteration."""
         if not self._gathered:
             return []
-        gathered, self._gathered = self._gathered, []
+        gathered = self._gathered
+        self._gathered = []
         return [CommandsProposed(PROPOSAL, gathered)]
 
     def handle_core_answer(self, refusal: Refusal | None) -> None:
@@ -495,7 +502,8 @@ class WriteRequests:
         Some commands may already have their result, because an earlier copy can be committed in the
         same step.
         """
-        proposed, self._proposed = self._proposed, []
+        proposed = self._proposed
+        self._proposed = []
         self._proposal += 1
         if refusal is None:
             return
@@ -537,7 +545,8 @@ class WriteRequests:
                 self._tell_early(pending.origin, key, now_us)
 
     def _tell_early(self, origin: Origin, key: CommandKey, now_us: int) -> None:
-        (client_id, _, sequence), (revision, receipt) = key, self.early_results[key]
+        client_id, _, sequence = key
+        revision, receipt = self.early_results[key]
         if not sequence:
             self._answer(origin, key, Result(Outcome.DONE, revision), now_us)
             return
@@ -587,7 +596,8 @@ class WriteRequests:
 
     def refuse_pending(self, now_us: int) -> None:
         """Leadership is lost, so the outcome of pending writes is unknown: refuse them."""
-        lost, self.pending = self.pending, {}
+        lost = self.pending
+        self.pending = {}
         self._responses.add_later(self._refuse_lost(lost, now_us))
         for key in [*self._audit.pending]:
             self._audit.end(key, "unknown")
@@ -613,7 +623,8 @@ class WriteRequests:
         outcome, index = result
         if outcome is Outcome.ANSWERED:
             return self._answer_call(origin, key, index)
-        machine, is_done = self._state_machine, outcome is Outcome.DONE
+        machine = self._state_machine
+        is_done = outcome is Outcome.DONE
         if is_done and not sequence:
             used = machine.own_machine.in_use
             version = used.version if used and used == machine.own_machine.latest else None

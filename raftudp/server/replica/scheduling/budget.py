@@ -88,7 +88,8 @@ class WorkBudget:
     def begin_iteration(self) -> None:
         """Refill `requests`, `commands` and `answers`. `reads` and `housekeeping` lose what they
         did not use, but keep a negative balance of up to one share."""
-        share, self._peak = self.share, max(self._peak, self.work)
+        share = self.share
+        self._peak = max(self._peak, self.work)
         self.requests = self.commands = self.answers = share
         if self.expiry:
             self.requests -= min(self.expiry, share // 2)
@@ -115,7 +116,8 @@ class WorkBudget:
         """
         foreground = min(2 * self.share - self.requests - self.commands, self.share)
         least = self.share // (8 if is_idle else 32)
-        reads, housekeeping = max(foreground, 2 * least, 1), max(foreground // 2, least, 1)
+        reads = max(foreground, 2 * least, 1)
+        housekeeping = max(foreground // 2, least, 1)
         self.reads += reads
         self.housekeeping += housekeeping
         self._granted += reads + housekeeping

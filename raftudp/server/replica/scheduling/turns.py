@@ -38,7 +38,10 @@ class _Job:
         on_drop: Callable[[], None] | None,
         now_us: int,
     ) -> None:
-        self.name, self.steps, self.size, self.on_drop = name, steps, size, on_drop
+        self.name = name
+        self.steps = steps
+        self.size = size
+        self.on_drop = on_drop
         self.added_us = self.asked_us = now_us
         self.has_begun = False
 
@@ -133,7 +136,9 @@ class WorkQueues:
 
     def run(self, allowance: int, now_us: int) -> int:
         """Do steps until their work reaches `allowance`. Returns the units of work used."""
-        done, order, self.now_us = 0, self._order, now_us
+        done = 0
+        order = self._order
+        self.now_us = now_us
         while order and done < allowance:
             self._done, _, key = heappop(order)
             queue = self._queues[key]
@@ -151,7 +156,9 @@ class WorkQueues:
 
     def clear(self) -> None:
         """Drop all jobs. Their callers will ask again."""
-        jobs, self.jobs, self._size = self.jobs, {}, 0
+        jobs = self.jobs
+        self.jobs = {}
+        self._size = 0
         self._queues.clear()
         self._order.clear()
         for job in jobs.values():
@@ -162,7 +169,8 @@ class WorkQueues:
         self, key: tuple[Hashable, bool], queue: _Queue, allowance: int, now_us: int
     ) -> int:
         """Continue the first job of a queue. Returns the units of work used."""
-        job, work = queue.jobs[0], 0
+        job = queue.jobs[0]
+        work = 0
         if now_us - job.asked_us > REPEATED_WITHIN_US:
             self._budget.dropped += 1
             self._end(queue, now_us)
@@ -171,7 +179,8 @@ class WorkQueues:
             return 1
         try:
             if not job.has_begun:
-                job.has_begun, work = True, COMMAND_WORK
+                job.has_begun = True
+                work = COMMAND_WORK
                 if (estimate := next(job.steps)) > SMALL_WORK:
                     queue.size -= queue.jobs.popleft().size
                     self._enqueue((key[0], True), job, estimate)

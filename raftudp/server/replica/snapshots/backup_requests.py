@@ -96,7 +96,9 @@ class Backups:
         if self.token is not None and not (self._is_fetched or gives_way):
             return False
         self.drop()
-        self.token, self._asked_us, self._restore_lock = token, now_us, lock
+        self.token = token
+        self._asked_us = now_us
+        self._restore_lock = lock
         self.with_log = with_log
         if with_log:
             self._wake()
@@ -188,7 +190,8 @@ class Backups:
                 self._tail = None
             return data, work_of(RECORD_ENTRIES, len(data))
         assert self._source is not None
-        data, work = self._source.read(), self._source.work
+        data = self._source.read()
+        work = self._source.work
         if self._source.is_read:
             self._source = None
         return data, work
@@ -208,7 +211,9 @@ class Backups:
         if self._source is not None:
             self._source.abandon()
         self.token = self._head = self._source = self._tail = None
-        self._blocks, self._rest, self._size_bytes = [], bytearray(), 0
+        self._blocks = []
+        self._rest = bytearray()
+        self._size_bytes = 0
         self._sent.clear()
 
     def expire(self, now_us: int) -> None:

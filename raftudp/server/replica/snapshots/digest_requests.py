@@ -58,7 +58,8 @@ class Digests:
         """Answer a request for the digest at a log index, and schedule its computation if
         possible. The answer has the digest if it is ready, and otherwise says whether it will be
         computed."""
-        index, applied = request.index, self._state_machine.last_applied
+        index = request.index
+        applied = self._state_machine.last_applied
         digest = self._digests.get(index)
         # Once the next command has begun, the store is never at `applied` again.
         if digest is None and index >= applied + self._state_machine.is_applying:

@@ -83,7 +83,8 @@ class SnapshotSource:
             data = head + self._encoder.slice(taken)
             self.work = work_of(SEEK_WORK + slice_work(taken), len(data))
             return data
-        self.is_read, self.work = True, 1
+        self.is_read = True
+        self.work = 1
         self._frozen.release()
         return head + self._encoder.end()
 
@@ -156,10 +157,12 @@ class OutgoingSnapshots:
     def produce(self) -> SnapshotProduced | None:
         """Encode the next part of the snapshot, unless it is complete. Returns the progress
         report for the core, or None if there is no snapshot."""
-        source, self.work = self._source, 1
+        source = self._source
+        self.work = 1
         if source is None:
             return None if self._head is None else self._produced()
-        data, content = source.read(), source.content
+        data = source.read()
+        content = source.content
         if content is None or self._state_machine.restore is None:
             self._blocks.append(data)
         elif isinstance(content, RecordsSlice):  # each garbage collection would visit its lists
@@ -187,7 +190,8 @@ class OutgoingSnapshots:
         return run_of(wanted.message._replace(data=data), wanted.piece_bytes)
 
     def _bytes(self, place: int) -> bytes:
-        block, encoded = self._blocks[place], self._encoded
+        block = self._blocks[place]
+        encoded = self._encoded
         if isinstance(block, bytes):
             return block
         encoded[place] = encoded.pop(place, b"") or encode_slice(block)
@@ -201,7 +205,9 @@ class OutgoingSnapshots:
             self._source.abandon()
             self._source = None
         self._head = None
-        self._blocks, self._offsets, self._encoded = [], [0], {}
+        self._blocks = []
+        self._offsets = [0]
+        self._encoded = {}
 
     def _produced(self) -> SnapshotProduced:
         assert self._head is not None
@@ -382,7 +388,8 @@ class IncomingSnapshots:
         A piece may arrive twice, and in any order. A piece of another leader or another snapshot
         starts a new transfer.
         """
-        transfer, message = self._transfer, piece_of(piece.message)[0]
+        transfer = self._transfer
+        message = piece_of(piece.message)[0]
         if transfer is None or (piece.leader, message.snapshot) != (
             transfer.leader,
             transfer.snapshot,

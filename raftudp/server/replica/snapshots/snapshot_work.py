@@ -191,7 +191,9 @@ class SnapshotWork:
         if outputs.installed is not None:
             self._install(outputs.installed)
         self._core_inputs += filter(None, map(self._incoming.receive, outputs.pieces_received))
-        was_wanted, self._is_wanted, work = self._is_wanted, False, 0
+        was_wanted = self._is_wanted
+        self._is_wanted = False
+        work = 0
         if outputs.wants_snapshot or (was_wanted and outputs.serves_snapshot):
             self._begin()
             # A compaction can outdate the snapshot at once, and again in each further step. So an
@@ -236,7 +238,8 @@ class SnapshotWork:
         Call this after the commands of a step are applied. Returns whether the store may have been
         unfrozen.
         """
-        applied, has_backup = self._state_machine.last_applied, self.backups.token is not None
+        applied = self._state_machine.last_applied
+        has_backup = self.backups.token is not None
         if self.is_transferring and self._incoming.is_overtaken(applied):
             # Another leader has sent the entries. The core never installs this snapshot now.
             self.drop_incoming()
@@ -273,11 +276,13 @@ class SnapshotWork:
     def compact(self, allowance: int, now_us: int) -> int:
         """Tell the core which part of a long log to drop. Returns the units of work used."""
         server = self._server
-        entries, size_bytes = server.log_entries, server.log_bytes
+        entries = server.log_entries
+        size_bytes = server.log_bytes
         self.is_log_long = self._compaction.is_due(entries, size_bytes)
         if not self.is_log_long:
             return 0
-        first, applied = server.first_log_index, self._state_machine.last_applied
+        first = server.first_log_index
+        applied = self._state_machine.last_applied
         first_needed_index = server.first_needed_index(now_us)
         last = self._compaction.drop_up_to(
             first,
@@ -306,7 +311,8 @@ class SnapshotWork:
         """Freeze the store for a client's backup as soon as it is not frozen for something else."""
         self.backups.expire(now_us)
         if self.backups.is_wanted and self._can_freeze:
-            server, applied = self._server, self._state_machine.last_applied
+            server = self._server
+            applied = self._state_machine.last_applied
             count = server.last_log_index - applied if self.backups.with_log else 0
             _, unapplied = server.latest_entries(server.last_log_index, count)
             self.backups.freeze(server.snapshot_head(applied), unapplied)

@@ -40,7 +40,8 @@ class ReplicaKeys:
         """Load the key file into `transport` if the file has changed. An unusable file is tried
         again at each call, because the cause may be outside the file.
         """
-        before, self._stamp = self._stamp, self._latest_stamp
+        before = self._stamp
+        self._stamp = self._latest_stamp
         if self._path is None or (self._stamp == before and not self.problem and before):
             return
         if self._stamp is None:

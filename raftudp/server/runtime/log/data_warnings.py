@@ -39,13 +39,16 @@ class DataWarnings:
         """Recompute `fullness`, and return whether it has changed. `refused` counts the refused
         writes since the start.
         """
-        before, has_refused = self.fullness, refused > self._refused
+        before = self.fullness
+        has_refused = refused > self._refused
         # Writes that were refused under a lower limit say nothing about the new one.
         is_raised = 0 < self._bytes_maximum < bytes_maximum
-        self._refused, self._bytes_maximum = refused, bytes_maximum
+        self._refused = refused
+        self._bytes_maximum = bytes_maximum
         least = NEARLY_FULL_PERCENT if before is Fullness.NORMAL else NO_LONGER_PERCENT
         if (has_refused and not is_raised) or memory_bytes >= bytes_maximum:
-            self.fullness, self._full_at_bytes = Fullness.FULL, memory_bytes
+            self.fullness = Fullness.FULL
+            self._full_at_bytes = memory_bytes
         elif (
             before is Fullness.FULL
             and not is_raised

@@ -42,7 +42,8 @@ class LossyPaths:
             for one in status.followers
             if one.last_heard_us is not None and one.last_heard_us < self._silent_us
         }
-        leader, lines = status.identity.name, []
+        leader = status.identity.name
+        lines = []
         for name in [*self._samples]:
             if name not in heard or status.term != self._term:
                 del self._samples[name]

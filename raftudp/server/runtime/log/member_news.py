@@ -61,7 +61,10 @@ class MemberNews:
         if status.role is not Role.LEADER:
             return []
         if status.term != self._term:
-            self._term, self._silent, self._planned, self._whole_updates = status.term, set(), {}, 0
+            self._term = status.term
+            self._silent = set()
+            self._planned = {}
+            self._whole_updates = 0
         by_name = {follower.name: follower for follower in status.followers}
         followers = {
             member: by_name[member.name]
@@ -136,7 +139,8 @@ class MemberNews:
 
 
 def _whole(status: ServerStatus) -> NewsLine:
-    count, leader = len(status.membership.members), status.identity.name
+    count = len(status.membership.members)
+    leader = status.identity.name
     members = "its only member has" if count == 1 else f"all {count} members answer and have"
     message = f"The cluster is whole: {members} the data. {leader} is the leader."
     return NewsLine(logging.INFO, "cluster_whole", message)

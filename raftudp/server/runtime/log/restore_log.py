@@ -25,7 +25,8 @@ def report_of(state: ReplicatedState) -> RestoreReport | None:
     """The pending restore of a store, if there is one."""
     if (restore := state.restore) is None:
         return None
-    name, percent = restore.begin.name, min(100, 100 * restore.keys // max(restore.begin.keys, 1))
+    name = restore.begin.name
+    percent = min(100, 100 * restore.keys // max(restore.begin.keys, 1))
     return RestoreReport(
         name, percent, state.is_restore_interrupted, restore.is_closed, restore.begin == PLACEHOLDER
     )
@@ -53,7 +54,8 @@ class RestoreLog:
         previous call. Call this only while the replica is ready, because until then it replays past
         restores.
         """
-        restore, before_advance = state.restore, state.store.revisions.before_advance
+        restore = state.restore
+        before_advance = state.store.revisions.before_advance
         if restore is not None and restore.begin == PLACEHOLDER:
             self._placeholder_updates += 1
             if self._placeholder_updates <= PLACEHOLDER_UPDATES:

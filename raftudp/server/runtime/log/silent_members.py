@@ -38,10 +38,12 @@ class SilentMembers:
         """Recompute `last_contact_us` and `failures_tolerated` from the server's status."""
         if status.role is not Role.LEADER:
             self._term = 0
-            self.last_contact_us, self.failures_tolerated = {}, None
+            self.last_contact_us = {}
+            self.failures_tolerated = None
             return
         if status.term != self._term:
-            self._term, self._leading_since_us = status.term, now_us
+            self._term = status.term
+            self._leading_since_us = now_us
         leading_us = now_us - self._leading_since_us
         # A peer that never answered this leader is silent since the leader's term began.
         names = [member.name for member in status.membership.members]

@@ -238,7 +238,8 @@ def _message_first(
     """Order a log line's fields for a terminal: the message, then what to do, then the event and
     its fields.
     """
-    event, message = fields.pop("event"), fields.pop("message", "")
+    event = fields.pop("event")
+    message = fields.pop("message", "")
     what_to_do = fields.pop("what_to_do", "")
     advice = f"What to do: {what_to_do}" if what_to_do else ""
     text = " ".join(filter(None, (message, advice)))
@@ -366,7 +367,8 @@ class Telemetry:
         self._log_limited(self._level_of(event), snake_case(event.action), facts, now_us)
 
     def _level_of(self, event: TraceEvent) -> int:
-        latest, self._latest_action = self._latest_action, event.action
+        latest = self._latest_action
+        self._latest_action = event.action
         if event.action is Action.OVER and (self.is_leaving or self._was_removed_while_running):
             return logging.INFO
         if event.action is latest is Action.PRE_CAMPAIGN:
@@ -500,7 +502,8 @@ class Telemetry:
         if not self._data_warnings.update(memory_bytes, limit.bytes_maximum, limit.refused):
             return
         level, event, message, what_to_do = DATA_EVENTS[self._data_warnings.fullness]
-        used, maximum = size_text(memory_bytes), size_text(limit.bytes_maximum)
+        used = size_text(memory_bytes)
+        maximum = size_text(limit.bytes_maximum)
         facts = {"what_to_do": what_to_do} if what_to_do else {}
         self.log_event(
             level,

@@ -57,7 +57,8 @@ def sentence_lines(fields: Mapping[str, Any]) -> list[str]:
     """Format a log entry as lines of text: the message, and then indented lines with the advice.
     Warnings and audit lines also have their reasons and other fields.
     """
-    message, level = str(fields.get("message") or fields["event"]), fields.get("level")
+    message = str(fields.get("message") or fields["event"])
+    level = fields.get("level")
     is_warning = level in WARNINGS
     is_detailed = is_warning or fields["event"] == "audit" or "message" not in fields
     text = f"{str(level).upper()}: {message}" if is_warning else message

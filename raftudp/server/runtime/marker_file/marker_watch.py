@@ -77,7 +77,8 @@ class MarkerWatch:
         """Read the marker if a read is due, and log any new problem with it. `cluster` is the
         cluster that this replica belongs to.
         """
-        marker, now_us = self._marker, self._clock()
+        marker = self._marker
+        now_us = self._clock()
         if marker is None:
             return
         if isinstance(marker, FileMarker) and not self.is_known:

@@ -171,7 +171,8 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:  # http.server calls this name
         """Answer a request for /livez, /readyz or /metrics."""
-        health, now_us = self.server.health, self.server.clock()
+        health = self.server.health
+        now_us = self.server.clock()
         match self.path.partition("?")[0]:
             case "/livez":
                 live = health.is_live(now_us)

@@ -38,12 +38,14 @@ class LeaderWaits:
             self._waiting_at = None
             return {}
         if (position := (status.term, status.commit_index)) != self._waiting_at:
-            self._waiting_at, self._waiting_since_us = position, now_us
+            self._waiting_at = position
+            self._waiting_since_us = now_us
         wait_us = now_us - self._waiting_since_us
         return {COMMIT_WAIT: wait_us} if wait_us >= WAIT_US_MINIMUM else {}
 
     def _lag_figure(self, status: ServerStatus, now_us: int) -> dict[str, int]:
-        earlier, self._lags = self._lags, {}
+        earlier = self._lags
+        self._lags = {}
         for follower in status.followers:
             # The time in which a follower was stopped says nothing about its speed.
             if follower.last_heard_us is not None and follower.last_heard_us <= UNHEARD_US:

@@ -123,7 +123,8 @@ class StatusPublisher:
 
     def publish(self, shutdown: GracefulShutdown | None, now_us: int) -> None:
         """Publish a snapshot for the HTTP threads, and log what has changed since the last one."""
-        replica, service = self._replica, self._replica.service
+        replica = self._replica
+        service = self._replica.service
         status = replica.status(now_us)
         state = replica.state(now_us)
         self._telemetry.handle_membership(status, now_us)
@@ -210,15 +211,18 @@ class StatusPublisher:
 
     def _figures(self, status: ServerStatus, now_us: int) -> dict[str, int]:
         """Collect the measured values, by name, for clients that ask for a diagnosis."""
-        replica, service = self._replica, self._replica.service
+        replica = self._replica
+        service = self._replica.service
         self._longest_delay.note(self.delay_us, now_us)
         self._longest_iteration.note(self.iteration_us, now_us)
         self._longest_cpu.note(self.cpu_us, now_us)
         self.delay_us = self.iteration_us = self.cpu_us = 0
-        stopped, load = self._stopped_machine(), replica.load
+        stopped = self._stopped_machine()
+        load = replica.load
         if load.dropped > self._dropped:
             self._dropped_us = now_us
-        self._dropped, dropped_ago_us = load.dropped, now_us - self._dropped_us
+        self._dropped = load.dropped
+        dropped_ago_us = now_us - self._dropped_us
         # An answer has room for few figures, so rare ones are only told if they apply.
         rare = {"dropped_ago_us": dropped_ago_us} if dropped_ago_us < DROPS_TOLD_US else {}
         self._throttling.update(now_us)
@@ -256,7 +260,8 @@ class StatusPublisher:
         """Log a slow disk, and return the disk's write and wait times for a diagnosis."""
         if (disk := self._disk) is None:
             return {"disk_write_us": 0}
-        slowest_us, wait_us = disk.slowest_write_us, disk.measure_wait_us(now_us)
+        slowest_us = disk.slowest_write_us
+        wait_us = disk.measure_wait_us(now_us)
         figures = {"disk_write_us": max(slowest_us, disk.latest_write_us)}
         if wait_us >= WAIT_US_MINIMUM:
             figures[DISK_WAIT] = wait_us
@@ -273,7 +278,9 @@ class StatusPublisher:
 
     def _gauges(self, status: ServerStatus) -> dict[str, float]:
         """The current values of the gauges, by the metric's name."""
-        replica, service, load = self._replica, self._replica.service, self._replica.load
+        replica = self._replica
+        service = self._replica.service
+        load = self._replica.load
         store = replica.state_machine
         restore = report_of(store)
         return {
@@ -304,7 +311,8 @@ class StatusPublisher:
         }
 
     def _history_gauges(self, now_us: int) -> dict[str, int]:
-        reach, applied = self._replica.history_reach, self._replica.last_applied
+        reach = self._replica.history_reach
+        applied = self._replica.last_applied
         return {
             "history_bytes": reach.size_bytes,
             "history_oldest_revision": reach.oldest_revision,
@@ -313,7 +321,8 @@ class StatusPublisher:
 
     def _occasional_gauges(self) -> dict[str, int]:
         """The gauges that are left out while they have no value: a 0 would raise an alert."""
-        now_s, store = time_of_day_us() // 1_000_000, self._replica.state_machine
+        now_s = time_of_day_us() // 1_000_000
+        store = self._replica.state_machine
         if self._replica.service.reads.take_saved_backup():
             self._unrecorded_backup_s = now_s
         reports = (store.get(report_key(is_offsite=kind)) for kind in (True, False))

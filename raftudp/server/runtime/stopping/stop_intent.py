@@ -285,7 +285,8 @@ def stop_intent(on_stop: str, pod: str) -> StopIntent:
     """
     if on_stop != "auto":
         return StopIntent(lambda: LEAVES if on_stop == "leave" else RETURNS, start=at_once)
-    api, place = KubernetesApi.of_this_pod(timeout_s=TIMEOUT_S), set_and_ordinal(pod)
+    api = KubernetesApi.of_this_pod(timeout_s=TIMEOUT_S)
+    place = set_and_ordinal(pod)
     if api is None or place is None:
         return StopIntent(lambda: ask_intent(pod, api))
     watch = StatefulSetWatch(api, place[0])

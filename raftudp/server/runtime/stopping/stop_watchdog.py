@@ -40,10 +40,12 @@ class StopWatchdog:
 
     def watch(self) -> None:
         """Watch until the loop is stuck, then call `end` and return."""
-        latest, ticks = self._progress(), 0
+        latest = self._progress()
+        ticks = 0
         while ticks < STUCK_TICKS:
             self._tick()
-            before, latest = latest, self._progress()
+            before = latest
+            latest = self._progress()
             ticks = ticks + 1 if latest is before else 0
         self._end()
 

@@ -218,7 +218,8 @@ class DatagramTransport:
         return addressed if is_accepted else None
 
     def _note_heard(self, opened: DecryptedDatagram, address: SocketAddress, now_us: int) -> None:
-        sender, message = opened.sender, opened.message
+        sender = opened.sender
+        message = opened.message
         self.duplicate_processes.observe(sender, opened.process, now_us)
         if self.cluster is None or opened.cluster in (None, self.cluster):
             if isinstance(message, DiscoveryMessage):
@@ -231,7 +232,8 @@ class DatagramTransport:
     def _take_requests(
         self, requests: list[tuple[DecryptedDatagram, SocketAddress]], now_us: int
     ) -> list[ReceivedRequest]:
-        valid, for_replica = [], []
+        valid = []
+        for_replica = []
         for opened, address in requests:
             _, sender, receiver, cluster, process, _, _, _, message = opened
             if (receiver != ANY_SERVER or cluster != self.cluster) and not self._is_for_me(opened):
@@ -328,11 +330,13 @@ class DatagramTransport:
         )
 
     def _is_of_earlier_epoch(self, opened: DecryptedDatagram) -> bool:
-        named, mine = opened.cluster, self.cluster
+        named = opened.cluster
+        mine = self.cluster
         return bool(named and mine and named.epoch < mine.epoch and self._is_of_my_cluster(opened))
 
     def _is_of_my_cluster(self, opened: DecryptedDatagram) -> bool:
-        named, mine = opened.cluster, self.cluster
+        named = opened.cluster
+        mine = self.cluster
         return named is None or mine is None or named.cluster_id == mine.cluster_id
 
     # ---- sending
@@ -370,7 +374,8 @@ class DatagramTransport:
 
     def take_fault(self) -> FormatFault | None:
         """The latest failure to encode since the last call, for the log."""
-        fault, self._fault = self._fault, None
+        fault = self._fault
+        self._fault = None
         return fault
 
     def send_answers(self, answers: Sequence[AnswerTo]) -> None:
@@ -400,7 +405,8 @@ class DatagramTransport:
         """The maximum size of an encoded message in one datagram to each replica that was heard, by
         its name.
         """
-        paths, overhead = self._peer_paths, self._encryptor.overhead
+        paths = self._peer_paths
+        overhead = self._encryptor.overhead
         return {
             name: paths.body_bytes(name, overhead(self._identity, ServerId(name, ANY_INSTANCE)))
             for name in paths.sizes()
@@ -452,7 +458,8 @@ class DatagramTransport:
         self._socket.send_batch([(self._encrypt_request(name, request), address)])
 
     def _encrypt_request(self, name: str, request: Request) -> bytes:
-        me, receiver = ServerId(CLIENT_NAME, self._process), ServerId(name, ANY_INSTANCE)
+        me = ServerId(CLIENT_NAME, self._process)
+        receiver = ServerId(name, ANY_INSTANCE)
         return self._encryptor.encrypt(Kind.REQUEST, me, receiver, None, encode_request(request))
 
     def _take_answer(self, opened: DecryptedDatagram, now_us: int) -> Sequence[AddressedMessage]:

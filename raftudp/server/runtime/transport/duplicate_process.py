@@ -53,21 +53,21 @@ class DuplicateProcessWatch:
             return
         elif process != processes.older:
             self._restarted.add(sender)
-            processes.older, processes.newer, processes.first_heard_us = (
-                processes.newer,
-                process,
-                now_us,
-            )
+            processes.older = processes.newer
+            processes.newer = process
+            processes.first_heard_us = now_us
         elif now_us >= processes.first_heard_us + OVERLAP_US and not processes.is_reported:
             processes.is_reported = True
             self._found.append(sender)
 
     def take_restarted(self) -> set[ServerId]:
         """Instances that have got a new process since the previous call."""
-        restarted, self._restarted = self._restarted, set()
+        restarted = self._restarted
+        self._restarted = set()
         return restarted
 
     def take_found(self) -> list[ServerId]:
         """Instances that run in two processes. Each is returned once."""
-        found, self._found = self._found, []
+        found = self._found
+        self._found = []
         return found

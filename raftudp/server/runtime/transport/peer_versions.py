@@ -93,7 +93,8 @@ class PeerVersions:
                 self.accepted.discard(oldest)
             known = _Process(name, address, now_us, now_us - ASK_INTERVAL_US)
             self._processes[process] = known
-        known.address, known.heard_us = address, now_us
+        known.address = address
+        known.heard_us = now_us
         if known.is_too_old:
             self.watch(now_us)
         else:

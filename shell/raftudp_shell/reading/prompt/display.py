@@ -27,9 +27,15 @@ _ECHO_MAXIMUM: Final = 65_536
 end.
 """
 _MENU_ROWS: Final = 12
-_ERASE_BELOW, _CLEAR = "\x1b[J", "\x1b[H\x1b[2J"
-_SAVE_CURSOR, _RESTORE_CURSOR = "\x1b7", "\x1b8"
-_BOLD, _FAINT, _REVERSE, _CYAN, _GREY = "1", "2", "7", "36", "90"
+_ERASE_BELOW = "\x1b[J"
+_CLEAR = "\x1b[H\x1b[2J"
+_SAVE_CURSOR = "\x1b7"
+_RESTORE_CURSOR = "\x1b8"
+_BOLD = "1"
+_FAINT = "2"
+_REVERSE = "7"
+_CYAN = "36"
+_GREY = "90"
 
 
 class PromptView(NamedTuple):
@@ -111,7 +117,8 @@ class PromptDisplay:
             out += self._styled(hint, self._help_style) + "".join(f"\n{text}" for text in menu)
             place = row, column + get_cwidth(hint)
             if menu:
-                out, place = f"{out}\r", (row + len(menu), 0)
+                out = f"{out}\r"
+                place = (row + len(menu), 0)
                 if is_new_menu:  # scripts expect the prompt after a list, as readline prints it
                     out += _move(place, (0, 0)) + line + ("" if column else " \b")
                     place = end
@@ -128,9 +135,11 @@ class PromptDisplay:
             return ""
         length = len(_printed(document.text[start:end]))
         if start == document.cursor_position:
-            head, selected = before, after[:length]
+            head = before
+            selected = after[:length]
         else:
-            head, selected = before[:-length], before[-length:]
+            head = before[:-length]
+            selected = before[-length:]
         move = _move(self._position(before), self._position(head))
         return f"{_SAVE_CURSOR}{move}{self._styled(selected, _REVERSE)}{_RESTORE_CURSOR}"
 
@@ -140,14 +149,16 @@ class PromptDisplay:
         Text that is appended to the line usually scrolls the screen. After other edits of a line
         that is larger than the screen, only the part around the cursor is shown.
         """
-        text, cursor = view.document.text, view.document.cursor_position
+        text = view.document.text
+        cursor = view.document.cursor_position
         if cursor == len(text) and (cursor <= _ECHO_MAXIMUM or not self._fits(self._shown)):
             line = view.prompt + _printed(text)
             if line.startswith(self._shown) or self._terminal.is_dumb:
                 return line, ""
         radius = self._terminal.size.columns * self._terminal.size.lines
         while True:
-            start, end = max(0, cursor - radius), cursor + radius
+            start = max(0, cursor - radius)
+            end = cursor + radius
             before = view.prompt + ("..." if start else "") + _printed(text[start:cursor])
             after = _printed(text[cursor:end]) + ("..." if end < len(text) else "")
             if not radius or self._fits(before + after):
@@ -158,7 +169,9 @@ class PromptDisplay:
         """Return the terminal output that replaces the displayed line, hint and menu by `line`, and
         leaves the cursor at its end.
         """
-        shown, was_decorated, self._is_decorated = self._shown, self._is_decorated, False
+        shown = self._shown
+        was_decorated = self._is_decorated
+        self._is_decorated = False
         self._columns = self._columns or self._terminal.size.columns
         if line.startswith(shown) and self._cursor == len(shown) and not was_decorated:
             return line[len(shown) :]
@@ -192,11 +205,14 @@ class PromptDisplay:
 
     def _position(self, text: str) -> tuple[int, int]:
         """Return the cursor's row and column after the terminal has printed and wrapped `text`."""
-        row, column, columns = 0, 0, self._terminal.size.columns
+        row = 0
+        column = 0
+        columns = self._terminal.size.columns
         for character in re.sub(r"\x1b\[[0-9;]*m", "", text):  # a user's prompt may have colours
             width = get_cwidth(character)
             if character == "\n" or column + width > columns:
-                row, column = row + 1, 0
+                row = row + 1
+                column = 0
             column += width
         return (row + 1, 0) if column >= columns else (row, column)
 
@@ -204,8 +220,10 @@ class PromptDisplay:
         """Return the rows of one page of the menu, or all rows if `height` is None."""
         if view.menu is None or (height is not None and height < 1):
             return []
-        choices, selected = view.menu.completions, view.menu.complete_index
-        height, columns = height or len(choices), self._terminal.size.columns - 1
+        choices = view.menu.completions
+        selected = view.menu.complete_index
+        height = height or len(choices)
+        columns = self._terminal.size.columns - 1
         pages = range(0, len(choices), height)
         first = pages[view.page % len(pages) if selected is None else selected // height]
         names = [_cut(f"  {visible(choice.display_text)}", columns) for choice in choices]
@@ -242,6 +260,7 @@ def _cut(text: str, columns: int) -> str:
 
 def _move(start: tuple[int, int], end: tuple[int, int]) -> str:
     """The sequences that move the cursor from one row and column to another."""
-    down, right = end[0] - start[0], end[1] - start[1]
+    down = end[0] - start[0]
+    right = end[1] - start[1]
     steps = ((-down, "A"), (down, "B"), (right, "C"), (-right, "D"))
     return "".join(f"\x1b[{count}{direction}" for count, direction in steps if count > 0)

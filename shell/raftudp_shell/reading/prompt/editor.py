@@ -196,7 +196,8 @@ class LineEditor:
 
     def _bindings(self) -> KeyBindings:
         """Return the key bindings that override prompt_toolkit's. Most imitate readline."""
-        keys, buffer = KeyBindings(), self._buffer
+        keys = KeyBindings()
+        buffer = self._buffer
         is_line_empty = Condition(lambda: buffer.text[-1:] in ("", "\n"))
         is_at_end = Condition(lambda: buffer.document.is_cursor_at_the_end)
         is_recalled = Condition(lambda: buffer.text in buffer.history.get_strings())
@@ -251,7 +252,8 @@ class LineEditor:
         rest is kept for the next prompt.
         """
         first, *others = event.data.split("\n")
-        command, count = CommandLines(self._buffer.document.text_before_cursor + first), 0
+        command = CommandLines(self._buffer.document.text_before_cursor + first)
+        count = 0
         while self._suggestions and count < len(others) and not command.are_complete:
             command.add(others[count])
             count += 1
@@ -290,7 +292,8 @@ class LineEditor:
         """Handle Tab by completing a word. Inside a quoted value, insert a tab character instead:
         it may be part of pasted text, which some terminals don't distinguish from typing.
         """
-        buffer, suggestions = self._buffer, self._suggestions
+        buffer = self._buffer
+        suggestions = self._suggestions
         if suggestions is None:
             return
         if buffer.complete_state:
@@ -298,7 +301,8 @@ class LineEditor:
             if buffer.complete_state.current_completion:
                 buffer.complete_next()
             return
-        line, rest = buffer.document.text_before_cursor, self._keyboard.rest_of_line()
+        line = buffer.document.text_before_cursor
+        rest = self._keyboard.rest_of_line()
         if self._is_quote_open(line) and (
             suggestions.is_in_value(line) or not self._is_quote_open(f"{line}\t{rest}")
         ):

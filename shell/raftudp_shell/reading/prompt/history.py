@@ -76,7 +76,8 @@ class SharedHistory(History):
                 with _locked(path) as file:
                     _append(file, string)
         except OSError as error:
-            warn, self._warn = self._warn, None
+            warn = self._warn
+            self._warn = None
             if warn is not None:
                 warn(
                     f"the history is not saved: {os.environ[VARIABLE]} can't be written"

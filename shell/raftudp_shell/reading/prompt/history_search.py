@@ -36,7 +36,8 @@ class HistorySearch:
     def begin(self, event: KeyPressEvent) -> None:
         """Start a search. While it is active, the caller must pass each keystroke to `press`."""
         key = event.key_sequence[0].key
-        self.is_active, self._enter_runs = True, key not in ("/", "?")
+        self.is_active = True
+        self._enter_runs = key not in ("/", "?")
         self._previous_text = self._state.text or self._previous_text
         self._state = SearchState("", _direction(key))
         self._origin = self._buffer.working_index, self._buffer.cursor_position
@@ -77,7 +78,8 @@ class HistorySearch:
         The current line is checked first, because prompt_toolkit would miss a match that includes
         the cursor.
         """
-        buffer, text = self._buffer, self._state.text
+        buffer = self._buffer
+        text = self._state.text
         position = buffer.text.rfind(text, 0, buffer.cursor_position + len(text))
         if position >= 0:
             buffer.cursor_position = position

@@ -156,7 +156,8 @@ class Keyboard:
             self._unfinished = ""
         new = text.removeprefix("\n") if self._is_after_return else text
         self._is_after_return = text.endswith("\r")
-        text, self._unfinished = self._unfinished + re.sub("\r\n?", "\n", new), ""
+        text = self._unfinished + re.sub("\r\n?", "\n", new)
+        self._unfinished = ""
         for token in _TOKEN.finditer(text):
             if token.lastgroup is None:
                 # The library would insert the end of an unknown sequence into the line.

@@ -59,7 +59,8 @@ class Suggestions:
         texts = [word.text for word in words]
         if problem or not words or (position := self._locate(texts)) is None:
             return ""
-        node, is_in_word = position.node, line.endswith(words[-1].raw)
+        node = position.node
+        is_in_word = line.endswith(words[-1].raw)
         if is_in_word and len(texts) == len(node.path) and texts[-1].lower() != node.path[-1]:
             return ""  # the meaning of an abbreviation changes with each letter
         if node.children:
@@ -94,7 +95,8 @@ class Suggestions:
         if (choices := self._choices(line)) is None:
             start, texts = complete(self._root, line, lookups.names, lookups.keys, lookups.leases)
         else:
-            start, texts = word.start, [as_typed(text, word.raw) for text in choices]
+            start = word.start
+            texts = [as_typed(text, word.raw) for text in choices]
         position = self._locate(before)
         if position is None:
             return []

@@ -20,7 +20,8 @@ from typing import Final
 from raftudp_shell.printing.terminal_settings import foreground_settings
 from raftudp_shell.running.signals import Ended
 
-_BRACKETED_PASTE_ON, _BRACKETED_PASTE_OFF = "\x1b[?2004h", "\x1b[?2004l"
+_BRACKETED_PASTE_ON = "\x1b[?2004h"
+_BRACKETED_PASTE_OFF = "\x1b[?2004l"
 _DEFAULT_SIZE: Final = os.terminal_size((80, 24))
 
 

@@ -66,7 +66,8 @@ def run(
     """Run `du [PREFIX] [--count N] [--separators CHARACTERS|--length N]`, which groups the keys by
     prefix and shows the largest groups.
     """
-    start, total = bytes_of(prefix), Usage()
+    start = bytes_of(prefix)
+    total = Usage()
     shown = typed_number("--count", count) or GROUPS_SHOWN
     pattern = _group_pattern(start, separators, typed_number("--length", length))
     groups = _groups(_paced_items(context, start), pattern, total)
@@ -106,7 +107,8 @@ def _paced_items(context: CommandContext, prefix: bytes) -> Iterator[Item]:
     the current revision, so no history is needed. System keys are included, because they count
     towards the data limit.
     """
-    cursor, pause_s = ListCursor(is_one_moment=False), 0.0
+    cursor = ListCursor(is_one_moment=False)
+    pause_s = 0.0
     while cursor.more:
         time.sleep(min(pause_s, PAUSE_S_MAXIMUM))
         began_s = monotonic_s()
@@ -135,7 +137,8 @@ def _groups(
 def _table(rows: Iterable[tuple[str, Usage]]) -> Table:
     table = new_table("MEMORY", "DATA", "KEYS", "PREFIX")
     for column in table.columns[:-1]:
-        column.justify, column.no_wrap = "right", True
+        column.justify = "right"
+        column.no_wrap = True
     for name, usage in rows:
         sizes = size_text(usage.memory_bytes), size_text(usage.size_bytes)
         table.add_row(*sizes, f"{usage.keys:,}", name)

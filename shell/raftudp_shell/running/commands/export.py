@@ -59,8 +59,10 @@ class Export:
 
     def __init__(self, streams: Streams, prefix: str = "", /, **options: str) -> None:
         """Check the options, and ask before an existing file is replaced."""
-        self._streams, self._prefix = streams, bytes_of(prefix)
-        self._format, self._backup = options.get("format"), options.get("from", "")
+        self._streams = streams
+        self._prefix = bytes_of(prefix)
+        self._format = options.get("format")
+        self._backup = options.get("from", "")
         self._file = options.get("file", STANDARD_INPUT)
         self._strips_prefix = "strip_prefix" in options
         self._revision = typed_revision(options.get("revision"))
@@ -120,7 +122,8 @@ class Export:
         return self._streams.read_input()
 
     def _path_to_write(self, *, is_confirmed: bool) -> Path:
-        file, backup = self._file, self._backup_path()
+        file = self._file
+        backup = self._backup_path()
         with _explaining_errors(file):
             path = Path(file).expanduser().resolve()
             if not path.exists():
@@ -137,7 +140,9 @@ class Export:
         return path
 
     def _exported(self, items: Iterable[Item]) -> Iterator[Item]:
-        prefix, strips, warnings = self._prefix, self._strips_prefix, self._warnings
+        prefix = self._prefix
+        strips = self._strips_prefix
+        warnings = self._warnings
         for item in items:
             if is_protected(item.key, prefix):
                 continue
@@ -155,7 +160,8 @@ class Export:
             yield item._replace(key=item.key.removeprefix(prefix)) if strips else item
 
     def _write(self, found: Iterable[Item], revision: int) -> CommandResult:
-        file, items = self._file, self._exported(found)
+        file = self._file
+        items = self._exported(found)
         name = self._format or format_for(file, self._warnings)
         texts = joined(lines_in(name, items, self._warnings, revision))
         if self._path is None:
@@ -168,7 +174,8 @@ class Export:
         return CommandResult(text, [{"file": file, "keys": self._count, "revision": revision}])
 
     def _with_notes(self, result: CommandResult, revision: int, hint: str | None) -> CommandResult:
-        say, warnings = self._streams.say, self._warnings.lines()
+        say = self._streams.say
+        warnings = self._warnings.lines()
         for line in warnings:
             say(line)
         if self._streams.shows_routine:

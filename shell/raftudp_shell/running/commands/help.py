@@ -90,8 +90,10 @@ def at(context: CommandContext, wanted: HelpWanted) -> CommandResult:
     """Return the help that lists what can be typed in place of a `?`. Raises `WrongUsage` if
     nothing fits.
     """
-    names, width = context.lookups.names, context.width()
-    node, position = wanted.position.node, wanted.position
+    names = context.lookups.names
+    width = context.width()
+    node = wanted.position.node
+    position = wanted.position
     if not node.path and not wanted.letters:
         return _overview(node, width)
     rows: list[tuple[str, str]] = []

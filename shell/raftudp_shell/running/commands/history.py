@@ -102,7 +102,8 @@ def revert(context: CommandContext, key: str, revision: str) -> CommandResult:
             f"not done: no change of {visible(key)} at revision {revision} is known.{reach}"
             f" {to_see}"
         )
-    value, latest = values[int(revision)], history.changes[-1]
+    value = values[int(revision)]
+    latest = history.changes[-1]
     expect = {name: None if latest.value is None else latest.revision}
     put = {} if value is None else {name: value}
     hint = expiry_hint(context, name) if put else None
@@ -123,7 +124,9 @@ def _read(client: Client, key: bytes) -> KeyHistory:
     """
     check_printable(key)
     page = client.read_page(key, limit=1)
-    after, margin, changes = 0, 0, []
+    after = 0
+    margin = 0
+    changes = []
     while after < page.revision:
         try:
             changes = _changes_after(client, key, page, after)

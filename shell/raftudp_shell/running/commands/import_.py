@@ -58,7 +58,8 @@ def run(
     check_format(format)
     if encoding is not None and not is_encoding(encoding):
         raise WrongUsage(f"--encoding: '{encoding}' is unknown; write for example cp1252")
-    source, start = _source(file), bytes_of(prefix)
+    source = _source(file)
+    start = bytes_of(prefix)
     if not has_sqlite():
         raise NotDone(f"nothing was imported from {source}: {NO_SQLITE}")
     import sqlite3  # only after that check
@@ -102,9 +103,11 @@ def _import(
     yes: bool,
     dry_run: bool,
 ) -> CommandResult:
-    source, keys = _source(file), plan.keys
+    source = _source(file)
+    keys = plan.keys
     steps = _steps_that_fit(context, source, plan)
-    added, changed = plan.added.keys, plan.changed.keys
+    added = plan.added.keys
+    changed = plan.changed.keys
     counts = dict(zip(_COUNTS, (added, changed, keys - added - changed), strict=True))
     objects = [
         {"operation": "import", "file": file, **counts, "outcome": NOT_DONE if dry_run else DONE}
@@ -217,7 +220,8 @@ def _steps_that_fit(context: CommandContext, source: str, plan: ImportPlan) -> l
     `[None]` makes all writes in one pass. `[False, True]` first makes the writes that add no bytes,
     to free room for the others. Raises NotDone if the import would still exceed the data limit.
     """
-    added_bytes, needed = plan.added_bytes, plan.added_bytes - plan.freed_bytes
+    added_bytes = plan.added_bytes
+    needed = plan.added_bytes - plan.freed_bytes
     use = _data_use(context) if added_bytes else None
     if use is not None and added_bytes > min(_room(use), use.data_bytes_maximum // 100):
         # The figures may be from before the user's previous command. Small imports don't wait.

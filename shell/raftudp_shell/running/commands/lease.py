@@ -86,7 +86,8 @@ def keep_alive(context: CommandContext, lease: str) -> CommandResult:
     """
     from raftudp.client.keys.leases import confirmed_until_us
 
-    parent, client = os.getppid(), context.client
+    parent = os.getppid()
+    client = context.client
     with naming_lease(context, lease), ExitStack() as block:
         kept = block.enter_context(client.keep_lease_alive(typed_lease(lease)))
         text = f"keeping the lease {lease_text(kept.id)} alive, until Ctrl-C"

@@ -101,7 +101,8 @@ def unlock(context: CommandContext, name: str, *, yes: str = "") -> CommandResul
 
 
 def _warning(lock: _HeldLock) -> str:
-    owner, left_s = visible(lock.holder.owner), lock.left_s
+    owner = visible(lock.holder.owner)
+    left_s = lock.left_s
     end = "" if left_s is None else f" Without a renewal, it ends in {time_left_text(left_s)}."
     return (
         f"{owner} holds the lock {visible(text_of(lock.name))}.{end}\nIf {owner} still runs, stop"

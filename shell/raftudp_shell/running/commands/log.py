@@ -31,7 +31,9 @@ TICK_NOTE: Final = (
     "A tick records that time has passed, while a key or lease has a long time to live."
 )
 NOT_TOLD: Final = "does not tell its log: its version is too old"
-OTHER_ENTRY, ABSENT, IN_SNAPSHOT = "!", "-", "*"
+OTHER_ENTRY = "!"
+ABSENT = "-"
+IN_SNAPSHOT = "*"
 LOG_MARKS = {
     OTHER_ENTRY: "another entry than that of {}; it will be replaced on one of them",
     ABSENT: "not in this log",

@@ -41,7 +41,8 @@ def run(
     """
     if sum(map(bool, (keys, values, count, details))) > 1:
         raise WrongUsage("give only one of --keys, --values, --count and --details")
-    start, at = bytes_of(prefix), typed_revision(revision)
+    start = bytes_of(prefix)
+    at = typed_revision(revision)
     if not (keys or count):
         check_printable(start)
     items = KeyPages(context.client, start, at)

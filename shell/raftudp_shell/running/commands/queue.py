@@ -50,7 +50,8 @@ def run(
     """Run `queue [PREFIX] [--count N|--all]`, which lists all queues or shows one queue, or `queue
     PREFIX retry ID...|all`, which retries failed jobs.
     """
-    request, has_all = _without_folder(request_in(words)), "all" in flags
+    request = _without_folder(request_in(words))
+    has_all = "all" in flags
     check_request(request, has_all=has_all)
     has_all = has_all or ALL in request.jobs
     if count is not None and (has_all or request.retries or request.prefix is None):
@@ -205,10 +206,12 @@ def _failure_fields(failure: JobFailure) -> JsonObject:
 def _retry(
     context: CommandContext, request: QueueRequest, prefix: bytes, *, has_all: bool
 ) -> CommandResult:
-    queue, folder = context.client.queue(prefix, bytes), prefix + b"failed/"
+    queue = context.client.queue(prefix, bytes)
+    folder = prefix + b"failed/"
     # The list is read once, so a job that fails again is not retried again.
     keys = context.client.list_names(folder) if has_all else _failed_keys(context, request, folder)
-    retried, kept = 0, []
+    retried = 0
+    kept = []
     try:
         for key, is_retried in _retries(queue, folder, keys):
             if is_retried and (retried := retried + 1) % TELL_RETRIES == 0:

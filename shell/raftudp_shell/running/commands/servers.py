@@ -13,7 +13,8 @@ from raftudp_shell.running.context import CommandContext
 def run(context: CommandContext) -> CommandResult:
     """Run `servers`, which lists the known servers and whether they answer."""
     answering = {report.name for report in context.servers.ask() if report.answer is not None}
-    table, objects = new_table("NAME", "ADDRESS", "ANSWERS"), []
+    table = new_table("NAME", "ADDRESS", "ANSWERS")
+    objects = []
     for name, address in context.servers.known().items():
         answers = "yes" if name in answering else Text("no", style="red")
         table.add_row(visible(name), visible(address), answers)

@@ -39,7 +39,8 @@ def run(context: CommandContext, letters: str | None = None, prefix: str = "") -
     only NAME, holds locally.
     """
     if letters == _DUMP and not context.servers.has_name(letters):
-        letters, prefix = prefix or None, ""
+        letters = prefix or None
+        prefix = ""
     check_printable(bytes_of(prefix))
     if letters is not None:
         name = context.servers.resolve(letters)
@@ -49,7 +50,8 @@ def run(context: CommandContext, letters: str | None = None, prefix: str = "") -
     errors: list[str] = []
 
     def store_or_error(report: ServerReport) -> LongResult:
-        name, error = report.name or report.server, report.error or ""
+        name = report.name or report.server
+        error = report.error or ""
         try:
             if report.answer is not None:  # a silent server is not asked again
                 return _store(context, name, bytes_of(prefix), report.answer)

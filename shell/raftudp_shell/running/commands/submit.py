@@ -106,7 +106,8 @@ def write(
     expiry = _expiry(ttl, lease, keep_lease)
     if new and must_exist:
         raise WrongUsage("give only one of --new and --must-exist")
-    name, data = bytes_of(key), given_value(context, value, file, exact)
+    name = bytes_of(key)
+    data = given_value(context, value, file, exact)
     hint = None if expiry or new else expiry_hint(context, name)
     # --keep-lease creates a key in a step of its own, to know that it has.
     condition: dict[str, Any] = {"must_exist": True} if must_exist or keep_lease else {}
@@ -177,7 +178,8 @@ def compare(
     """Run `submit compare KEY OLD NEW [--lease ID] [--keep-lease]`, which writes NEW if the key's
     value is OLD.
     """
-    name, expiry = bytes_of(key), _expiry(None, lease, keep_lease)
+    name = bytes_of(key)
+    expiry = _expiry(None, lease, keep_lease)
     hint = None if expiry else expiry_hint(context, name)
     with naming_lease(context, lease):
         swapped = context.client.compare_and_set(name, bytes_of(old), bytes_of(new), **expiry)
@@ -193,7 +195,8 @@ def increment(
     """Run `increment KEY [BY] [--ttl TIME] [--raw]`, which adds BY to a counter."""
     if not re.fullmatch(r"[-+]?[0-9]{1,4000}", by):
         raise WrongUsage(f"BY is a whole number such as 5 or -1, not '{visible(by)}'")
-    name, ttl_s = bytes_of(key), None if ttl is None else _seconds(ttl)
+    name = bytes_of(key)
+    ttl_s = None if ttl is None else _seconds(ttl)
     try:
         number = context.client.increment(name, int(by), ttl=ttl_s)
     except InvalidValue:

@@ -82,7 +82,8 @@ def parse(texts: Iterable[str]) -> TransactionParts:
             raise WrongUsage(
                 f"'{text}' is not a part of a transaction. A part is {_FORMS}, in quotes"
             )
-        key, value = bytes_of(values[0]), bytes_of(values[-1])
+        key = bytes_of(values[0])
+        value = bytes_of(values[-1])
         is_condition = word in ("is", "absent")
         if key in parts.expect if is_condition else (key in parts.put or key in parts.delete):
             what = "condition" if is_condition else "change"
@@ -110,7 +111,8 @@ def complete(text: str, keys: Callable[[str], Iterable[str]]) -> list[str]:
     words = split(text).words
     if len(words) <= 1 and not text.endswith(" "):
         return [Unfinished(f"{word} ") for word in WORDS if word.startswith(text)]
-    word, letters = words[0].text, "" if len(words) == 1 else words[1].text
+    word = words[0].text
+    letters = "" if len(words) == 1 else words[1].text
     if word not in WORDS or len(words) > 2 or (len(words) == 2 and text.endswith(" ")):
         return []
     return [_with_key(word, key) for key in keys(letters) if key.startswith(letters)]

@@ -29,7 +29,8 @@ def run(
     if count is not None and not (count.isascii() and count.isdecimal() and int(count)):
         raise WrongUsage(f"--count needs an integer of at least 1, not '{count}'")
     left = None if count is None else int(count)
-    start, after = bytes_of(prefix), None
+    start = bytes_of(prefix)
+    after = None
     check_printable(start)
     hint = star_hint(context, start, "watch", "watch")
     if changes:
@@ -38,7 +39,8 @@ def run(
     with _advice_for_the_shell(), context.client.watch(start, after=after) as watched:
         while watched.is_starting:
             watched.read()
-        contents, revision = watched.take_all(), watched.revision
+        contents = watched.take_all()
+        revision = watched.revision
         assert revision is not None, "the contents were taken"
         context.show(CommandResult())  # the wait for an answer is over
         if context.shows_routine:

@@ -87,7 +87,8 @@ def read_env(
     alone: dict[str, int] = {}
     """Maps each name that has appeared only without `=` and a value to its first line number."""
     while _has_entry(window):
-        text, start = window.text, window.position
+        text = window.text
+        start = window.position
         if bare := _NAME_ALONE.match(text, start):
             if not was_added(bytes_of(bare[1])):  # shell scripts have `export A` after `A=1`
                 alone.setdefault(bare[1], window.line())

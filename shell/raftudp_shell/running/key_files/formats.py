@@ -110,10 +110,12 @@ def _base64(data: bytes) -> str:
 
 def _enclosed(opening: str, members: Iterable[str], closing: str) -> Iterator[str]:
     """A JSON object or array with one member on each line."""
-    line, comma = opening, ""
+    line = opening
+    comma = ""
     for member in members:
         yield f"{line}{comma}\n"
-        line, comma = f"  {member}", ","
+        line = f"  {member}"
+        comma = ","
     yield f"{line}\n{closing}\n"
 
 
@@ -128,7 +130,8 @@ def read_keys(
 
     Raises ValueError, which names the line and the key. `check` can raise it for a key and value.
     """
-    window, warnings = TextWindow(pieces), FileWarnings()
+    window = TextWindow(pieces)
+    warnings = FileWarnings()
 
     def add(key: bytes, value: bytes) -> None:
         if check is not None:

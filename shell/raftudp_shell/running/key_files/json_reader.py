@@ -68,7 +68,8 @@ def read_json(
     Returns True for a file of etcd that has keys but no values. Raises ValueError, usually with the
     line number, if the file is invalid.
     """
-    count, has_values = 0, False
+    count = 0
+    has_values = False
     fields: dict[str, None] = {}
     """An ordered set of the field names of those jsonl entries that have more fields than key and
     value. The extra fields get a warning.
@@ -83,7 +84,8 @@ def read_json(
                 # A missing bracket makes an entry look wrong. The syntax after it shows the cause.
                 deque(islice(entries, _MEMBERS_READ_AHEAD), maxlen=0)
                 raise ValueError(f"{_place(line, name, entry)}: {_reason(error)}") from None
-            count, has_values = count + 1, has_values or name != "etcd" or "value" in entry
+            count = count + 1
+            has_values = has_values or name != "etcd" or "value" in entry
             if name == "jsonl":
                 if len(entry) > len(_ENTRY_FIELDS):
                     fields.update(dict.fromkeys(entry))
@@ -209,7 +211,8 @@ def _etcd_entries(
 
     The object is either a whole response of etcd with a `kvs` list, or a single entry.
     """
-    line, has_list = window.line(), False
+    line = window.line()
+    has_list = False
     fields: dict[str, object] = {}
     for field in field_names(window):
         if field == "kvs" and next_character(window) == "[":

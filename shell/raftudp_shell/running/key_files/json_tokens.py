@@ -48,7 +48,8 @@ def documents(window: TextWindow) -> Iterator[str]:
     while first:
         yield first
         if window.text.startswith("\n{", window.position):
-            first, window.position = "{", window.position + 1
+            first = "{"
+            window.position = window.position + 1
             window.fill()
         elif (first := next_character(window, _BETWEEN_DOCUMENTS)) not in '{["-0123456789tfn':
             raise _not_json(window, f"unexpected {first!r} after the end of the data")
@@ -101,7 +102,8 @@ def field_names(window: TextWindow) -> Iterator[str]:
     """
     for _ in elements(window, "}"):
         if plain := _PLAIN_NAME.match(window.text, window.position):
-            name, window.position = plain[1], plain.end()
+            name = plain[1]
+            window.position = plain.end()
             del plain  # a match keeps the whole text in memory
             window.fill()
         elif window.text.startswith('"', window.position):
@@ -129,7 +131,8 @@ def _skip_comma(window: TextWindow, closing: str) -> None:
 def _decoding_error(window: TextWindow, error: json.JSONDecodeError) -> ValueError:
     """The error for invalid JSON."""
     # Only Python 3.13 and later name a last comma. Earlier ones report the bracket after it.
-    start, window.position = window.position, error.pos
+    start = window.position
+    window.position = error.pos
     if "trailing comma" in error.msg:
         return _last_comma(window, "}" if "object" in error.msg else "]")
     closing = "]" if error.msg == "Expecting value" else "}"

@@ -37,7 +37,8 @@ class TextWindow:
     def of_whole(cls, text: str) -> TextWindow:
         """A window that never moves, because it has all of this text."""
         window = cls(())
-        window.text, window._filled_until = text, len(text) + 1
+        window.text = text
+        window._filled_until = len(text) + 1
         return window
 
     @property
@@ -56,7 +57,9 @@ class TextWindow:
         self._line, self._dropped_columns = self.line(), self.column() - 1
         pieces = [self.text[self.position :]]
         characters = len(pieces[0])
-        self.text, self.position, self._counted = "", 0, 0
+        self.text = ""
+        self.position = 0
+        self._counted = 0
         # Read more than needed, so that the text is not copied again for the next entry.
         while characters <= IMPORT_ENTRY_CHARACTERS_MAXIMUM * 5 // 4:
             if (piece := next(self._pieces, None)) is None:

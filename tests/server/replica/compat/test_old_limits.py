@@ -20,7 +20,8 @@ LARGE = Put(b"b", bytes(VALUE_BYTES_OLD + 1))
 def test_a_larger_command_is_appended_only_at_level_6(put: Put) -> None:
     """The client is told to try again, because the level may be on its way."""
     cluster = InMemoryCluster(1).create_upgraded_cluster()
-    client, leader = cluster.connect(), cluster.leader()
+    client = cluster.connect()
+    leader = cluster.leader()
     last = client.ask(leader, w.Status(1), w.StatusAnswer).last_log_index
     assert only(client.execute(put), w.WriteRefused).reason is w.RefusalReason.NOT_READY
     assert client.ask(leader, w.Status(2), w.StatusAnswer).last_log_index == last
@@ -32,7 +33,8 @@ def test_a_larger_command_is_appended_only_at_level_6(put: Put) -> None:
 def test_a_page_for_an_old_client_ends_before_a_larger_key(put: Put) -> None:
     """The next page is refused."""
     cluster = InMemoryCluster(1).create_cluster()
-    client, leader = cluster.connect(), cluster.leader()
+    client = cluster.connect()
+    leader = cluster.leader()
     client.execute(Put(b"a", b""), put)
     page = client.ask(leader, old_wire.List(1, False, b"", None, 10), old_wire.ListAnswer)
     assert ([item.key for item in page.items], page.more) == ([b"a"], True)

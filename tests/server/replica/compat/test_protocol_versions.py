@@ -85,7 +85,8 @@ def test_the_old_form_of_a_new_session_means_the_same(version: int | None) -> No
 def test_nothing_is_served_below_the_serving_level() -> None:
     """Revisions would be log indexes."""
     cluster = InMemoryCluster(1).run_version(SERVING_LEVEL - 1).create_cluster()
-    client, leader = cluster.connect(), cluster.leader()
+    client = cluster.connect()
+    leader = cluster.leader()
     assert only(client.execute(Put(b"a", b"")), w.WriteRefused).reason is w.RefusalReason.NOT_READY
     for asked in (
         w.Read(True, (w.GetRequest(1, b"a"),)),

@@ -17,7 +17,9 @@ from tests.suites.integration.http_gateway.callers import TIMEOUT_S
 
 class Administrator:
     def __init__(self, cluster: LocalCluster, file: Path) -> None:
-        self.cluster, self.client, self._file = cluster, cluster.client(timeout=TIMEOUT_S), file
+        self.cluster = cluster
+        self.client = cluster.client(timeout=TIMEOUT_S)
+        self._file = file
 
     def back_up(self) -> None:
         """The key `a` changes afterwards."""

@@ -20,13 +20,15 @@ class Database:
     """Patroni with its PostgreSQL server."""
 
     def __init__(self, name: str, directory: Path) -> None:
-        self.name, self.directory = name, directory / name
+        self.name = name
+        self.directory = directory / name
         self._port, self.api_port = tcp_ports(2)
 
     @contextmanager
     def run(self, etcd3: dict[str, object], **dcs: object) -> Iterator[subprocess.Popen[bytes]]:
         """`dcs`: further dynamic settings of a new cluster."""
-        address, api = f"127.0.0.1:{self._port}", f"127.0.0.1:{self.api_port}"
+        address = f"127.0.0.1:{self._port}"
+        api = f"127.0.0.1:{self.api_port}"
         settings = {
             "scope": "test",
             "name": self.name,

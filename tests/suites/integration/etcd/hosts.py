@@ -70,7 +70,8 @@ class Hosts(Machines):
 
     def follow(self, step: CodeBlock | str, *names: str) -> str:
         """Run commands on these machines, by default on the first. Returns their output."""
-        output, text = "", step if isinstance(step, str) else step.text
+        output = ""
+        text = step if isinstance(step, str) else step.text
         for name in names or NAMES[:1]:
             for part in _ONE_SETUP_OR_SYSTEMCTL.split(self._adapted(unchained(text), name)):
                 if part.startswith("systemctl"):
@@ -111,7 +112,8 @@ class Hosts(Machines):
     def _systemctl(self, name: str, line: str) -> None:
         found = re.match(r"systemctl (start|restart|enable --now|disable --now) (\S+)", line)
         assert found, line
-        verb, unit = found[1], found[2].removesuffix(name)
+        verb = found[1]
+        unit = found[2].removesuffix(name)
         service = f"{name}/{unit}"
         if verb in ("restart", "disable --now") and service in self.processes:
             self.processes[service].terminate()
@@ -135,7 +137,8 @@ class Hosts(Machines):
             until(lambda: unit == "raftudp@" or accepts(port))
 
     def _etcd_command(self, name: str) -> list[str]:
-        clients, peers = f"http://{HOSTS[name]}:2379", f"http://{HOSTS[name]}:2380"
+        clients = f"http://{HOSTS[name]}:2379"
+        peers = f"http://{HOSTS[name]}:2380"
         members = ",".join(f"{ETCD_NAMES[each]}=http://{HOSTS[each]}:2380" for each in NAMES)
         options = f"""
             --name {ETCD_NAMES[name]} --initial-cluster {members} --log-level error

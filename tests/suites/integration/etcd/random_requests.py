@@ -36,7 +36,8 @@ class RandomRequests:
         return self.revisions[-12:]
 
     def range(self) -> Fields:
-        recent, flag = self._recent(), (True,)
+        recent = self._recent()
+        flag = (True,)
         fields = self._keys(0.8) | self._some(0.3, limit=(-1, 1, 2, 3), sort_order=(1, 2))
         fields |= self._some(0.3, sort_target=range(5), revision=(*recent, FUTURE))
         fields |= self._some(0.1, keys_only=flag, count_only=flag)

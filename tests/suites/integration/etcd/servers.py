@@ -100,7 +100,8 @@ def server(cluster: LocalCluster, *options: object, errors: Sequence[str] = ()) 
 def real_etcd(directory: Path) -> Iterator[int]:
     """One member of etcd."""
     port, peer_port = tcp_ports(2)
-    url, peer_url = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{peer_port}"
+    url = f"http://127.0.0.1:{port}"
+    peer_url = f"http://127.0.0.1:{peer_port}"
     command = [program("etcd"), "--data-dir", directory / "etcd", "--unsafe-no-fsync"]
     command += ["--listen-client-urls", url, "--advertise-client-urls", url]
     command += ["--listen-peer-urls", peer_url, "--initial-advertise-peer-urls", peer_url]

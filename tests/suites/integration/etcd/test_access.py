@@ -191,7 +191,8 @@ def test_a_client_certificate_names_the_token(
 ) -> None:
     """Only one of the given authority does. gRPC and JSON share the port with TLS too."""
     authority = Authority(tmp_path, "authority")
-    own, app = authority.issue("server"), authority.issue("app")
+    own = authority.issue("server")
+    app = authority.issue("app")
     foreign = Authority(tmp_path, "foreign").issue("administrator")
     options = ("--tls-certificate-file", own[0], "--tls-key-file", own[1])
     with server(cluster, *options, "--tls-client-ca-file", authority.file) as port:
@@ -227,7 +228,8 @@ def test_every_certificate_of_the_authority_and_nobody_else(
     cluster: LocalCluster, token: str, tmp_path: Path
 ) -> None:
     """A certificate that names a token has only its rights, also in a stream that is open."""
-    authority, tokens = Authority(tmp_path, "authority"), cluster.client(timeout=60)
+    authority = Authority(tmp_path, "authority")
+    tokens = cluster.client(timeout=60)
     own = authority.issue("server")
     options = ("--tls-certificate-file", own[0], "--tls-key-file", own[1], "--client-cert-auth")
     with server(cluster, *options, "--tls-client-ca-file", authority.file) as port:

@@ -56,8 +56,12 @@ def events(cluster: LocalCluster, port: int, name: str) -> int:
 
 def test_the_authority_is_replaced_under_a_watch(cluster: LocalCluster, tmp_path: Path) -> None:
     """The steps of the manual. Only the clients of the old authority lose their connections."""
-    old, new, secret = Authority(tmp_path, "old"), Authority(tmp_path, "new"), Secret(tmp_path)
-    stays, leaves, both = new.issue("system:a"), old.issue("system:b"), tmp_path / "both"
+    old = Authority(tmp_path, "old")
+    new = Authority(tmp_path, "new")
+    secret = Secret(tmp_path)
+    stays = new.issue("system:a")
+    leaves = old.issue("system:b")
+    both = tmp_path / "both"
     write_bundle(both, old.file, new.file)
     secret.replace(old, old)
 
@@ -116,7 +120,8 @@ def late_answer(tcp: socket.socket, trusted: Path, pair: tuple[Path, Path]) -> b
 
 def test_an_expired_certificate_is_named(cluster: LocalCluster, tmp_path: Path) -> None:
     """The metric, the log and `why` show it until it is renewed. The server stays ready."""
-    authority, secret = Authority(tmp_path, "authority"), Secret(tmp_path)
+    authority = Authority(tmp_path, "authority")
+    secret = Secret(tmp_path)
     secret.replace(authority, authority, days=(-90, -1))
 
     def days_left(file: str) -> int:
@@ -147,8 +152,11 @@ def test_an_expired_certificate_is_named(cluster: LocalCluster, tmp_path: Path) 
 
 def test_a_certificate_is_revoked_under_a_watch(cluster: LocalCluster, tmp_path: Path) -> None:
     """Only its owner loses its connection, and is told why. A faulty pair does not prevent it."""
-    authority, secret, crl = Authority(tmp_path, "authority"), Secret(tmp_path), tmp_path / "crl"
-    stays, leaves = authority.issue("system:a"), authority.issue("system:b")
+    authority = Authority(tmp_path, "authority")
+    secret = Secret(tmp_path)
+    crl = tmp_path / "crl"
+    stays = authority.issue("system:a")
+    leaves = authority.issue("system:b")
     secret.replace(authority, authority)
     crl.write_bytes(authority.revoke())
 
@@ -185,7 +193,9 @@ def test_a_certificate_is_revoked_under_a_watch(cluster: LocalCluster, tmp_path:
 
 def test_refused_files_are_named_until_they_are_repaired(tmp_path: Path) -> None:
     """Those of the server and those of the replicas, damaged or missing."""
-    authority, secret, users = Authority(tmp_path, "authority"), Secret(tmp_path), tmp_path / "u"
+    authority = Authority(tmp_path, "authority")
+    secret = Secret(tmp_path)
+    users = tmp_path / "u"
     secret.replace(authority, authority)
     users.write_text("[users]\n")
 

@@ -109,7 +109,8 @@ class Side:
         self.call("cancel", {"watch_id": PROBE})
         self._watches.send(progress_request={})
         assert self._wait_for(lambda one: one.watch_id == -1).header.revision == self.revision
-        events, self._events = self._events, defaultdict(list)
+        events = self._events
+        self._events = defaultdict(list)
         return events
 
 
@@ -117,7 +118,9 @@ class Comparison:
     """Sends each request to both. The revisions of raftudp rise in larger steps."""
 
     def __init__(self, etcd: Side, ours: Side, requests: RandomRequests) -> None:
-        self._etcd, self._ours, self._requests = etcd, ours, requests
+        self._etcd = etcd
+        self._ours = ours
+        self._requests = requests
         self._ours_for = {-1: -1, 0: 0, FUTURE: FUTURE, etcd.revision: ours.revision}
         requests.revisions.append(etcd.revision)
         requests.compacted = etcd.revision
@@ -125,7 +128,8 @@ class Comparison:
         self.errors: set[str] = set()
 
     def _assert_equal(self, theirs: Any, ours: Any, what: object) -> None:
-        wanted, got = with_revisions(theirs, self._ours_for.__getitem__), with_revisions(ours, int)
+        wanted = with_revisions(theirs, self._ours_for.__getitem__)
+        got = with_revisions(ours, int)
         assert got == wanted, f"\nrequest: {what}\netcd:    {wanted}\nraftudp: {got}"
 
     def compare_events(self) -> None:
@@ -233,7 +237,8 @@ def test_the_range_after_a_key_of_the_largest_size(etcd_port: int, port: int) ->
 
 def test_a_key_that_one_transaction_puts_and_deletes(etcd_port: int, port: int) -> None:
     """Only nested transactions may do that. Both events have the value from before them."""
-    put, delete = {"key": b"twice", "value": b"new"}, {"key": b"twice"}
+    put = {"key": b"twice", "value": b"new"}
+    delete = {"key": b"twice"}
     steps = ({"request_put": put}, {"request_delete_range": delete})
     for each in (etcd_port, port):
         with Grpc(each) as client, client.stream("Watch") as watch:

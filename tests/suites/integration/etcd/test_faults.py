@@ -34,7 +34,8 @@ class Faults:
     """A cluster with two servers, and what can go wrong with them."""
 
     def __init__(self, cluster: LocalCluster, stack: ExitStack) -> None:
-        self._cluster, self._stack = cluster, stack
+        self._cluster = cluster
+        self._stack = stack
         self.ports = tcp_ports(2)
         self._servers = [self._start(port) for port in self.ports]
 
@@ -105,7 +106,8 @@ class Process:
     """Sends random operations to one server after the other, and records them."""
 
     def __init__(self, number: int, clients: list[Grpc]) -> None:
-        self._number, self._clients = number, clients
+        self._number = number
+        self._clients = clients
         self._random = random.Random(number)
         self._values = (b"%d-%d" % (number, count) for count in itertools.count())
         self._seen: dict[bytes, bytes | None] = {}
@@ -115,7 +117,8 @@ class Process:
         self.puts: set[tuple[bytes, int]] = set()
 
     def step(self) -> None:
-        key, value = self._random.choice(KEYS), next(self._values)
+        key = self._random.choice(KEYS)
+        value = next(self._values)
         kind = self._random.choices([*OperationKind], (4, 3, 1, 3))[0]
         compare = CompareArgument(self._seen.get(key), value)
         argument = {OperationKind.WRITE: value, OperationKind.COMPARE: compare}.get(kind)
@@ -158,7 +161,8 @@ class Watcher:
     """Watches all keys. After a failure, it continues at the other server."""
 
     def __init__(self, clients: list[Grpc], start: int) -> None:
-        self._clients, self._start = itertools.cycle(clients), start
+        self._clients = itertools.cycle(clients)
+        self._start = start
         self.events: list[tuple[bytes, int]] = []
 
     def run(self) -> None:

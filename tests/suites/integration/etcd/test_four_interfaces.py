@@ -43,18 +43,22 @@ class Model:
         self.events: list[Key] = []
 
     def put(self, writer: Interface) -> None:
-        key, value = self.random.choice(KEYS), self._value()
+        key = self.random.choice(KEYS)
+        value = self._value()
         self._apply(writer.put(key, value, 0), {key: value})
 
     def put_with_lease(self, writer: Interface) -> None:
         if len(self.leases) < 2:
             self.leases.append(writer.grant())
-        key, value, lease = self.random.choice(KEYS), self._value(), self.random.choice(self.leases)
+        key = self.random.choice(KEYS)
+        value = self._value()
+        lease = self.random.choice(self.leases)
         self._apply(writer.put(key, value, lease), {key: value}, lease)
 
     def put_keeping_lease(self, writer: Interface) -> None:
         self.put_with_lease(writer)
-        key, value = self.random.choice(sorted(self.keys)), self._value()
+        key = self.random.choice(sorted(self.keys))
+        value = self._value()
         self._apply(writer.put_keeping_lease(key, value), {key: value}, self.keys[key].lease)
 
     def delete(self, writer: Interface) -> None:
@@ -92,10 +96,8 @@ class Model:
     def check(self, reader: Interface) -> None:
         """The present keys, and one other random read."""
         assert reader.read_all(None) == (self.revision, sorted(self.keys.values()))
-        key, (revision, then) = (
-            self.random.choice(KEYS),
-            self.random.choice([*self.moments.items()]),
-        )
+        key = self.random.choice(KEYS)
+        revision, then = self.random.choice([*self.moments.items()])
         match self.random.randrange(4):
             case 0:
                 assert reader.get(key, None) == self.keys.get(key)
@@ -152,7 +154,8 @@ def test_all_interfaces_agree_also_after_a_recovery_and_a_restore(
     tmp_path: Path, seed: int
 ) -> None:
     """The two servers run all the time. The restore loses the writes after its backup."""
-    model, backup = Model(Random(seed)), str(tmp_path / "backup")
+    model = Model(Random(seed))
+    backup = str(tmp_path / "backup")
     with (
         RealCluster(tmp_path, 3) as cluster,
         gateway_process(cluster) as (http, _),

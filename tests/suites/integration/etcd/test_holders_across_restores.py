@@ -25,7 +25,8 @@ def test_etcdctl_stays_the_only_holder(
 ) -> None:
     """Another one held the lock during the backup."""
     administrator = Administrator(cluster, tmp_path / "backup")
-    client, command = administrator.client, etcdctl_command(port, *words)
+    client = administrator.client
+    command = etcdctl_command(port, *words)
     with running(command, tmp_path / "earlier"):
         until((tmp_path / "earlier").read_text)
         administrator.back_up()
@@ -45,7 +46,8 @@ def test_a_released_lock_stays_free_and_a_waiter_keeps_its_place(
     cluster: LocalCluster, port: int, tmp_path: Path
 ) -> None:
     """The holder at the time of the backup still has its lease."""
-    administrator, etcd = Administrator(cluster, tmp_path / "backup"), Http(port)
+    administrator = Administrator(cluster, tmp_path / "backup")
+    etcd = Http(port)
     client = administrator.client
     with client.lease(600) as lease, ThreadPoolExecutor() as pool:
         first = etcd("POST /v3/lock/lock", LOCK | {"lease": lease.id})["key"]
@@ -64,7 +66,8 @@ def test_a_lock_that_is_released_during_a_restore_is_free_afterwards(
     cluster: LocalCluster, port: int, tmp_path: Path
 ) -> None:
     """Its lease lives on, and its holder does not try again."""
-    administrator, etcd = Administrator(cluster, tmp_path / "backup"), Http(port)
+    administrator = Administrator(cluster, tmp_path / "backup")
+    etcd = Http(port)
     client = administrator.client
     with client.lease(600) as lease:
         key = etcd("POST /v3/lock/lock", {"name": "ZnJlZQ==", "lease": lease.id})["key"]
@@ -77,7 +80,8 @@ def test_a_lock_that_is_released_during_a_restore_is_free_afterwards(
 def test_watches_of_a_kept_key_get_the_next_change(
     cluster: LocalCluster, port: int, tmp_path: Path
 ) -> None:
-    administrator, seen = Administrator(cluster, tmp_path / "backup"), tmp_path / "seen"
+    administrator = Administrator(cluster, tmp_path / "backup")
+    seen = tmp_path / "seen"
     client = administrator.client
     administrator.back_up()
     revision = client.put("kept/leader", "first").revision
@@ -103,7 +107,8 @@ def test_every_holder_can_renew_during_a_switch(
         ThreadPoolExecutor() as pool,
     ):
         administrator = Administrator(cluster, tmp_path / "backup")
-        client, rights = administrator.client, management.rights_from(["a"], ["a"], ["a"])
+        client = administrator.client
+        rights = management.rights_from(["a"], ["a"], ["a"])
         limited = Http(http.port, management.add_token(client, "limited", rights))
         administrator.back_up()
         token = limited("POST /v1/locks/a?ttl=60")["token"]

@@ -83,7 +83,8 @@ def test_go_watches_large_values_slowly(port: int, client: Grpc, tmp_path: Path)
     values = [b"%02d" % number * 50_000 for number in range(20)]
     first = client("Put", key=b"slow", value=b"first").header.revision
     command = etcdctl_command(port, "watch", f"--rev={first}", "slow")
-    log_file, environment = tmp_path / "log", {**clean_environment(), "GODEBUG": "http2debug=2"}
+    log_file = tmp_path / "log"
+    environment = {**clean_environment(), "GODEBUG": "http2debug=2"}
     with (
         log_file.open("wb") as log,
         subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, env=environment) as watch,
@@ -156,7 +157,8 @@ def test_grpcio_goes_on_after_many_deadlines(client: Grpc, port: int) -> None:
 )
 def test_nghttp_writes_and_reads(port: int, tmp_path: Path, options: tuple[str, ...]) -> None:
     """nghttp2 checks each frame strictly."""
-    file, url = tmp_path / "request", f"http://127.0.0.1:{port}/etcdserverpb.KV/"
+    file = tmp_path / "request"
+    url = f"http://127.0.0.1:{port}/etcdserverpb.KV/"
     value = os.urandom(300_000)
     for name, request in (
         ("Put", put(b"nghttp", value)),
@@ -226,7 +228,8 @@ def test_the_last_answer_arrives_whole_with_tls(tls: Tls, client: Grpc) -> None:
     client("Put", key=b"a", value=LARGE)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.load_verify_locations(tls.authority)
-    fields, received = raw.grpc_fields(changes={"token": None}), bytearray()
+    fields = raw.grpc_fields(changes={"token": None})
+    received = bytearray()
     with context.wrap_socket(socket.socket(), server_hostname="127.0.0.1") as connection:
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 32_768)
         connection.settimeout(TIMEOUT_S)

@@ -100,7 +100,8 @@ def test_the_shell(own: Client, tmp_path: Path) -> None:
 
 def test_http(own: Client, http: Http) -> None:
     """A URL can have the longest prefix and the longest `after`."""
-    after, keys = b"", []
+    after = b""
+    keys = []
     for is_last in (False, False, True):
         page = http(f"GET /v1/keys?prefix={quote(PREFIX)}&after={quote(after)}")
         (item,) = page["items"]

@@ -17,7 +17,8 @@ QUIET = (*OPEN, "--advertise-urls", "http://127.0.0.1:2379")
 def test_a_replica_that_is_cut_off_serves_no_old_value() -> None:
     """Reads wait while the others are late, and need no quorum when one of them is back."""
     with LocalCluster(3) as cluster, server(cluster, *QUIET) as port, Grpc(port) as etcd:
-        client, leader = cluster.client(), cluster.leader()
+        client = cluster.client()
+        leader = cluster.leader()
         behind, follower = [name for name in cluster.names if name != leader]
         etcd("Put", key=b"k", value=b"old")
         until(lambda: client.store(behind).items)
@@ -30,7 +31,8 @@ def test_a_replica_that_is_cut_off_serves_no_old_value() -> None:
         until(lambda: client.store(follower).applied_index >= revision)
         cluster.pause(leader)
         cluster.pause(follower)
-        timeout_s, etcd.timeout_s = etcd.timeout_s, 1
+        timeout_s = etcd.timeout_s
+        etcd.timeout_s = 1
         with pytest.raises(grpc.RpcError):
             print(etcd("Range", key=b"k", serializable=True))
         with pytest.raises(NoAnswer):
@@ -47,12 +49,14 @@ def test_a_replica_that_is_cut_off_serves_no_old_value() -> None:
 def test_idle_and_new_servers_have_the_current_term() -> None:
     """Patroni leaves a server whose term is lower than one that it has seen."""
     with LocalCluster(3) as cluster, server(cluster, *QUIET) as port, Grpc(port) as idle:
-        client, term = cluster.client(), idle("Put", key=b"k").header.raft_term
+        client = cluster.client()
+        term = idle("Put", key=b"k").header.raft_term
         for _ in range(2):
             cluster.wait_until_ready()
             cluster.wipe(cluster.leader())
             cluster.wait_until_ready()
-            before, term = term, max(r.answer.last_log_term for r in client.status() if r.answer)
+            before = term
+            term = max(r.answer.last_log_term for r in client.status() if r.answer)
             assert idle("Range", key=b"k").header.raft_term >= term > 1
             assert term >= before
         with server(cluster, *QUIET) as new_port, Grpc(new_port) as new:

@@ -36,7 +36,8 @@ def keys_of(client: Grpc, name: bytes) -> list[bytes]:
 
 def story(client: Grpc, caller: Grpc | Json, number: int) -> list[Any]:
     """What a caller sees of a lock and an election. `client` makes the calls that wait."""
-    name, seen = b"story%d" % number, []
+    name = b"story%d" % number
+    seen = []
     one, two, three, ended = leases = [number * 100 + each for each in (26, 27, 28, 29)]
     for lease in (*leases, -one):
         client("LeaseGrant", ID=lease, TTL=600)

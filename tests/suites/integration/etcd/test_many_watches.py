@@ -15,7 +15,9 @@ from tests.suites.performance.grpc_client import Call, Connection, connect, enco
 
 pytestmark = pytest.mark.usefixtures("real_commands")
 
-WATCHES, STREAMS, CONNECTIONS = 100_000, 4_000, 8
+WATCHES = 100_000
+STREAMS = 4_000
+CONNECTIONS = 8
 
 
 def resident_bytes(process_id: int) -> int:

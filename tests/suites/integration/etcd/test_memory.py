@@ -17,7 +17,8 @@ from tests.suites.performance.measuring import peak_bytes, reset_peak, resident_
 
 pytestmark = pytest.mark.usefixtures("real_commands")
 
-COUNT, VALUE_BYTES = 6_000, 10_000
+COUNT = 6_000
+VALUE_BYTES = 10_000
 SIZE_BYTES = COUNT * VALUE_BYTES
 ALL = {"key": b"k", "range_end": b"l"}
 

@@ -68,12 +68,14 @@ def test_a_snapshot_continues_in_raftudp(tmp_path: Path) -> None:
     """Callers go on from its revision. All other revisions of etcd are compacted, also later ones.
     The member's own file has the same keys, and replaces what was written since.
     """
-    snapshot, db = tmp_path / "snapshot", tmp_path / "etcd/member/snap/db"
+    snapshot = tmp_path / "snapshot"
+    db = tmp_path / "etcd/member/snap/db"
     with real_etcd(tmp_path) as port, Grpc(port) as etcd:
         fill(etcd)
         etcdctl(port, "user", "add", "patroni:secret")
         etcdctl(port, "snapshot", "save", snapshot)
-        wanted, revision = state_of(etcd), etcd("Range", key=b"a").header.revision
+        wanted = state_of(etcd)
+        revision = etcd("Range", key=b"a").header.revision
         assert b"a running etcd is changing it" in inspect(db).stderr
     facts = json.loads(inspect("-", snapshot.read_bytes()).stdout)
     assert (facts["revision"], facts["keys"], facts["leases"]) == (revision, 1_205, 4)
@@ -112,10 +114,8 @@ def test_a_snapshot_continues_in_raftudp(tmp_path: Path) -> None:
 
 def test_more_than_the_data_limit_is_refused(tmp_path: Path) -> None:
     """Not even the cluster is created."""
-    file, cluster = (
-        tmp_path / "db",
-        RealCluster(tmp_path, 1, options=["--data-bytes-maximum", "1MiB"]),
-    )
+    file = tmp_path / "db"
+    cluster = RealCluster(tmp_path, 1, options=["--data-bytes-maximum", "1MiB"])
     file.write_bytes(member_file([put(2, b"small"), put(3, b"large", bytes(1_200_000))]))
     cluster.marker_file.unlink(missing_ok=True)
     try:

@@ -134,7 +134,8 @@ def test_patroni_keeps_its_primary_and_fails_over(cluster: LocalCluster, tmp_pat
     """
     client = cluster.client(timeout=60)
     token = add_token(client, "patroni", rights_from(["/service/"], ["/service/"], []))
-    first, second = Database("first", tmp_path), Database("second", tmp_path)
+    first = Database("first", tmp_path)
+    second = Database("second", tmp_path)
     with ExitStack() as stack:
         port = stack.enter_context(server(cluster))
         etcd3 = {"hosts": f"127.0.0.1:{port}", "username": "patroni", "password": token}

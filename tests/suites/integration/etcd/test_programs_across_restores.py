@@ -80,7 +80,8 @@ def test_async_watches_end_and_mirrors_follow(administrator: Administrator) -> N
 
 def test_a_leader_and_all_leases_go_on(administrator: Administrator) -> None:
     """Also a lease that is younger than the backup."""
-    client, tokens = administrator.client, []
+    client = administrator.client
+    tokens = []
 
     def lead(held: Held) -> None:
         tokens.append(held.token)

@@ -84,9 +84,11 @@ def test_a_restore_of_a_cluster_in_use(interfaces: Interfaces) -> None:
     revision = client.put("a", "earlier").revision
     with ExitStack() as stack:
         enter = stack.enter_context
-        lock, mirror = enter(client.lock("mine", ttl=TIMEOUT_S)), enter(client.mirror("a"))
+        lock = enter(client.lock("mine", ttl=TIMEOUT_S))
+        mirror = enter(client.mirror("a"))
         enter(client.present("here", "yes", ttl=2))
-        watch, events = enter(client.watch("a")), enter(http.watch("prefix=a&after=now"))
+        watch = enter(client.watch("a"))
+        events = enter(http.watch("prefix=a&after=now"))
         stream = enter(etcd.open("POST /v3/watch", {"create_request": KEY})).getresponse()
         responses = (json.loads(line)["result"] for line in stream)
         assert next(watch) and next(events).name == "ready" and next(responses)["created"]

@@ -26,7 +26,8 @@ HOUR_S = 3_600
 
 def check_restored(client: Client, file: Path) -> None:
     """The cluster has the keys of the backup, with higher revisions and their whole time."""
-    facts, items = backup_file.verify(file), client.list()
+    facts = backup_file.verify(file)
+    items = client.list()
     saved = [item for item in backup_file.items(file) if not item.key.startswith(LOCK_PREFIX)]
     assert [(*item[:2], item.create_revision, item.version, item.lease) for item in items] == [
         (*item[:2], item.create_revision, item.version, item.lease) for item in saved
@@ -38,7 +39,8 @@ def check_restored(client: Client, file: Path) -> None:
 
 def test_one_write_has_one_revision_above_those_of_version_0_5(tmp_path: Path) -> None:
     """The old cluster counts only log indexes. It goes on after the backup."""
-    file, old = tmp_path / "backup", RealCluster(tmp_path, 1)
+    file = tmp_path / "backup"
+    old = RealCluster(tmp_path, 1)
     old.sources["ss-0"] = released_source("0.5.0")
     with old:
         run_program("0.5.0", old, "count")

@@ -80,7 +80,8 @@ def test_watches_count_for_the_limit_until_they_end(cluster: LocalCluster) -> No
 
 def test_many_watches_resume_and_get_the_next_event(client: Grpc) -> None:
     """Each gets both events once and in order, although they are large for one stream."""
-    count, values = 1_500, [bytes(300), bytes(2_000)]
+    count = 1_500
+    values = [bytes(300), bytes(2_000)]
     first = client("Put", key=b"crowd/a", value=values[0]).header.revision
     got: dict[int, list[bytes]] = {number: [] for number in range(count)}
     with client.stream("Watch") as stream:

@@ -22,7 +22,8 @@ def test_users_with_passwords_and_certificates(cluster: LocalCluster, tmp_path: 
         '[users."some one"]\nwrite = ["own/"]'
     )
     authority = Authority(tmp_path, "authority")
-    own, declared = authority.issue("server"), authority.issue("some one")
+    own = authority.issue("server")
+    declared = authority.issue("some one")
     options = ("--tls-certificate-file", own[0], "--tls-key-file", own[1], "--client-cert-auth")
     options += ("--tls-client-ca-file", authority.file, "--users-file", users)
     with server(cluster, *options) as port:

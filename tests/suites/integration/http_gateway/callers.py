@@ -96,7 +96,8 @@ def https(port: int, token: str | None, context: ssl.SSLContext) -> Http:
 
 def write_certificate(file: Path) -> ssl.SSLContext:
     """Write a new certificate with its key. The result trusts only this one."""
-    key, name = Ed25519PrivateKey.generate(), x509.Name.from_rfc4514_string("CN=test")
+    key = Ed25519PrivateKey.generate()
+    name = x509.Name.from_rfc4514_string("CN=test")
     validity = datetime(2000, 1, 1), datetime(2100, 1, 1)
     address = x509.SubjectAlternativeName([x509.IPAddress(ip_address("127.0.0.1"))])
     builder = x509.CertificateBuilder(name, name, key.public_key(), 1, *validity)

@@ -38,7 +38,8 @@ def test_a_changed_token_file_and_a_stop(cluster: LocalCluster, tmp_path: Path) 
     file.write_text(f"{'a' * 16}\r\n{'b' * 16}\r\n", "utf-16")
     options = ("--token-file", str(file), "--allow-host", "Store.example")
     with gateway_process(cluster, *options) as ((port, _), process):
-        old, new = Http(port, "a" * 16), Http(port, "b" * 16)
+        old = Http(port, "a" * 16)
+        new = Http(port, "b" * 16)
         assert old("POST /v1/locks/a?ttl=100", None, {"Host": "store.example"}).status == 200
         file.write_text("b" * 16, "utf-8-sig")
         until(lambda: old("GET /v1/keys").status == 401)

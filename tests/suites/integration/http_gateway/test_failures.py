@@ -71,7 +71,8 @@ def test_without_a_quorum(cluster: LocalCluster, http: Http, reader: Http) -> No
 
 def test_after_a_recovery(cluster: LocalCluster, http: Http) -> None:
     """An old ETag matches nothing, and a watch starts again."""
-    etag, survivor = write(cluster, http), cluster.leader()
+    etag = write(cluster, http)
+    survivor = cluster.leader()
     cluster.wipe(*(name for name in cluster.names if name != survivor))
     marker = ("--marker", str(cluster.marker_file))
     raftudp(

@@ -74,12 +74,11 @@ def site(
     request: pytest.FixtureRequest,
 ) -> Iterator[Site]:
     """A new nginx, which sends its first request to the first gateway."""
-    (port,), context = free_ports(1, socket.SOCK_STREAM), write_certificate(tmp_path / "tls.pem")
-    ports, file, errors = (
-        [http.port for http, _ in gateways],
-        tmp_path / "conf",
-        tmp_path / "errors",
-    )
+    (port,) = free_ports(1, socket.SOCK_STREAM)
+    context = write_certificate(tmp_path / "tls.pem")
+    ports = [http.port for http, _ in gateways]
+    file = tmp_path / "conf"
+    errors = tmp_path / "errors"
     file.write_text(configuration(tmp_path, port, ports, getattr(request, "param", "75s")))
     with subprocess.Popen([NGINX, "-p", tmp_path, "-c", file, "-e", errors]) as nginx:
         try:

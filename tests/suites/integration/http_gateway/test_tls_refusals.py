@@ -51,8 +51,11 @@ def test_each_refusal_has_its_reason(
     tmp_path: Path, run: Callable[..., None], version: ssl.TLSVersion
 ) -> None:
     """Each is counted, and logged once. A connection that sends nothing is no refusal."""
-    authority, crl, log_file = Authority(tmp_path, "ca"), tmp_path / "crl", tmp_path / "log"
-    (own, key), revoked = authority.issue("server"), authority.issue("revoked")
+    authority = Authority(tmp_path, "ca")
+    crl = tmp_path / "crl"
+    log_file = tmp_path / "log"
+    own, key = authority.issue("server")
+    revoked = authority.issue("revoked")
     crl.write_bytes(authority.revoke(revoked[0]))
     settings = GatewaySettings(
         (), None, tmp_path, tls_key_file=key, tls_client_ca_file=authority.file, client_crl_file=crl
@@ -63,7 +66,8 @@ def test_each_refusal_has_its_reason(
 
     def client(pair: tuple[Path, Path], trusted: Path = authority.file) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname, context.maximum_version = False, version
+        context.check_hostname = False
+        context.maximum_version = version
         context.load_verify_locations(trusted)
         context.load_cert_chain(*pair)
         return context
@@ -78,7 +82,8 @@ def test_each_refusal_has_its_reason(
     }
 
     async def serve(log: GatewayLog) -> None:
-        listener, refusals = socket.create_server(("127.0.0.1", 0)), TlsRefusals(log)
+        listener = socket.create_server(("127.0.0.1", 0))
+        refusals = TlsRefusals(log)
         address = listener.getsockname()
         accepting = TlsListener(listener, Greeter, certificate, refusals, log)
         socket.create_connection(address).close()

@@ -80,7 +80,8 @@ def test_no_token_reaches_the_records(access: Access, http: Http, client: Client
 
 def test_no_prefix_covers_the_lock_of_a_restore(access: Access, http: Http) -> None:
     """A token could otherwise prevent a restore, or let two run at once."""
-    caller, path = Http(http.port, access("add r --write r")), f"/v1/locks/{LOCK}"
+    caller = Http(http.port, access("add r --write r"))
+    path = f"/v1/locks/{LOCK}"
     assert caller(f"POST {path}").status == 403
     held = f"{path}?token={http(f'POST {path}?ttl=100')['token']}"
     assert caller(f"PUT {held}&ttl=5").status == caller(f"DELETE {held}").status == 403
@@ -173,14 +174,16 @@ def test_audit_lines_have_no_value_or_secret(
 
 def test_a_code_works_once_at_any_gateway(reports: Http, cluster: LocalCluster) -> None:
     """Its cookie has the rights of the token, and can't be changed or extended."""
-    body, host = {"code": reports("POST /v1/codes")["code"]}, {"Host": "localhost"}
+    body = {"code": reports("POST /v1/codes")["code"]}
+    host = {"Host": "localhost"}
     with LocalGateway(cluster, port=0) as other, ThreadPoolExecutor(4) as threads:
         answers = list(
             threads.map(lambda _: Http(other.port)("POST /v1/session", body, host), range(4))
         )
     (accepted,) = [answer for answer in answers if answer.status == 200]
     assert "HttpOnly" in accepted.headers["Set-Cookie"]
-    browser, cookie = Http(reports.port), {**cookie_of(accepted), **host}
+    browser = Http(reports.port)
+    cookie = {**cookie_of(accepted), **host}
     assert browser("POST /v1/session", body).status == 401
     assert browser("GET /v1/session", None, cookie)["write"] == ["reports/"]
     assert browser("GET /v1/keys/secret", None, cookie).status == 403

@@ -58,7 +58,8 @@ def test_watchers_that_come_and_go_get_each_change_once(
         start = next(events).id
 
     def read(per_connection: int) -> list[int]:
-        values, position = [], start
+        values = []
+        position = start
         for _ in range(600 // per_connection):
             with http.watch("prefix=count", position) as events:
                 for event in islice(events, per_connection):

@@ -248,7 +248,8 @@ def why(site: Site) -> str:
 
 
 def false_alarms(site: Site, step: Step) -> Iterator[object]:
-    finding, causes = json.loads(why(site)), {step.cause}
+    finding = json.loads(why(site))
+    causes = {step.cause}
     if step.cause == "none":
         causes |= BUSY_CAUSES
         if site.unplanned_elections() >= 3:  # each lost machine can have been the leader

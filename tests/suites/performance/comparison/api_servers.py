@@ -38,7 +38,8 @@ class Caller:
     """Has its own connection and its own objects. A failed request ends the benchmark."""
 
     def __init__(self, api: Api, numbers: range) -> None:
-        self._api, self._names = api, [f"load-{number}" for number in numbers]
+        self._api = api
+        self._names = [f"load-{number}" for number in numbers]
         self._paths = cycle(f"{CONFIG_MAPS}/{name}" for name in self._names)
 
     def create(self) -> None:
@@ -46,7 +47,8 @@ class Caller:
             self._api.text("POST", CONFIG_MAPS, new_object(CONFIG_MAPS, name) | new_data())
 
     def patch(self, seconds: float) -> int:
-        count, deadline = 0, time.monotonic() + seconds
+        count = 0
+        deadline = time.monotonic() + seconds
         while time.monotonic() < deadline:
             self._api.text("PATCH", next(self._paths), new_data())
             count += 1

@@ -28,7 +28,8 @@ def commit() -> str:
 
 def machine() -> str:
     model = re.search(r"^model name\s*: (.*)$", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
-    name, kernel = model[1] if model else platform.machine(), platform.release().partition("-")[0]
+    name = model[1] if model else platform.machine()
+    kernel = platform.release().partition("-")[0]
     return f"{len(os.sched_getaffinity(0))} processors ({name}), Linux {kernel}"
 
 

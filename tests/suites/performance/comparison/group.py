@@ -12,7 +12,8 @@ from tests.suites.performance.measuring import AbsentError, processor_s
 from tests.suites.performance.report.data import Rounds, key_of
 from tests.suites.performance.sides import Side
 
-PAUSE_S, PAUSES_MAXIMUM = 0.1, 10
+PAUSE_S = 0.1
+PAUSES_MAXIMUM = 10
 IDLE_SHARE = 0.35
 """Both sides count as idle if they use less of a processor during a pause."""
 

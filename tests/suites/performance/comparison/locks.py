@@ -19,7 +19,8 @@ from tests.suites.performance.sides import Etcd, Raftudp, output_of
 
 WARM_UP = (("new-names", 8, 3), ("one-name", 8, 2), ("watch", 1, 1))
 """Loads, callers and seconds. Java compiles only the code that it runs often."""
-WARM_UP_BATCHES, BATCH_NODES = 30, 200
+WARM_UP_BATCHES = 30
+BATCH_NODES = 200
 
 
 class Caller(NamedTuple):

@@ -23,7 +23,9 @@ INTERVAL_S = 0.01
 BEFORE_S = (0.5, 1.5)
 """The signal comes at a random time in this range, so that it is not in step with any timer."""
 AFTER_S = 0.3
-BUSY, QUIET, VALUE = "busy", "quiet", b"v" * 64
+BUSY = "busy"
+QUIET = "quiet"
+VALUE = b"v" * 64
 
 
 class RaftudpCaller:
@@ -121,7 +123,9 @@ async def _write_steadily(writer: Caller) -> AsyncIterator[int]:
 
 async def _measure(new_caller: Callable[[], Caller], leader: Popen[Any]) -> Values:
     """Stop the leader under a writer and two watches, each with a client of its own."""
-    puts, busy, quiet = Arrivals(), Arrivals(), Arrivals()
+    puts = Arrivals()
+    busy = Arrivals()
+    quiet = Arrivals()
     async with AsyncExitStack() as stack, asyncio.TaskGroup() as group:
         await (writer := new_caller()).connect(stack)
         tasks = []

@@ -75,7 +75,8 @@ class Data:
     """What each cluster must have."""
 
     def __init__(self, keys: int) -> None:
-        self.keys, self.last_key = keys, key_of(keys - 1)
+        self.keys = keys
+        self.last_key = key_of(keys - 1)
         self._checksum = checksum((key, value_of(key)) for key in map(key_of, range(keys)))
 
     def verify(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
@@ -92,7 +93,9 @@ class Data:
 def run(*commands: Sequence[str], source: Path = ROOT, poll_s: float = POLL_S) -> int:
     """Run them at the same time. Returns the most memory of one. Raises AbsentError."""
     with ExitStack() as stack:
-        log, processes, most_bytes = stack.enter_context(tempfile.TemporaryFile("w+")), [], 0
+        log = stack.enter_context(tempfile.TemporaryFile("w+"))
+        processes = []
+        most_bytes = 0
         for words in commands:
             process = subprocess.Popen(
                 words,
@@ -127,13 +130,15 @@ class Ours(Raftudp):
 
     def __init__(self, data: Data, source: Path = ROOT) -> None:
         super().__init__(on_disk=True, source=source)
-        self._data, self._term = data, 0
+        self._data = data
+        self._term = 0
 
     def start(self) -> None:
         pass
 
     def restore(self, file: Path) -> Result:
-        cluster, began_s = self.cluster, begin()
+        cluster = self.cluster
+        began_s = begin()
         for name in cluster.names:
             cluster.start(name)
         used = self._command("restore", str(file), f"--marker={cluster.marker_file}")
@@ -181,7 +186,8 @@ class Ours(Raftudp):
     def _new_terms(self) -> int:
         cluster = self.cluster
         terms = {line["term"] for name in cluster.names for line in cluster.lines(name, "timeout")}
-        before, self._term = self._term, len(terms)
+        before = self._term
+        self._term = len(terms)
         return self._term - before
 
 
@@ -190,7 +196,8 @@ class Theirs(Etcd):
 
     def __init__(self, data: Data, members: int = 3) -> None:
         super().__init__(members)
-        self._data, self._term = data, 1
+        self._data = data
+        self._term = 1
 
     def start(self) -> None:
         pass
@@ -212,7 +219,8 @@ class Theirs(Etcd):
         return self._when_serving(began_s, used)
 
     def back_up(self, file: Path) -> Result:
-        leader, began_s = f"--endpoints={find_leader(self._clients)}", begin()
+        leader = f"--endpoints={find_leader(self._clients)}"
+        began_s = begin()
         used = run([etcd_program("etcdctl"), leader, "snapshot", "save", str(file)])
         return Result(time.monotonic() - began_s, self._new_terms(), used)
 
@@ -269,7 +277,8 @@ class Theirs(Etcd):
         return answer
 
     def _new_terms(self) -> int:
-        before, self._term = self._term, self._read_last(*self._clients).header.raft_term
+        before = self._term
+        self._term = self._read_last(*self._clients).header.raft_term
         return self._term - before
 
 
@@ -321,7 +330,8 @@ def release_round(source: Path, data: Data, snapshot: Path) -> Values:
     backup = snapshot.with_name("backup")
     with Ours(data, source) as side:
         results = {"move": side.restore(snapshot), "backup": side.back_up(backup)}
-    words, began_s = [sys.executable, "-m", "raftudp", "inspect", str(backup)], begin()
+    words = [sys.executable, "-m", "raftudp", "inspect", str(backup)]
+    began_s = begin()
     used = run(words, source=source, poll_s=SHORT_POLL_S)
     results["inspect"] = Result(time.monotonic() - began_s, 0, used)
     with Ours(data, source) as side:

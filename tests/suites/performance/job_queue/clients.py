@@ -57,7 +57,8 @@ class RaftudpClient(StoreClient):
         from raftudp import Client
 
         self._client = Client(options.servers, key_file=options.key_file, timeout=TIMEOUT_S)
-        self._key, self._prefix = f"{options.name}/counter", f"{options.name}/jobs/"
+        self._key = f"{options.name}/counter"
+        self._prefix = f"{options.name}/jobs/"
         self._queue = self._client.queue(self._prefix, str, ttl=TTL_S)
 
     @staticmethod

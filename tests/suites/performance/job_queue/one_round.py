@@ -197,7 +197,8 @@ class Round:
         self._wait_for(lambda: sum(self._operations) >= count, "the jobs to run")
 
     def _wait_for(self, condition: Callable[[], object], what: str) -> None:
-        deadline_s, check_s = time.monotonic() + TIMEOUT_S, 0.0
+        deadline_s = time.monotonic() + TIMEOUT_S
+        check_s = 0.0
         while not condition():
             if (now_s := time.monotonic()) > deadline_s:
                 sys.exit(f"waited {TIMEOUT_S} s for {what}")

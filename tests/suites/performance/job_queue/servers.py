@@ -89,7 +89,9 @@ class ZooKeeper(Peer):
 
     def start(self) -> None:
         ports = free_ports(9, socket.SOCK_STREAM)
-        clients, peers, elections = ports[:3], ports[3:6], ports[6:]
+        clients = ports[:3]
+        peers = ports[3:6]
+        elections = ports[6:]
         members = [f"server.{n + 1}=127.0.0.1:{peers[n]}:{elections[n]}" for n in range(3)]
         for number, port in enumerate(clients, 1):
             (data := self.directory / f"zookeeper-{number}").mkdir()

@@ -22,7 +22,8 @@ class Cluster:
     """Three replicas with default settings, and a client on a fourth host."""
 
     def __init__(self, hosts: Hosts, *, on_disk: bool = False) -> None:
-        self.hosts, self._on_disk = hosts, on_disk
+        self.hosts = hosts
+        self._on_disk = on_disk
         key_file = hosts.directory / "key"
         key_file.write_text(secrets.token_hex(32))
         key_file.chmod(0o600)

@@ -23,10 +23,12 @@ PAUSE_S = 0.01
 class RaftudpCaller:
     def __init__(self, place: dict[str, Any], key: str, stack: ExitStack) -> None:
         client = stack.enter_context(Client(**place, timeout=TIMEOUT_S))
-        self.put, self.get = partial(client.put, key, VALUE), partial(client.get, key)
+        self.put = partial(client.put, key, VALUE)
+        self.get = partial(client.get, key)
         self.watch = lambda: stack.enter_context(client.watch(key, exact=True))
         lock = client.lock(key, ttl=TIMEOUT_S)
-        self.acquire, self.release = lock.acquire, lock.release
+        self.acquire = lock.acquire
+        self.release = lock.release
 
 
 class EtcdCaller:
@@ -37,7 +39,8 @@ class EtcdCaller:
 
         options = [("grpc.use_local_subchannel_pool", 1), ("grpc.enable_http_proxy", 0)]
         self._channel = stack.enter_context(grpc.insecure_channel(place["leader"], options))
-        self._key, self._stack = key.encode(), stack
+        self._key = key.encode()
+        self._stack = stack
         self.put = self._call("etcdserverpb.KV/Put", pb.PutRequest(key=self._key, value=VALUE))
         self.get = self._call("etcdserverpb.KV/Range", pb.RangeRequest(key=self._key))
         granted = self._call("etcdserverpb.Lease/LeaseGrant", pb.LeaseGrantRequest(TTL=3_600))()

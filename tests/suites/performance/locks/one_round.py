@@ -46,7 +46,8 @@ def tokens_rise(turns: Iterable[Turn]) -> bool:
 def rate_per_s(turns: Iterable[Turn], start_s: float, end_s: float) -> float:
     """From the last turn before this time to the first after it, so that no turn counts in part."""
     times_s = sorted(turn.time_s for turn in turns)
-    first, last = bisect(times_s, start_s) - 1, bisect(times_s, end_s)
+    first = bisect(times_s, start_s) - 1
+    last = bisect(times_s, end_s)
     return (last - first) / (times_s[last] - times_s[first])
 
 
@@ -94,7 +95,8 @@ def _follow(client: Any, options: Namespace, _place: int) -> list[float]:
 
 def _change(client: Any, options: Namespace, _place: int) -> None:
     """Each value is the time at which its write began."""
-    began_s, end_s = 0.0, _wait_for_all() + options.seconds
+    began_s = 0.0
+    end_s = _wait_for_all() + options.seconds
     while began_s < end_s:
         began_s = time.monotonic()
         client.put(options.name, b"%064f" % began_s)

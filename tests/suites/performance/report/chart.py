@@ -12,8 +12,11 @@ from math import ceil, log2
 from tests.suites.performance.report.data import Results
 from tests.suites.performance.report.sections import headlines
 
-WIDTH, TOP, ROW_HEIGHT = 820, 44, 28
-MIDDLE, HALF_AXIS = 550, 225
+WIDTH = 820
+TOP = 44
+ROW_HEIGHT = 28
+MIDDLE = 550
+HALF_AXIS = 225
 STYLE = """\
 <style>
 svg { font: 14px sans-serif }
@@ -47,7 +50,8 @@ def chart_text(results: Results) -> str:
         _text(WIDTH // 2, bottom + 50, LEGEND, "middle"),
     ]
     for step in range(-doublings, doublings + 1):
-        x, label = x_of(2**step), f"{2 ** abs(step)}&#215;" if step else "equal"
+        x = x_of(2**step)
+        label = f"{2 ** abs(step)}&#215;" if step else "equal"
         parts.append(f'<path class="grid" d="M{x} {TOP}V{bottom}"/>')
         parts.append(_text(x, bottom + 20, label, "middle"))
     for place, row in enumerate(rows):

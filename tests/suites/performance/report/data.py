@@ -65,5 +65,6 @@ def mean_text(values: Sequence[float], unit: str = "") -> str:
 
 
 def spread_text(values: Sequence[float], unit: str = "") -> str:
-    least, most = number_text(min(values)), number_text(max(values))
+    least = number_text(min(values))
+    most = number_text(max(values))
     return mean_text(values, unit) + ("" if least == most else f" ({least} to {most})")

@@ -9,7 +9,10 @@ from typing import NamedTuple
 from tests.suites.performance.report.data import Results
 from tests.suites.performance.report.rows import Compared, Row
 
-ETCD, ZOOKEEPER, RELEASE, TWO_WRITES = "etcd", "ZooKeeper", "baseline release", "two writes"
+ETCD = "etcd"
+ZOOKEEPER = "ZooKeeper"
+RELEASE = "baseline release"
+TWO_WRITES = "two writes"
 LOCKS = (
     Row("lock-one-name-1", "1 caller, one name", headline="a lock, taken by one caller"),
     Row("lock-new-names-1", "1 caller, a new name each time"),
@@ -340,6 +343,7 @@ def headlines(results: Results) -> list[Headline]:
     for section in SECTIONS:
         for row in section.rows:
             if row.headline and (one := row.compared(results)):
-                other, machine = row.peer or section.other, results[row.load].machine
+                other = row.peer or section.other
+                machine = results[row.load].machine
                 by_title[row.headline].append(Headline(row.headline, other, one, machine))
     return [min(rows, key=lambda row: row.compared.advantage.mean) for rows in by_title.values()]

@@ -40,7 +40,8 @@ class Estimate(NamedTuple):
     def of(cls, ours: Sequence[float], theirs: Sequence[float]) -> Estimate:
         """Divides round by round, because the speed of the machine affects both sides of one."""
         logs = [log(our / their) for our, their in zip(ours, theirs, strict=True)]
-        mean, rounds = fmean(logs), len(logs)
+        mean = fmean(logs)
+        rounds = len(logs)
         error = student_t(rounds - 1) * stdev(logs) / sqrt(rounds) if rounds > 1 else inf
         return cls(exp(mean), exp(mean - error), exp(mean + error))
 

@@ -42,7 +42,8 @@ class HttpLock:
         asked = time.monotonic()
         if (answer := self._request("POST", f"ttl={self._ttl_s}&wait=10")) is None:
             return None
-        self._token, self._until = answer["token"], asked + answer["left_s"]
+        self._token = answer["token"]
+        self._until = asked + answer["left_s"]
         return Grant(answer["token"], self._until)
 
     def guaranteed_until(self) -> float:
@@ -61,7 +62,8 @@ class HttpLock:
     cut_off = paused  # a gateway can't tell them apart
 
     def release(self) -> None:
-        token, self._token = self._token, None
+        token = self._token
+        self._token = None
         if token and not self._request("DELETE", f"token={token}"):
             self._request("DELETE", f"token={token}")  # at the other gateway
 

@@ -70,7 +70,8 @@ class RenewalReader:
     def __init__(self) -> None:
         self._preface_bytes = len(PREFACE)
         self._headers = Decoder()
-        self._sent, self._received = bytearray(), bytearray()
+        self._sent = bytearray()
+        self._received = bytearray()
         self._requests: dict[int, bytearray] = defaultdict(bytearray)
         self._answers: dict[int, bytearray] = defaultdict(bytearray)
         self._asked: dict[int, deque[float]] = {}

@@ -12,7 +12,8 @@ from statistics import median, quantiles
 from tests.suites.performance.measuring import resident_bytes
 from tests.suites.programs.soak.installation import Installation
 
-SAMPLE_S, SHOW_S = 2, 60
+SAMPLE_S = 2
+SHOW_S = 60
 COMPACTIONS_MINIMUM = 9
 SAMPLES_MINIMUM = 15
 TOLERANCES = {"MiB": (1.05, 8), "files": (1, 4), "ms": (1.5, 10)}
@@ -37,7 +38,8 @@ class Levels:
     def __init__(self, installation: Installation) -> None:
         self.latencies_s: list[float] = []
         """Of the updates since the last sample. The load adds them."""
-        self._installation, self._report = installation, installation.report
+        self._installation = installation
+        self._report = installation.report
         self._samples: list[dict[str, float]] = []
         self._earlier_compactions = 0
         self._next_shown = 0.0
@@ -46,7 +48,8 @@ class Levels:
         """Wait, and take one sample."""
         time.sleep(SAMPLE_S)
         sample = self._resources()
-        latencies_s, self.latencies_s = self.latencies_s, []
+        latencies_s = self.latencies_s
+        self.latencies_s = []
         if latencies_s:
             sample["median update ms"] = round(median(latencies_s) * 1e3, 1)
             sample["slowest update ms"] = round(max(latencies_s) * 1e3, 1)
@@ -79,7 +82,8 @@ class Levels:
 
     def end_phase(self, title: str, *, must_be_level: bool) -> None:
         """Print the figures since the last call."""
-        samples, self._samples = self._samples, []
+        samples = self._samples
+        self._samples = []
         compactions = self._compactions() - self._earlier_compactions
         self._earlier_compactions += compactions
         self._report.show(f"{title}, {compactions} compactions; the median of each third:")

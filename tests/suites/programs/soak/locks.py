@@ -278,7 +278,8 @@ class ExpiringLock(JudgedLock):
             return
         # Also if only a later renewal has confirmed the hold. The previous holder waits for this.
         self._began[contender.name] = hold.began
-        release, silence = self.installation.release, next(self._silences)
+        release = self.installation.release
+        silence = next(self._silences)
         self.report.log("holders", f"{self._name}: {contender.name} is {silence}")
         with _silenced(contender, silence):
             while max(self._began.values()) <= hold.began:

@@ -117,7 +117,8 @@ class Patroni(Program):
             while not self.stopping.wait(0.1):
                 # An insert into a standby would fill its log with errors.
                 if not connection.execute("select pg_is_in_recovery()").fetchone()[0]:
-                    number, before = next(self._numbers), self.primary
+                    number = next(self._numbers)
+                    before = self.primary
                     (timeline,) = connection.execute(INSERT, [number]).fetchone()
                     self._record(number, Primary(int(timeline, 16), database.name), before)
 
@@ -167,7 +168,8 @@ class Patroni(Program):
 
         def settled() -> tuple[str, str] | None:
             sync = json.loads(self.value("sync") or "{}")
-            primary, standby = sync.get("leader"), sync.get("sync_standby")
+            primary = sync.get("leader")
+            standby = sync.get("sync_standby")
             if standby not in self._processes or primary != self.value("leader"):
                 return None
             query = "select count(*) from pg_stat_replication where state = 'streaming'"

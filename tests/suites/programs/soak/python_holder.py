@@ -29,12 +29,14 @@ def take_leased_key(client: Client, name: str, ttl_s: int) -> None:
 
 
 def hold(held: Held | Lease, fencing_number: int) -> None:
-    now, left_s = time.monotonic(), held.left_s
+    now = time.monotonic()
+    left_s = held.left_s
     print(f"{fencing_number} {now + left_s}")
     while (request := input()) != "release":
         if request != "until":
             drop_answers(request == "cut off")
-        now, left_s = time.monotonic(), held.left_s
+        now = time.monotonic()
+        left_s = held.left_s
         print(now + left_s if left_s > 0 else "lost")
 
 

@@ -70,7 +70,8 @@ class PythonLock:
             return
         has_ended = not self._ask(b"release")
         if has_ended or self._release != self._installation.release:
-            process, self._process = self._process, None
+            process = self._process
+            self._process = None
             process.communicate()
             assert process.returncode <= 0, "the holder has failed: see python-lock.log"
 

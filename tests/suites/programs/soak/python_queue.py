@@ -87,7 +87,8 @@ class PythonQueue(Program):
 
     def _disturb(self) -> None:
         """Hit a worker that has a job."""
-        client, claims = self.installation.client, []
+        client = self.installation.client
+        claims = []
         if self.stopping.wait(2):
             return
         with suppress(ClientError):
@@ -120,7 +121,8 @@ class PythonQueue(Program):
         names = self.installation.client.list_names("queue/", timeout=PROGRESS_S)
         places = [name.decode().split("/")[1:3] for name in names]
         copies = Counter(job for place, job in places if place in ("waiting", "running", "done"))
-        lost, twice = added - copies.keys(), [job for job, count in copies.items() if count > 1]
+        lost = added - copies.keys()
+        twice = [job for job, count in copies.items() if count > 1]
         assert not lost, f"these jobs are lost: {lost}"
         assert not twice, f"these jobs were finished twice, or will be: {twice}"
         return {job for place, job in places if place == "done"}

@@ -73,7 +73,8 @@ class Schedule:
 
     def _fault(self) -> None:
         """Each kind occurs before any is repeated. It hits the leader more often than others."""
-        installation, choice = self._installation, self._random.choice
+        installation = self._installation
+        choice = self._random.choice
         if not self._unused_faults:
             self._unused_faults = self._random.sample(FAULTS, len(FAULTS))
         fault = self._unused_faults.pop()

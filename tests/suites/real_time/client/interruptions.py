@@ -17,7 +17,9 @@ from raftudp.client.connection.link import Link
 @contextmanager
 def thread_paused(monkeypatch: pytest.MonkeyPatch) -> Iterator[threading.Event]:
     """Hold the thread of the session in its next turn, as a debugger can. The event is set then."""
-    is_held, goes_on, turn = threading.Event(), threading.Event(), Link.turn
+    is_held = threading.Event()
+    goes_on = threading.Event()
+    turn = Link.turn
     monkeypatch.setattr(Link, "turn", lambda link: is_held.set() or (goes_on.wait() and turn(link)))
     monkeypatch.setattr("raftudp.client.connection.session_thread.STANDSTILL_CHECK_S", 0.01)
     try:

@@ -204,7 +204,8 @@ def test_a_lock_object_can_be_used_after_ctrl_c(servers: ScriptedServers) -> Non
 
 def test_ctrl_c_before_the_answer_leaves_no_lock(servers: ScriptedServers) -> None:
     """The servers execute the write after its caller has gone."""
-    main, has_gone = threading.get_ident(), threading.Event()
+    main = threading.get_ident()
+    has_gone = threading.Event()
 
     def interrupt(*_: object) -> None:
         if not has_gone.is_set():
@@ -308,7 +309,9 @@ def hold(client: Client, begun: threading.Event, leave: threading.Event) -> None
 
 def test_a_closed_client_releases_a_lock_when_its_block_ends(servers: ScriptedServers) -> None:
     """The block is told, and another client can't get the lock before it has ended."""
-    client, begun, leave = Client(servers.addresses, key=KEY), threading.Event(), threading.Event()
+    client = Client(servers.addresses, key=KEY)
+    begun = threading.Event()
+    leave = threading.Event()
     thread = threading.Thread(target=hold, args=(client, begun, leave))
     thread.start()
     begun.wait()
@@ -325,7 +328,9 @@ def test_a_late_release_of_a_closed_client_is_repeated(
     servers: ScriptedServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The block ends long after the client was closed, and the first request is lost."""
-    clock, readings, requests = session_thread.monotonic_us, threading.Semaphore(0), count()
+    clock = session_thread.monotonic_us
+    readings = threading.Semaphore(0)
+    requests = count()
 
     def later_us() -> int:
         readings.release()
@@ -350,7 +355,8 @@ def test_asyncio_releases_the_locks_of_a_closed_client(servers: ScriptedServers)
                 await held.lost.wait()
                 assert taken(servers)
 
-        begun, client = asyncio.Event(), AsyncClient(servers.addresses, key=KEY)
+        begun = asyncio.Event()
+        client = AsyncClient(servers.addresses, key=KEY)
         task = asyncio.create_task(work())
         await begun.wait()
         await client.close()

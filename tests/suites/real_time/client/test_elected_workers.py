@@ -154,7 +154,8 @@ def test_a_process_that_ends_keeps_the_key_of_its_successor(servers: ScriptedSer
 def test_a_key_that_cannot_be_renewed_is_reported_once(caplog: pytest.LogCaptureFixture) -> None:
     """The next attempt comes soon. After a success, the next failure is reported again."""
     presence = Presence("k", "v", 600)
-    renewal, usual_s = presence.request, presence.pause_s
+    renewal = presence.request
+    usual_s = presence.pause_s
     presence.begin(Written(5, "id"))
     for times in (1, 2):
         for _ in range(3):
@@ -178,7 +179,9 @@ def test_a_key_that_may_have_been_created_again_is_deleted_by_its_value() -> Non
 
 def test_a_cancelled_worker_keeps_its_lock_until_it_has_stopped(servers: ScriptedServers) -> None:
     """Also if it is cancelled again meanwhile. Otherwise two workers could run at once."""
-    leads, stops, may_end = asyncio.Event(), asyncio.Event(), asyncio.Event()
+    leads = asyncio.Event()
+    stops = asyncio.Event()
+    may_end = asyncio.Event()
 
     async def work(_held: AsyncHeld) -> None:
         leads.set()

@@ -109,7 +109,8 @@ async def test_a_contended_lock_takes_three_requests(client: Holder) -> None:
 
     holders: dict[int, Holder] = {}
     async with Holder(client.replicas) as other:
-        requests, _ = record_requests(client), record_requests(other)
+        requests = record_requests(client)
+        _ = record_requests(other)
         await asyncio.gather(loop(client), loop(other))
     assert [holders[token] for token in sorted(holders)] == [client, other] * 3
     assert requests == [PutWithTtl, Release, *[ReadChanges, PutWithTtl, Release] * 2]

@@ -64,7 +64,8 @@ async def test_wrong_arguments_are_explained(client: Holder) -> None:
 @with_holder
 async def test_many_leases_share_requests(client: Holder) -> None:
     """Also if they began at different times."""
-    tasks, kept = len(asyncio.all_tasks()), []
+    tasks = len(asyncio.all_tasks())
+    kept = []
     async with AsyncExitStack() as blocks:
         for _ in range(2 * RENEWALS_MAXIMUM):
             kept.append(await blocks.enter_async_context(client.lease(TTL_S)))
@@ -103,7 +104,8 @@ async def test_failed_renewals_are_repeated_until_the_time_is_over(client: Holde
         await client.pass_time(TTL_S - 1)
         assert not lease.lost.is_set()
         await client.pass_time(1)
-        renewals, client.is_cut_off = client.renewals, False
+        renewals = client.renewals
+        client.is_cut_off = False
         await client.pass_time(1)
         assert lease.lost.is_set() and client.renewals == renewals
         with pytest.raises(LeaseNotFound, match="no renewal was confirmed"):

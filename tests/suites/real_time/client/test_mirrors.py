@@ -22,7 +22,8 @@ from tests.client.world import RECOVERED, once, refuses
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
 Contents = dict[bytes, bytes]
-BEFORE, AFTER = {b"a": b"1", b"b": b"2"}, {b"b": b"3", b"c": b"4"}
+BEFORE = {b"a": b"1", b"b": b"2"}
+AFTER = {b"b": b"3", b"c": b"4"}
 
 
 @pytest.fixture

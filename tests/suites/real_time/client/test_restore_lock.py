@@ -93,7 +93,8 @@ def test_the_lock_is_released_without_progress_but_not_during_a_computation(
     with closing(RestoreLock(client, SETTINGS._replace(clock=clock))) as lock:
         lock.take()
         with lock.computing():
-            clock.return_value, calls = 1, clock.call_count
+            clock.return_value = 1
+            calls = clock.call_count
             wait_until(lambda: clock.call_count > calls + 2)
             assert other.get(RESTORE_LOCK)
         clock.return_value = 2

@@ -173,7 +173,8 @@ def test_a_thread_that_was_turned_away_frees_no_later_holder(
 ) -> None:
     """Before its `finally`, the holder changes, and the thread uses another lock."""
     with Client(servers.addresses, key=KEY) as client, ThreadPoolExecutor(1) as pool:
-        lock, other = client.lock("n", ttl=TTL_S), client.lock("other", ttl=TTL_S)
+        lock = client.lock("n", ttl=TTL_S)
+        other = client.lock("other", ttl=TTL_S)
         first = lock if is_shared else client.lock("n", ttl=TTL_S)
         pool.submit(first.acquire).result()
         assert not lock.acquire(blocking=False)
@@ -315,7 +316,8 @@ def test_a_caller_that_was_turned_away_frees_no_task(servers: ScriptedServers) -
 
     async def run() -> None:
         async with AsyncClient(servers.addresses, key=KEY) as client:
-            lock, loop = client.lock("n", ttl=TTL_S), asyncio.get_running_loop()
+            lock = client.lock("n", ttl=TTL_S)
+            loop = asyncio.get_running_loop()
             async with lock:
                 with pytest.raises(RuntimeError):
                     await asyncio.create_task(in_task(lock))

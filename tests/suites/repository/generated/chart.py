@@ -28,7 +28,8 @@ class ChartValue:
 
 def parse(text: str) -> ChartValue:
     """All values, as the fields of one. A parser of YAML would drop the comments."""
-    parents, comment = [(-1, ChartValue(""))], ""
+    parents = [(-1, ChartValue(""))]
+    comment = ""
     for line in filter(None, text.splitlines()):
         if line.lstrip().startswith("#"):
             comment += line.lstrip()[1:]

@@ -134,7 +134,8 @@ def encode(fields: Iterable[HeaderField]) -> bytes:
 def _encoded_integer(number: int, mask: int) -> bytes:
     if number < mask:
         return bytes([number])
-    digits, rest = [mask], number - mask
+    digits = [mask]
+    rest = number - mask
     while rest >= 0x80:
         digits.append(0x80 | rest & 0x7F)
         rest >>= 7

@@ -265,10 +265,13 @@ class Http2Connection:
         self._credit.begin(self._now_s)
 
     def _read_frames(self) -> None:
-        data, at, self._needed_bytes = self._input, self._at, HEAD_BYTES
+        data = self._input
+        at = self._at
+        self._needed_bytes = HEAD_BYTES
         while at + HEAD_BYTES <= len(data) and self._work < WORK_MAXIMUM:
             length_and_kind, flags, stream_id = HEAD.unpack_from(data, at)
-            length, kind = length_and_kind >> 8, length_and_kind & 0xFF
+            length = length_and_kind >> 8
+            kind = length_and_kind & 0xFF
             if length > FRAME_BYTES_MAXIMUM:
                 raise ProtocolViolation(
                     Reason.FRAME_SIZE_ERROR, "a frame is larger than 16,384 bytes"
@@ -277,7 +280,8 @@ class Http2Connection:
             if end > len(data):
                 self._needed_bytes = HEAD_BYTES + length
                 break
-            payload, at = data[at + HEAD_BYTES : end], end
+            payload = data[at + HEAD_BYTES : end]
+            at = end
             stream_id &= NUMBER_MAXIMUM
             self._work += 1 + (length >> 10)
             if self._block is not None:
@@ -309,7 +313,8 @@ class Http2Connection:
         self._credit.spend(floods.RESET_COST, self._now_s)
 
     def _read_data(self, flags: int, stream_id: int, payload: bytes) -> None:
-        stream, size_bytes = self._stream(stream_id), len(payload)
+        stream = self._stream(stream_id)
+        size_bytes = len(payload)
         self._receive_window -= size_bytes
         if self._receive_window < 0:
             raise ProtocolViolation(

@@ -75,7 +75,8 @@ class Credit:
         """Use up some credit. Raises ProtocolViolation if nothing is left."""
         earned = self.earned + (now_s - self._spent_at_s) * CREDIT_PER_SECOND
         self._left = min(self._left + earned, self.maximum) - cost
-        self.earned, self._spent_at_s = 0, now_s
+        self.earned = 0
+        self._spent_at_s = now_s
         if self._left < 0:
             raise ProtocolViolation(
                 Reason.ENHANCE_YOUR_CALM, "too many frames that ask for nothing"

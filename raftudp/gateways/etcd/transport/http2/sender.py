@@ -64,11 +64,14 @@ class Sender:
     def add_headers(self, stream_id: int, block: bytes, flags: int) -> None:
         """Send a block of headers."""
         if self._block_start:
-            block, self._block_start = self._block_start + block, b""
+            block = self._block_start + block
+            self._block_start = b""
         kind = HEADERS
         while len(block) > FRAME_BYTES_MAXIMUM:
             self.add(kind, flags, stream_id, block[:FRAME_BYTES_MAXIMUM])
-            kind, flags, block = CONTINUATION, 0, block[FRAME_BYTES_MAXIMUM:]
+            kind = CONTINUATION
+            flags = 0
+            block = block[FRAME_BYTES_MAXIMUM:]
         self._frames += HEAD.pack(len(block) << 8 | kind, flags | END_HEADERS, stream_id), block
         self._credit.earned += FRAME_COST
 
@@ -94,7 +97,8 @@ class Sender:
     def drop(self, stream: Stream) -> None:
         """Discard a stream's unsent data."""
         self._ready.pop(stream, None)
-        stream.unsent, stream.unsent_bytes = None, 0
+        stream.unsent = None
+        stream.unsent_bytes = 0
 
     @property
     def has_data(self) -> bool:
@@ -162,7 +166,8 @@ class Sender:
         """Set the initial send window of streams, and adjust the windows of the open `streams` by
         the difference. Raises ProtocolViolation if a window becomes too large.
         """
-        difference, self.initial_window = size_bytes - self.initial_window, size_bytes
+        difference = size_bytes - self.initial_window
+        self.initial_window = size_bytes
         if difference and not all(self.widen_stream(each, difference) for each in streams):
             raise ProtocolViolation(
                 Reason.FLOW_CONTROL_ERROR, "the window of a stream is too large"
@@ -172,4 +177,5 @@ class Sender:
         """Handle the client's setting for the maximum size of the HPACK dynamic table."""
         # The gateway uses no table of headers, but must confirm a smaller one (RFC 7541, 4.2).
         if size_bytes < self._table_bytes:
-            self._table_bytes, self._block_start = 0, EMPTY_TABLE
+            self._table_bytes = 0
+            self._block_start = EMPTY_TABLE

@@ -37,7 +37,8 @@ KEYS = "/registry/configmaps/default/"
 
 def installation_with_certificates(directory: Path) -> Installation:
     """Its etcd gateways are set up as the manual says."""
-    installation, authority = Installation(directory, NEW), Authority(directory, "ca")
+    installation = Installation(directory, NEW)
+    authority = Authority(directory, "ca")
     authority.issue("server")
     authority.issue("client")
     (directory / "users.toml").write_text(
@@ -224,7 +225,8 @@ class ControlPlane(Program):
             with self._controllers.outage():
                 yield
                 self._controllers.kill_leader()  # the manual says to restart it
-            found, saved = self._objects_of(self._servers[0]), self._backups[backup]
+            found = self._objects_of(self._servers[0])
+            saved = self._backups[backup]
             wrong = [
                 name
                 for name in saved

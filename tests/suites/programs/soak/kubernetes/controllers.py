@@ -54,7 +54,8 @@ class Controllers:
     def __init__(
         self, report: Report, servers: Sequence[Kubernetes], options: Sequence[str]
     ) -> None:
-        self._report, self._server = report, servers[0]
+        self._report = report
+        self._server = servers[0]
         self._managers = [ControllerManager(server, options) for server in servers]
         self._is_outage = False
         self._mutex = threading.Lock()

@@ -15,7 +15,8 @@ from tests.suites.programs.kubernetes import FAILURES, Api, Kubernetes, Refused
 from tests.suites.programs.soak.report import Report
 from tests.suites.programs.workloads import CONFIG_MAPS, new_object
 
-FAILED_WRITES, LISTS = "Kubernetes: failed writes", "Kubernetes: lists of watchers"
+FAILED_WRITES = "Kubernetes: failed writes"
+LISTS = "Kubernetes: lists of watchers"
 SELECTED = f"{CONFIG_MAPS}?labelSelector=test=soak"
 BUSY_OBJECTS = 5
 """So many objects of each writer get half of its updates."""
@@ -27,7 +28,8 @@ class State(NamedTuple):
 
     @classmethod
     def of(cls, item: Any) -> State:
-        name, counter = item["metadata"]["name"], int(item["data"]["counter"])
+        name = item["metadata"]["name"]
+        counter = int(item["data"]["counter"])
         assert item["data"] == _data(name, counter), f"{name} has data that nobody wrote"
         return cls(counter, int(item["metadata"]["resourceVersion"]))
 
@@ -68,7 +70,8 @@ class Writer:
         self.updates = 0
         self.busy = threading.Lock()
         """Held until the result of an update is known."""
-        self._report, self._stopping = report, stopping
+        self._report = report
+        self._stopping = stopping
         self._connections = self._connect(servers)
         self._api = next(self._connections)
 
@@ -107,7 +110,8 @@ class Writer:
                 return
 
     def _attempt(self, name: str) -> State:
-        known, path = self.acknowledged.get(name), f"{CONFIG_MAPS}/{name}?timeout=10s"
+        known = self.acknowledged.get(name)
+        path = f"{CONFIG_MAPS}/{name}?timeout=10s"
         counter = known.counter + 1 if known else 0
         item = {**new_object(CONFIG_MAPS, name, test="soak"), "data": _data(name, counter)}
         try:
@@ -136,7 +140,8 @@ class Watcher:
     def __init__(self, report: Report, server: Kubernetes, name: str) -> None:
         self.name = name
         self.seen: dict[str, State] = {}
-        self._report, self._server = report, server
+        self._report = report
+        self._server = server
         self._version = 0
 
     def watch(self) -> None:
@@ -154,7 +159,8 @@ class Watcher:
             if item["code"] == HTTPStatus.GONE:
                 self._version = 0
             return
-        name, state = item["metadata"]["name"], State.of(item)
+        name = item["metadata"]["name"]
+        state = State.of(item)
         before = self.seen.get(name)
         is_next = before and state.counter == before.counter + 1 and state.version > self._version
         if kind != "MODIFIED" or not is_next:
