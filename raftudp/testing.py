@@ -77,7 +77,7 @@ class _SharedCluster:
         if self.has_variables:  # a new cluster has other ports
             _use(cluster, self._variables)
         self.tests += 1
-        for mirror in [*pytest_run.mirrors.values()]:
+        for mirror in list(pytest_run.mirrors.values()):
             with suppress(RaftudpError):  # it is closed, or its client is
                 mirror.sync()
         return cluster

@@ -36,7 +36,7 @@ def folders_for(files: Iterable[str]) -> list[str]:
     """The folders that test these files and their importers. The main parts if no file is given."""
     paths = [Path(file) for file in files]
     paths += importers_of(paths)
-    names = {name for path in paths for name in _names_for(path)} or {*MAIN_PARTS}
+    names = {name for path in paths for name in _names_for(path)} or set(MAIN_PARTS)
     if "client" in names and paths:
         names.add("suites/real_time/client")
     # Only these tests show that a queue or a command works with real replicas.

@@ -49,7 +49,7 @@ def pytest_load_initial_conftests(args: list[str]) -> None:
         args.insert(0, "--color=no")
     elif os.environ.get("FORCE_COLOR"):
         args.insert(0, "--color=yes")
-    for name in [*filter(REMOVED.fullmatch, os.environ)]:
+    for name in list(filter(REMOVED.fullmatch, os.environ)):
         del os.environ[name]
     os.environ.update(FIXED)
     os.environ["TMPDIR"] = tempfile.tempdir = _temporary_folder()

@@ -38,7 +38,7 @@ class InMemoryLink(Link):
         servers: Sequence[str] = (),
     ) -> None:
         self._node_names = {node.address: node.name for node in replicas.nodes.values()}
-        super().__init__(servers or [*self._node_names], None, places, wake, lambda _: None)
+        super().__init__(servers or list(self._node_names), None, places, wake, lambda _: None)
         self._replicas = replicas
         self._wake = wake
         port = len(replicas.receivers) + 1

@@ -83,7 +83,7 @@ def _connected(
 ) -> Iterator[Client]:
     with (
         explaining("raftudp access", fields, as_json=as_json),
-        Client([*client_addresses(servers)], key_file=key_file) as client,
+        Client(list(client_addresses(servers)), key_file=key_file) as client,
     ):
         try:
             yield client
@@ -217,7 +217,7 @@ def list_command(*, servers: str, key_file: Path | None, as_json: bool) -> None:
 
 
 def _print_table(titles: list[str], rows: Iterable[list[str]]) -> None:
-    lines = [titles, *([*map(visible, row)] for row in rows)]
+    lines = [titles, *(list(map(visible, row)) for row in rows)]
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     for line in lines:
         click.echo("  ".join(map(str.ljust, line, widths)).rstrip())
@@ -237,7 +237,7 @@ def _cells(record: TokenRecord | None) -> list[str]:
     if record is None:
         return ["-", "-", "-", "the record can't be read"]
     rights = _right_cells(record.rights)
-    ends = [*map(_end, record.hashes)]
+    ends = list(map(_end, record.hashes))
     return [*rights, f"old: {ends[0]}, new: {ends[-1]}" if len(ends) > 1 else "".join(ends)]
 
 

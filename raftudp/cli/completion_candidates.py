@@ -58,7 +58,7 @@ def candidates_of(main: click.Command | None, before: list[str], letters: str) -
     if letters.startswith("-"):
         options = (*CONNECTION_OPTIONS, JSON.name, HELP.name)
         found += [option for option in options if option.startswith(letters)]
-    return [*dict.fromkeys(found)]
+    return list(dict.fromkeys(found))
 
 
 def _by_click(command: click.Command, before: list[str], letters: str) -> list[str]:

@@ -104,7 +104,7 @@ _FIELDS: Final = (
 )
 @click.option(
     "--leases",
-    type=click.Choice([*map(str, LeaseMode)]),
+    type=click.Choice(list(map(str, LeaseMode))),
     help="unexpired: living leases stay with their present keys, and those that have ended or run"
     " out since the backup don't come back. live: living leases stay, and all others come back."
     " none: living leases stay, and no other comes back. backup: the backup's leases replace the"
@@ -281,8 +281,8 @@ def _check_combination(
 
 def _kept_prefixes(texts: Sequence[str]) -> tuple[bytes, ...]:
     """Check the values of --keep, and return them as sorted prefixes. Raises WrongSettings."""
-    prefixes = sorted({*map(os.fsencode, texts)})
-    sizes = [*map(len, prefixes)]
+    prefixes = sorted(set(map(os.fsencode, texts)))
+    sizes = list(map(len, prefixes))
     if b"" in prefixes:
         raise WrongSettings("--keep is empty, so no key would be restored: give it a prefix")
     if any(

@@ -144,7 +144,7 @@ class _ServersOption(Option):
 @option("--replay", "--seed", type=click.IntRange(0), metavar="SEED", help="Run only this seed.")
 @option(
     "--scene",
-    type=click.Choice([*SCENES]),
+    type=click.Choice(list(SCENES)),
     metavar="NAME",
     help=f"Run a short script that shows how Raft works, not random runs: {', '.join(SCENES)}.",
 )

@@ -64,7 +64,7 @@ def timeline(*, files: tuple[str, ...], output: Path) -> None:
         hints = hints_for_up("timeline") if "-" in names else []
         raise click.ClickException("\n".join([*notes, NOTHING_FOUND, *hints]))
     servers = sorted({event.server for event in found})
-    if missing := sorted({event.other for event in found if event.other} - {*servers}):
+    if missing := sorted({event.other for event in found if event.other} - set(servers)):
         notes.append(f"there are no log lines of {listed(missing)}: give all logs")
     for note in notes:
         click.echo(note, err=True)

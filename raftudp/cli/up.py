@@ -461,7 +461,7 @@ def _is_found(cluster: LocalCluster) -> bool:
         return False
     servers = {part.rpartition("=")[2] for part in found.servers.split(",")}
     is_own_key = found.key_file == str(cluster.key_file.absolute())
-    return is_own_key and servers == {*cluster.addresses.values()}
+    return is_own_key and servers == set(cluster.addresses.values())
 
 
 def _places(cluster: LocalCluster) -> str:

@@ -135,7 +135,7 @@ class LowLevelMethods(BlockingBase):
     def grant_leases(self, ttls_ms: Mapping[int, int], *, timeout: float) -> None:
         """Create leases with these IDs. Those that exist are renewed."""
         grants = (GrantLease(*lease) for lease in ttls_ms.items())
-        while some := [*islice(grants, SESSION_OUTSTANDING_MAXIMUM)]:
+        while some := list(islice(grants, SESSION_OUTSTANDING_MAXIMUM)):
             existing = _try_all(self, some, timeout)
             expired = _try_all(self, [KeepLease(grant.lease) for grant in existing], timeout)
             _try_all(self, [GrantLease(one.lease, ttls_ms[one.lease]) for one in expired], timeout)

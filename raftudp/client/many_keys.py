@@ -45,7 +45,7 @@ def keys_with_ttl(
     while some := remaining[at : at + count]:
         at = at + len(some)
         count = LIFETIMES_AT_A_TIME
-        answers = run_blocking(client._results_of, [*map(calls.lifetime, some)], timeout_s)
+        answers = run_blocking(client._results_of, list(map(calls.lifetime, some)), timeout_s)
         for key, answer in zip(some, answers, strict=True):
             told = calls.value_or_raise(answer, LifetimeAnswer)
             if told.left_us is not None:

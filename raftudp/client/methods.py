@@ -218,8 +218,8 @@ def lifetimes(
     """Like `lifetime`, for many keys. Only the blocking client has it."""
     remaining = iter(keys)
     timeout_s = calls.call_timeout(timeout, client._timeout_s)
-    while some := [*islice(remaining, LIFETIMES_AT_A_TIME)]:
-        answers = run_blocking(client._results_of, [*map(calls.lifetime, some)], timeout_s)
+    while some := list(islice(remaining, LIFETIMES_AT_A_TIME)):
+        answers = run_blocking(client._results_of, list(map(calls.lifetime, some)), timeout_s)
         for key, answer in zip(some, answers, strict=True):
             left_us = calls.value_or_raise(answer, LifetimeAnswer).left_us
             yield key, None if left_us is None else left_us / 1_000_000
@@ -418,7 +418,7 @@ async def lease_info(
 
 
 async def leases(client: ClientBase, *, timeout: float | None) -> list[int]:
-    return [*(await keyspace_of(client).leases(timeout=timeout)).leases]
+    return list((await keyspace_of(client).leases(timeout=timeout)).leases)
 
 
 # ---- servers
@@ -453,7 +453,7 @@ async def _answers(
     """The result of `ask_diagnosis` or `ask_history`, which a subclass may override."""
 
     def fits(result: object) -> bool:
-        return isinstance(result, Mapping) and {*map(type, result.values())} <= {kind}
+        return isinstance(result, Mapping) and set(map(type, result.values())) <= {kind}
 
     return await call_override(client, question, fits, servers)
 

@@ -477,7 +477,7 @@ def _check_transaction(transaction: Transaction) -> None:
             f" {count:,}"
         )
     changed = [*[key for key, _ in puts], *deletes]
-    if len({*changed}) < len(changed):
+    if len(set(changed)) < len(changed):
         twice = next(key for key, times in Counter(changed).items() if times > 1)
         raise InvalidRequest(f"a transaction can change a key only once: {twice!r}")
     size_bytes = sum([len(value) for _, value in puts])

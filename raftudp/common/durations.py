@@ -21,7 +21,7 @@ def parse_duration(text: str) -> float:
     if _PARTS.fullmatch(text):
         parts = _PART.findall(text)
         units = [unit for _, unit in parts]
-        if len({*units}) == len(units):
+        if len(set(units)) == len(units):
             return sum(float(number) * _UNITS_S[unit] for number, unit in parts)
     try:
         return float(text)

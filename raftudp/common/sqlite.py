@@ -37,6 +37,8 @@ def replace_rows(database: Connection, table: str, rows: Sequence[Sequence[objec
     marks = f"({','.join('?' * len(rows[0]))})"
     # There are only two sizes, because each cached statement keeps its last values in memory.
     rest = len(rows) - len(rows) % _STATEMENT_ROWS
-    groups = ([*chain(*rows[at : at + _STATEMENT_ROWS])] for at in range(0, rest, _STATEMENT_ROWS))
+    groups = (
+        list(chain(*rows[at : at + _STATEMENT_ROWS])) for at in range(0, rest, _STATEMENT_ROWS)
+    )
     database.executemany(start + ",".join([marks] * _STATEMENT_ROWS), groups)
     database.executemany(start + marks, rows[rest:])

@@ -55,7 +55,7 @@ def resolve_advice(unresolved: Mapping[str, str], *, is_in_pod: bool) -> str:
     """What to do about names that can't be resolved. `unresolved` has the reasons by address."""
     if not is_in_pod:
         return "Check the spelling and the name server, or use IP addresses"
-    if {*unresolved.values()} == {NOT_ANSWERED}:
+    if set(unresolved.values()) == {NOT_ANSWERED}:
         return (
             "Check that the DNS of Kubernetes runs, that this pod's dnsPolicy uses it, and that"
             " network policies allow egress to port 53"

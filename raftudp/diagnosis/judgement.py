@@ -209,7 +209,9 @@ def _with_versions(evidence: Evidence) -> Finding:
     found = _cluster(evidence)
     if not found.is_loss and (names := versions.left_behind(evidence)):
         behind = advice.LEFT_BEHIND.found(servers=names)
-        is_symptom = found.cause in ("member-apart", "catching-up") and {*found.servers} <= {*names}
+        is_symptom = found.cause in ("member-apart", "catching-up") and set(found.servers) <= set(
+            names
+        )
         if is_symptom or not found.is_urgent or found.cause == "members-apart":
             return behind
         return found.then(behind._replace(cause=""))
@@ -325,7 +327,7 @@ def _with_data(evidence: Evidence) -> Finding:
     if leader is None:
         return _no_leader(evidence, voters)
     found = next(filter(None, _with_leader(evidence, leader)))
-    if not (refused := [*_refused_files(evidence)]):
+    if not (refused := list(_refused_files(evidence))):
         return found
     files = reduce(Finding.then, [*refused, advice.REPAIR_FILES.found()])
     # Another problem can last for days, and must not hide that a removed user still gets in.
@@ -429,7 +431,7 @@ def _no_majority(evidence: Evidence, voters: Voters) -> Finding:
 
 def _no_leader(evidence: Evidence, voters: Voters) -> Finding:
     cut_off = evidence.processes.cut_off if evidence.processes else ()
-    if cut_off and max(1, len({*voters.answering} - {*cut_off})) < voters.needed:
+    if cut_off and max(1, len(set(voters.answering) - set(cut_off))) < voters.needed:
         # No election can succeed, so there is no reason to wait for one.
         return advice.MEMBERS_APART.found(servers=voters.answering)._replace(is_urgent=True)
     if evidence.silent_leader:
@@ -631,7 +633,7 @@ def _absent_members(evidence: Evidence, leader: StatusAnswer) -> Iterator[Findin
         yield _missing(advice.ONLY_COPY, evidence, outside, members=members, leader=leader.name)
     if apart := [n for n in evidence.heard_us if n in answers and not _is_heard(evidence, n)]:
         yield versions.ignored_members(leader, [answers[name] for name in apart])
-        if evidence.figure(DISK_WAIT).keys() >= {*apart}:
+        if evidence.figure(DISK_WAIT).keys() >= set(apart):
             yield _disks_behind(evidence)  # a follower stops answering if its disk hangs for long
         unexplained = [name for name in apart if not _has_just_started(evidence, name)]
         case = advice.MEMBER_APART if unexplained else advice.JUST_STARTED
@@ -1007,7 +1009,7 @@ def _missing(case: Case, evidence: Evidence, silent: Sequence[str], **facts: obj
     if (
         are_stopped
         and evidence.processes is None
-        and {*names} <= dict(evidence.site.servers).keys()
+        and set(names) <= dict(evidence.site.servers).keys()
     ):
         how += f" at {Names(evidence.addresses[name] for name in names)}"  # they may run elsewhere
     found = case.found(
@@ -1366,7 +1368,7 @@ def _wipe(evidence: Evidence, names: Collection[str]) -> Finding | None:
     """
     stopped = evidence.processes.stopped if evidence.processes else ()
     holding = {name for name, answer in evidence.answers.items() if has_log(answer)}
-    holding |= {*stopped} & {*evidence.may_have_data}
+    holding |= set(stopped) & set(evidence.may_have_data)
     voters = Voters(evidence)
     members = evidence.members or evidence.addresses
     voting = (
@@ -1378,7 +1380,7 @@ def _wipe(evidence: Evidence, names: Collection[str]) -> Finding | None:
         return None
     if voting.isdisjoint(names) and any(answer.name not in names for answer in evidence.newest):
         return None  # they don't vote, and another server has data that is as recent
-    unknown = Names(sorted((members.keys() & evidence.may_have_data) - holding - {*names}))
+    unknown = Names(sorted((members.keys() & evidence.may_have_data) - holding - set(names)))
     unless = f", unless {unknown} still {unknown:has|have} data" if unknown else ""
     case = advice.WOULD_LOSE_QUORUM if others else advice.WOULD_LOSE_ALL
     found = case.found(servers=others, unless=unless, needed=needed, members=len(members))

@@ -74,7 +74,7 @@ def run_world(world: World) -> RunResult | Failed:
     try:
         return world.run()
     except Exception as error:  # every failure of a run is a result here
-        recent_events = tuple(map(line, [*world.recent_events][-LAST_EVENTS:]))
+        recent_events = tuple(map(line, list(world.recent_events)[-LAST_EVENTS:]))
         return Failed(world.seed, *describe(error), recent_events)
 
 

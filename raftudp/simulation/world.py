@@ -701,7 +701,7 @@ class World:
             store = process.state_machine.store
             leases = {lease_id(name) for name, _ in store.leases.times.records.items()}
             timed = [key for key, _ in store.ttls.records.items()]
-            if (leases, timed) != ({*model.keyspace.leases}, model.timed_keys):
+            if (leases, timed) != (set(model.keyspace.leases), model.timed_keys):
                 raise Violation("store", f"{process.name} has timers for {sorted(leases)}, {timed}")
 
     def _check_machine(self, models: Mapping[Cluster, Model], done: Sequence[Done]) -> None:

@@ -23,7 +23,7 @@ def in_causal_order(events: Sequence[Event], servers: int, tolerance_us: int) ->
     """Move each event that precedes its cause by less than `tolerance_us` to just after that
     cause. Delays can add up along a chain of causes. The events of one server keep their order.
     """
-    ordered = [*events]
+    ordered = list(events)
     for _ in range(_LINKS):
         times_us: dict[tuple[str, str, int], list[int]] = defaultdict(list)
         for event in ordered:

@@ -176,7 +176,7 @@ def _log_fields(
 
 def _is_own_line(found: Mapping[str, Any]) -> bool:
     event = found.get("event")
-    return isinstance(event, str) and event.isidentifier() and {"timestamp", "level"} <= {*found}
+    return isinstance(event, str) and event.isidentifier() and {"timestamp", "level"} <= set(found)
 
 
 def time_of(facts: Mapping[str, Any]) -> datetime | None:

@@ -112,7 +112,7 @@ def test_wrong_usage_creates_nothing(
 ) -> None:
     """The error says what is wrong."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("sys.path", [*sys.path])  # `--machine` adds the working directory
+    monkeypatch.setattr("sys.path", list(sys.path))  # `--machine` adds the working directory
     done = CommandRunner().invoke(main, line.split())
     assert done.exit_code == 2 and text in done.stderr
     assert not done.stdout and not any(tmp_path.iterdir())

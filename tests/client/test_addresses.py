@@ -100,7 +100,7 @@ THIRD = ("10.0.0.3", 6000)
 
 def resolved_to(*found: SocketAddress) -> ScriptedAddresses:
     """The addresses of a client that has resolved the name `one`."""
-    addresses = ScriptedAddresses({"one": [*found]})
+    addresses = ScriptedAddresses({"one": list(found)})
     addresses.address_of("one:6000", 0)
     addresses.end_all()
     return addresses

@@ -48,7 +48,7 @@ class TwoJobs:
         self.run(self.client.delete("q/claims/a"))
 
     def contents(self) -> list[Any]:
-        return [*self.run(self.client.list("q/"))]
+        return list(self.run(self.client.list("q/")))
 
     def keys(self) -> set[str]:
         return {item.key.decode().removeprefix("q/") for item in self.contents()}

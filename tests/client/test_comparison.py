@@ -88,7 +88,7 @@ def test_servers_that_can_not_be_compared() -> None:
         "is empty",
     ]
     progress = begin(FakeCluster(dismissed={"ss-2"}).status())
-    assert [*asked(progress)] == SERVERS[:2]
+    assert list(asked(progress)) == SERVERS[:2]
 
 
 def test_a_server_that_is_behind() -> None:
@@ -98,7 +98,7 @@ def test_a_server_that_is_behind() -> None:
     progress = begin()
     late = answers((4, True, GOOD), (3, True, b""), (4, True, b""))
     assert progress.receive(late, TIMEOUT_US) is None
-    assert [*asked(progress)] == SERVERS[1:]
+    assert list(asked(progress)) == SERVERS[1:]
     late = answers((4, True, GOOD), (3, True, b""), (4, True, GOOD))
     assert progress.receive(late, TIMEOUT_US - 1) is None
     found = progress.receive(late, TIMEOUT_US)

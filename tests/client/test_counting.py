@@ -58,7 +58,7 @@ def test_a_lease_that_ends_before_the_write_is_replaced(client: Any, run: Any) -
 
     client.before = revoke
     assert run(client.increment("n", ttl=60)) == 1
-    assert [run(client.get("n")).lease] == [*run(client.leases())]
+    assert [run(client.get("n")).lease] == list(run(client.leases()))
 
 
 @pytest.mark.parametrize("ttl", [None, 60])

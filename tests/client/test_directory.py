@@ -40,7 +40,7 @@ def test_the_leader_that_an_empty_server_names_is_asked_too() -> None:
     answer = cluster.status()[0].answer
     assert answer is not None and not answer.membership.members
     directory.learn({A: answer})
-    assert [*timeouts(directory, A)] == [B]
+    assert list(timeouts(directory, A)) == [B]
 
 
 def test_a_server_that_was_stopped_is_expected_to_be_silent() -> None:

@@ -70,7 +70,7 @@ def test_mocks_have_the_methods_that_the_reference_leaves_out(silent_server: str
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
 def test_help_refers_only_to_exported_names(kind: type) -> None:
     """A user can't look up the others."""
-    assert {*re.findall(r"See `(\w+)", pydoc.render_doc(kind))} <= {*raftudp.__all__}
+    assert set(re.findall(r"See `(\w+)", pydoc.render_doc(kind))) <= set(raftudp.__all__)
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])

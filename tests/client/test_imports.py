@@ -51,4 +51,4 @@ def test_the_released_steps_of_administration_are_ordinary_methods() -> None:
     """Type checkers, subclasses and mocks would not see methods that are found at run time."""
     steps = {"create_cluster", "found_cluster", "recover_epoch", "open_cluster", "fetch_backup"}
     steps |= {"restore_machine", "raise_token", "list_page", "create_all"}
-    assert steps <= {*dir(raftudp.Client)}
+    assert steps <= set(dir(raftudp.Client))

@@ -210,6 +210,6 @@ def test_a_longer_form_of_a_given_name_is_the_same_server() -> None:
     roster = Roster(("ss-0.ss-service:6000",))
     long = "ss-0.ss-service.raft.svc:6000"
     server = roster.locate(LeaderHint("ss-0", long))
-    assert [*roster.servers.values()] == [server] and server.member_address == long
+    assert list(roster.servers.values()) == [server] and server.member_address == long
     roster.resolution_problem = lambda _: "DNS does not know it"
     assert roster.locate(LeaderHint("ss-0", long)).address == long

@@ -91,8 +91,8 @@ def test_each_kind_of_result_with_a_revision_counts_as_seen() -> None:
     """
     own = [one for one in get_args(results.Value) if one.__module__ == results.__name__]
     kinds = {*own, *(subclass for one in own for subclass in one.__subclasses__())}
-    with_revision = {one for one in kinds if {"revision", "applied_index"} & {*dir(one)}}
-    assert with_revision - {*REVISION_FIELDS} == {results.Changes}
+    with_revision = {one for one in kinds if {"revision", "applied_index"} & set(dir(one))}
+    assert with_revision - set(REVISION_FIELDS) == {results.Changes}
 
 
 @pytest.mark.parametrize(
@@ -226,7 +226,7 @@ def test_the_term_is_known_before_the_result() -> None:
             world.ask(Put(b"first", b"1"))
             assert term_of(world) == term
         world.run_for(INTERVAL_US)
-    assert [*map(type, world["ss-0"].received)].count(Status) == 3
+    assert list(map(type, world["ss-0"].received)).count(Status) == 3
 
 
 def test_the_term_never_falls() -> None:
@@ -270,4 +270,8 @@ def test_a_replica_that_is_behind_is_followed_by_the_leader() -> None:
     world = opened()
     leave_behind(world)
     world.ask(GET)
-    assert [[*map(type, one.received)].count(Read) for one in world.replicas.values()] == [1, 0, 1]
+    assert [list(map(type, one.received)).count(Read) for one in world.replicas.values()] == [
+        1,
+        0,
+        1,
+    ]

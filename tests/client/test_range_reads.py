@@ -56,7 +56,7 @@ class Changing(SessionWorld):
 
     def execute(self, operation: Operation) -> int:
         apply(self.machine, write(next(self._sequences), operation))
-        self.moments[self.machine.revision] = [*self.machine.store.items()]
+        self.moments[self.machine.revision] = list(self.machine.store.items())
         return self.machine.revision
 
     def shuffle(self) -> None:
@@ -79,7 +79,7 @@ class Changing(SessionWorld):
             for item in self.moments[listing.revision]
             if item.key.startswith(wanted.prefix) and item.key > (wanted.after or b"")
         ]
-        assert [*listing.items] == items[: len(listing.items) if listing.more else wanted.limit]
+        assert list(listing.items) == items[: len(listing.items) if listing.more else wanted.limit]
         assert listing.first_applied_index == listing.revision
         return listing
 
@@ -160,7 +160,7 @@ def test_a_list_continues_while_the_level_rises() -> None:
     world.execute(AdvanceRevision(10**9))
     world.shuffle()
     index = world.machine.last_applied  # a replica of 0.6.0 has named it in the first page
-    world.moments[index] = [*world.machine.store.items()]
+    world.moments[index] = list(world.machine.store.items())
     world.execute(Put(b"new", b""))
     world.machine.apply_level(index + 2, ONE_REVISION)
     world.shuffle()

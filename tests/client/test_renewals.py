@@ -61,7 +61,7 @@ def test_renewals_that_arrive_together_share_requests() -> None:
         await settle()
         leader.is_answering.set()
         assert (await first)[0] == {1: 10, 2: 10} and await later == {most + 1: 10}
-        assert leader.requests == [[*range(1, most + 1)], [most + 1], [most + 1]]
+        assert leader.requests == [list(range(1, most + 1)), [most + 1], [most + 1]]
         assert not leader.logged
 
     asyncio.run(main())

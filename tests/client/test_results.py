@@ -92,7 +92,7 @@ def test_what_uses_a_connection_can_not_be_copied(servers: ScriptedServers) -> N
         lambda mirror: "a" in mirror,
         len,
         list,
-        lambda mirror: [*mirror.items()],
+        lambda mirror: list(mirror.items()),
         lambda mirror: mirror.age,
     ],
 )

@@ -492,7 +492,7 @@ def test_a_missing_key_is_named() -> None:
 
 def test_every_condition_of_the_servers_has_an_explanation() -> None:
     """The answers of a server can be from before and after it lost its data, in any combination."""
-    states = [*product(Condition, (None, CLUSTER), (None, 1))]
+    states = list(product(Condition, (None, CLUSTER), (None, 1)))
     for first, second in product(states, states):
         roster = Roster(("host-0", "host-1"))
         for server, state in zip(roster.servers.values(), (first, second), strict=True):

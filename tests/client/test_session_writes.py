@@ -224,7 +224,7 @@ def test_all_writes_end_exactly_once_on_a_bad_network(seed: int, loss: float) ->
     assert all(isinstance(value, Written) for value in values)
     revisions = {value.revision for value in values if isinstance(value, Written)}
     assert len(revisions) == 40
-    items = [*world.state.machine.store.items()]
+    items = list(world.state.machine.store.items())
     assert {item.revision for item in items} == revisions
 
 

@@ -70,7 +70,7 @@ def test_a_follower_at_the_short_name_of_the_leader_is_noticed(operation: Put | 
     """The client then looks for the leader's new IP address."""
     world = with_outdated_dns()
     world.ask(operation, SECOND)
-    assert world.session.roster.take_newly_silent() & {*SHORT} == {SHORT[1]}
+    assert world.session.roster.take_newly_silent() & set(SHORT) == {SHORT[1]}
 
 
 def test_a_silent_server_with_a_short_name_is_named() -> None:

@@ -90,9 +90,9 @@ def types(draw: Any, kinds: tuple[str, ...], depth: int) -> tuple[Any, Any]:
     shapes = ["plain", "plain", "set", "list", "tuple", "dict", "optional", "record"]
     shape = draw(st.sampled_from(shapes)) if depth else "plain"
     if shape == "plain":
-        return draw(st.sampled_from([*(HASHABLE | OTHERS).items()]))
+        return draw(st.sampled_from(list((HASHABLE | OTHERS).items())))
     if shape == "set":
-        hint, values = draw(st.sampled_from([*HASHABLE.items()]))
+        hint, values = draw(st.sampled_from(list(HASHABLE.items())))
         return frozenset[hint], st.frozensets(values, max_size=3)
     if shape == "record":
         cls, fields = draw(classes(draw(st.sampled_from(kinds)), depth - 1))
@@ -148,7 +148,7 @@ def test_any_value_reads_back_equal_or_is_refused(kind: str, data: Any) -> None:
 
 def has_same_items(written: Any, read: Any) -> bool:
     if isinstance(written, dict) and isinstance(read, dict):
-        return has_same_items([*written.items()], [*read.items()])
+        return has_same_items(list(written.items()), list(read.items()))
     if not all(isinstance(one, list | tuple | frozenset) for one in (written, read)):
         return written == read
     if isinstance(read, frozenset):

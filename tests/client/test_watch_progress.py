@@ -57,7 +57,7 @@ def test_a_change_has_the_numbers_of_its_key() -> None:
     taken = list(iter(progress.next_change, None))
     numbers = [(one.create_revision, one.version, one.lease) for one in taken]
     assert numbers == [(2, 3, 77), (2, 4, 0), (0, 0, 0), (12, 1, 0)]
-    assert [*taken[0]] == [b"a", b"1", 4, False] and taken[0]._replace(more=True).lease == 77
+    assert list(taken[0]) == [b"a", b"1", 4, False] and taken[0]._replace(more=True).lease == 77
 
 
 def test_the_position_follows_what_was_taken() -> None:

@@ -86,7 +86,7 @@ class Situation(FakeCluster):
         if "up" in options:
             self.places = self.places._replace(prompt=Prompt.SHELL_OF_UP)
             self.processes = FakeProcessManager(
-                ended={*self.having("stopped")},
+                ended=set(self.having("stopped")),
                 has_disks="disk" in options,
                 failures={n: ProcessFailure(int(s), "why") for n, s in self.having("exit").items()},
                 folders=["/set-aside-000001"] if "set-aside" in options else [],

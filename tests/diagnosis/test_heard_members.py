@@ -30,7 +30,12 @@ def test_the_preview_of_a_recovery_says_which_member_still_runs() -> None:
     confirm = Mock(side_effect=NotDone("no"))
     with pytest.raises(NotDone):
         recover(
-            [*it.addresses.items()], it, it, survivor="ss-0", gone=["ss-1", "ss-2"], confirm=confirm
+            list(it.addresses.items()),
+            it,
+            it,
+            survivor="ss-0",
+            gone=["ss-1", "ss-2"],
+            confirm=confirm,
         )
     preview = "\n".join(confirm.call_args.args[1])
     assert "ss-1 does not answer. When" in preview

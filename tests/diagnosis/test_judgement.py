@@ -27,7 +27,7 @@ def test_no_advice_gives_up_data_that_may_exist(where: str) -> None:
     for servers, marker, has_waited in product(clusters, markers, (False, True)):
         line = f"{' '.join(servers)} | {where} marker={marker}"
         it = Situation(line)
-        stopped = [*it.having("stopped")]
+        stopped = list(it.having("stopped"))
         evidence = Evidence(
             it.status(),
             it.places,
@@ -40,7 +40,7 @@ def test_no_advice_gives_up_data_that_may_exist(where: str) -> None:
         found = judge(evidence)
         words = (explanation_of(evidence, found).command or "").split()
         with_data = {*it.having("leader"), *it.having("data")}
-        assert not {"--gone", "forget", "delete"} & {*words}, line
+        assert not {"--gone", "forget", "delete"} & set(words), line
         if "init" in words:
             assert it.having("empty").keys() == it.servers.keys(), line
             assert "empty=quorum-lost" not in servers, line
@@ -65,7 +65,7 @@ def test_no_advice_gives_up_data_that_may_exist(where: str) -> None:
             assert "already applied" in str(judge(evidence, SkipIndex(4))), line
             may_skip = len(with_data) > 1 and line.count("epoch=2") in (0, len(with_data))
             assert (judge(evidence, SkipIndex(5)) is None) == may_skip, line
-        keeping = with_data | {*(stopped if where == "up disk" else ())}
+        keeping = with_data | set(stopped if where == "up disk" else ())
         for name in keeping:
             assert len(keeping) == 3 or judge(evidence, Wipe([name])), line
 

@@ -16,7 +16,7 @@ from raftudp.server.runtime.marker_file.marker_watch import MarkerWatch
 from tests.server.runtime.server_statuses import LEADER as ALONE
 from tests.shell.fakes import ADDRESSES
 
-SITE = Site([*ADDRESSES.items()], NOWHERE)
+SITE = Site(list(ADDRESSES.items()), NOWHERE)
 
 
 @pytest.mark.parametrize("state", ["unformed", "returning", "no-quorum"])

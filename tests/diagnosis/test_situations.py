@@ -75,13 +75,13 @@ def readiness_of(situation: Situation) -> str:
     status = LEADER._replace(
         identity=ServerId(own.name, own.instance_id),
         is_everyone_empty=all(one and one.cluster is None for one in answers.values()),
-        **{key: getattr(own, key) for key in {*own._fields} & {*LEADER._fields} - {"leader"}},
+        **{key: getattr(own, key) for key in set(own._fields) & set(LEADER._fields) - {"leader"}},
     )
     marker = MarkerWatch(situation, lambda: 0, lambda read: read())
     marker.check(Telemetry("ss-0"), None)
     now_us = 0
     heard = [(name, NEW_POD_US) for name, answer in answers.items() if answer]
-    site = Site([*situation.addresses.items()], situation.places)
+    site = Site(list(situation.addresses.items()), situation.places)
     advise = OwnStateJudge(site, marker, lambda: now_us, lambda: heard)
     now_us = NEW_POD_US
     return advise(own.state, status).line
@@ -97,7 +97,9 @@ def result_of(
     """A situation has no method that changes the marker file or data, so an attempt would fail."""
     settings = CommandSettings(timeout_s=0, key_file="/key")
     try:
-        result = command([*situation.addresses.items()], situation, situation, settings, **options)
+        result = command(
+            list(situation.addresses.items()), situation, situation, settings, **options
+        )
     except ClientError as error:
         return str(error)
     return "\n".join((result.text, *result.notices))
@@ -138,7 +140,7 @@ def test_situation(line: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(explanation, "marker_at", lambda _: situation)
     monkeypatch.setattr(explanation.KubernetesApi, "of_this_pod", lambda **_: situation)
     monkeypatch.setattr(explanation, "stuck_pods", lambda *_: situation.pods)
-    monkeypatch.setattr(explanation, "without_pods", lambda *_: [*situation.having("no-pod")])
+    monkeypatch.setattr(explanation, "without_pods", lambda *_: list(situation.having("no-pod")))
     texts = [f"{reader}: {text}" for reader, text in texts_of(situation) if text]
     for long, short in SHORT.items():
         texts = [text.replace(long, short) for text in texts]

@@ -42,9 +42,9 @@ def encrypt(encryptor: DatagramEncryptor, message: Any, like: object = None) -> 
     """The datagrams or segments of a run, of a message, or of a body that is `like` a message."""
     kind = Kind.REQUEST if datagram_count(like or message)[0] is Part else Kind.SERVER
     if kind is Kind.REQUEST:
-        return [*batches.encrypt_requests(encryptor, SERVER, [((ADDRESS, CLUSTER), message)])]
+        return list(batches.encrypt_requests(encryptor, SERVER, [((ADDRESS, CLUSTER), message)]))
     route = (kind, SERVER, SERVER, CLUSTER)
-    return [*batches.encrypt_messages(encryptor, [((ADDRESS, route), message)])]
+    return list(batches.encrypt_messages(encryptor, [((ADDRESS, route), message)]))
 
 
 def pieces_of(results: Sequence[tuple[Any, Any]]) -> list[object]:

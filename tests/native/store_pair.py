@@ -84,7 +84,7 @@ class Pair:
 def contents(state: ReplicatedState) -> object:
     log = state.history.changes
     history = (log.end, log.size_bytes, log.open_bytes, log.keys, log.records, log.previous)
-    return state.digest(), state.size_bytes, history, [*state.store.leases.index.items()]
+    return state.digest(), state.size_bytes, history, list(state.store.leases.index.items())
 
 
 def random_write(chance: Random, revision: int) -> Operation:
@@ -100,7 +100,7 @@ def random_write(chance: Random, revision: int) -> Operation:
     ]
     steps += [k.PutKey(one, keeps_lease=True), k.PutKey(one, keeps_value=True)]
     compares = [
-        k.Compare(key, b"", k.Target.MOD, chance.choice([*k.Relation]), recent)
+        k.Compare(key, b"", k.Target.MOD, chance.choice(list(k.Relation)), recent)
         for key in (one, other)
     ]
     txn = k.Txn(

@@ -79,9 +79,9 @@ def test_both_decoders_accept_the_same_transactions(encodings, monkeypatch):
         except DecodeError:
             return None
 
-    natively = [*map(decoded, encodings())]
+    natively = list(map(decoded, encodings()))
     monkeypatch.setattr(keyspace, "decode_transaction", None)
-    assert natively == [*map(decoded, encodings())]
+    assert natively == list(map(decoded, encodings()))
     assert any(natively) and not all(natively)
 
 
@@ -94,10 +94,10 @@ def test_puts_are_new_only_if_all_are():
     second = first._replace(sequence=2)
     third = first._replace(sequence=3)
     third = third._replace(operation=PlainPut(b"k", b"v"))
-    assert state.new_small_writes([*map(encode_command, (second, third))]) == (
+    assert state.new_small_writes(list(map(encode_command, (second, third)))) == (
         [second[:3], third[:3]],
         [],
     )
     for other in (first, second, third._replace(opened_at=7), third._replace(operation=TXN)):
-        assert state.new_small_writes([*map(encode_command, (second, other))]) is None
+        assert state.new_small_writes(list(map(encode_command, (second, other)))) is None
     assert state.new_small_writes([]) is None

@@ -71,7 +71,7 @@ def test_random_bytes_are_decoded_in_the_same_way(kind: Kind, body: bytes):
 
 
 def range_page(total: int, keys: list[bytes], records: list[bytes], start: bytes = b"") -> object:
-    return 86, 1, 0, 7, 9, start, (total, (*keys,), (*records,)), False, True
+    return 86, 1, 0, 7, 9, start, (total, tuple(keys), tuple(records)), False, True
 
 
 KEYS = limits.LIST_ITEMS_MAXIMUM
@@ -129,7 +129,7 @@ TRANSFERS = limits.TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM
         (Kind.SERVER, True, (91, 5, 1, 9, 4, 8, 4, PIECES, 1, PIECES - 1, b"x")),
         (Kind.SERVER, False, (91, 5, 1, 9, 4, 8, 4, PIECES + 1, 1, 0, b"x")),
         (Kind.SERVER, True, (92, 5, 1, 9, 4, (*range(2 * RUNS - 1), PIECES))),
-        (Kind.SERVER, False, (92, 5, 1, 9, 4, (*range(2 * RUNS + 2),))),
+        (Kind.SERVER, False, (92, 5, 1, 9, 4, tuple(range(2 * RUNS + 2)))),
         (Kind.SERVER, False, (92, 5, 1, 9, 4, (0, PIECES + 1))),
         (Kind.SERVER, False, (92, 5, 1, 9, 4, (0, 1, 1, 2))),
         (Kind.SERVER, False, (92, 5, 1, 9, 4, (0,))),

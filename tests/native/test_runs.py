@@ -92,7 +92,7 @@ def test_each_piece_has_its_own_counter() -> None:
         comparison.send(parts(64, 1))
     comparison.receive(comparison.send(parts(62, 1)))
     refused, again, rest = comparison.messages(late)
-    assert (refused, again, [*cut(rest)]) == ("replayed", "replayed", [*cut(run)][2:])
+    assert (refused, again, list(cut(rest))) == ("replayed", "replayed", list(cut(run))[2:])
     assert comparison.messages(late) == ["replayed"] * 4
 
 

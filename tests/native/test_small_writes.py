@@ -31,7 +31,7 @@ EXAMPLES = [
 ]
 
 
-@pytest.mark.parametrize("target", [*k.Target][1:])
+@pytest.mark.parametrize("target", list(k.Target)[1:])
 def test_comparisons_of_each_kind_of_record(target):
     """Each relation gives the same result, also for an absent key and a negative lease."""
     pair = Pair()

@@ -388,7 +388,7 @@ class FakeProcessManager:
         confirm(CLUSTER.cluster_id, [f"{survivor} survives"])
         progress("opening")
         self.recovered.append(survivor)
-        self.declared_gone.append([*gone])
+        self.declared_gone.append(list(gone))
         return Recovered(CLUSTER._replace(epoch=2), survivor, is_new=True, notices=("a notice",))
 
     def init(self, confirm: Confirm, progress: Callable[[str], None]) -> CreatedCluster:

@@ -40,12 +40,12 @@ def test_a_fault_of_syntax_is_reported_where_it_is(
     assert outcome(text) == whole
 
 
-@pytest.mark.parametrize("order", [*permutations(("header", "kvs", "count"))])
+@pytest.mark.parametrize("order", list(permutations(("header", "kvs", "count"))))
 def test_the_fields_of_etcd_may_have_any_order(
     monkeypatch: pytest.MonkeyPatch, order: tuple[str, ...]
 ) -> None:
     """Wherever the text ends from which the format is recognised."""
-    keys = dict([*KEYS.items()][:9])
+    keys = dict(list(KEYS.items())[:9])
     answer = {**json.loads(text_in("etcd", keys)), "count": 9}
     text = json.dumps({field: answer[field] for field in order})
     for characters in range(80, len(text), 3):

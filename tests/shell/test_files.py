@@ -135,7 +135,7 @@ def test_a_variable_for_colours_changes_only_colours(
     monkeypatch.setenv(variable, "1")
     run(cluster, line)
     coloured = capsysbinary.readouterr()
-    assert [re.sub(rb"\x1b\[[\d;]*m", b"", text) for text in coloured] == [*plain]
+    assert [re.sub(rb"\x1b\[[\d;]*m", b"", text) for text in coloured] == list(plain)
     if line in ("get k --raw", "ls --values", "export"):
         assert coloured.out == plain.out
     if line in ("ls", "status", "x") and variable == "FORCE_COLOR":

@@ -103,7 +103,7 @@ def test_compare_says_whether_it_was_done(capsys: Captured) -> None:
 def test_a_list_is_one_object(capsys: Captured) -> None:
     """It has the fields of `submit`, and the keys in `items`."""
     _, _, listed = printed_json(capsys, FakeCluster(), "sub w a 1", "sub w b 2", "sub l a")
-    assert {*listed} == {*SUBMIT_FIELDS, "items"}
+    assert set(listed) == {*SUBMIT_FIELDS, "items"}
     assert (listed["key"], listed["revision"]) == ("a", 6)
     assert listed["items"] == [{"key": "a", "value": "1", "revision": 5, **numbers(5)}]
 

@@ -127,7 +127,7 @@ def test_without_a_temporary_directory_the_keys_stay_in_memory(
     for name in ("", ":memory:"):
         with staged_keys.staged_keys(b"p/") as staged:
             staged[b"a"] = b""
-            assert [*staged.wanted()] == [(b"p/a", b"", 1)]
+            assert list(staged.wanted()) == [(b"p/a", b"", 1)]
         assert connect.call_args.args == (name,)
         monkeypatch.setattr(tempfile, "gettempdir", Mock(side_effect=FileNotFoundError))
 

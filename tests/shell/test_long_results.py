@@ -62,11 +62,12 @@ def test_pages_are_joined(capsys: Captured) -> None:
     run(cluster, "ls", "store ss-0")
     run(cluster, "ls", "store ss-0", as_json=True)
     *texts, listed, stored = capsys.readouterr().out.splitlines()
-    assert [line.split()[0] for line in texts if line[0].isdigit()] == ["10", *"0123456789"] * 1 + [
-        *"0123456789"
-    ]
+    assert [line.split()[0] for line in texts if line[0].isdigit()] == [
+        "10",
+        *"0123456789",
+    ] * 1 + list("0123456789")
     for line in (listed, stored):
-        assert [item["key"] for item in json.loads(line)["items"]] == [*"0123456789"]
+        assert [item["key"] for item in json.loads(line)["items"]] == list("0123456789")
 
 
 @pytest.mark.parametrize("command", ["ls", "store ss-0"])

@@ -233,7 +233,10 @@ def test_a_failure_has_the_full_name_of_the_server() -> None:
     """Programs need it, not the prefix that was typed."""
     servers = Servers(FakeCluster(), {"here": "127.0.0.1:6000", "there": "127.0.0.1:6001"})
     assert [servers.full_name(letters) for letters in ("t", "he", "", "x")] == [
-        *("there", "here", "", "x")
+        "there",
+        "here",
+        "",
+        "x",
     ]
 
 
@@ -241,7 +244,7 @@ def test_leader_fails_without_a_leader(capsys: Captured) -> None:
     """The text says what an election needs."""
     assert run(FakeCluster(leader=""), "leader") is ExitStatus.FAILED
     assert "there is no leader" in capsys.readouterr().err
-    assert run(FakeCluster(silent={*ADDRESSES}), "leader") is ExitStatus.FAILED
+    assert run(FakeCluster(silent=set(ADDRESSES)), "leader") is ExitStatus.FAILED
     assert "no server answered. Start the servers, or check" in capsys.readouterr().err
 
 

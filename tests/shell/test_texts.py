@@ -51,7 +51,7 @@ def test_the_command_that_reads_a_key_can_be_copied(key: bytes) -> None:
     """Whatever the key contains."""
     call = parse(command_tree(with_start=False), read_command(key))
     assert isinstance(call, CommandCall)
-    assert [*map(bytes_of, call.values)] == [key]
+    assert list(map(bytes_of, call.values)) == [key]
 
 
 @pytest.mark.parametrize("typed", ["\\", r"\d", r"\x1", r"\ud800", r"\Uffffffff"])

@@ -190,7 +190,9 @@ def test_a_planted_bug_is_caught_and_named() -> None:
 def test_a_planted_bug_in_json() -> None:
     """The line has the same facts."""
     report = json.loads(run("--plant", "half-is-a-quorum", "--json").stdout)
-    assert [*report] == ["plant", "caught", "check", "seed", "seeds"] and report["caught"] is True
+    assert (
+        list(report) == ["plant", "caught", "check", "seed", "seeds"] and report["caught"] is True
+    )
 
 
 def test_a_missed_bug_is_a_failure(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

@@ -19,7 +19,9 @@ def test_the_order_is_that_of_their_beginnings() -> None:
     """
     order = [FIRST, RECOVERED, CREATED_ANEW]
     pairs = product([*order, None], repeat=2)
-    assert [pair for pair in pairs if is_before(EPOCH_RECORDS, *pair)] == [*combinations(order, 2)]
+    assert [pair for pair in pairs if is_before(EPOCH_RECORDS, *pair)] == list(
+        combinations(order, 2)
+    )
 
 
 def test_the_first_membership_of_an_epoch_may_be_uncommitted() -> None:

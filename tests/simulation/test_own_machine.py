@@ -237,7 +237,7 @@ def test_the_order_of_a_set_is_found(tmp_path: Path, monkeypatch: pytest.MonkeyP
     """It is the same on all simulated replicas, so this needs several processes."""
     (tmp_path / "words.py").write_text(SET)
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(sys, "path", [*sys.path])
+    monkeypatch.setattr(sys, "path", list(sys.path))
     monkeypatch.setenv("PYTHONPATH", str(Path(__file__).parents[2]))
     ended = CommandRunner().invoke(simulate, ["--machine", "words:Words", "--seeds", "1"])
     assert ended.exit_code == 1
@@ -249,7 +249,7 @@ def test_a_machine_needs_commands_for_tests(
 ) -> None:
     """The error says what to add."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(sys, "path", [*sys.path])
+    monkeypatch.setattr(sys, "path", list(sys.path))
     monkeypatch.setattr(Counter, "random_command", None)
     ended = CommandRunner().invoke(simulate, ["--machine", f"{__name__}:Counter"])
     assert ended.exit_code == 2

@@ -36,7 +36,7 @@ def test_figure_8() -> None:
     scene = played("figure-8")
     for explanation, expected in (("(c)", "ABC"), ("(d)", "A")):
         logs = logs_after(scene, explanation)
-        assert [name for name in sorted(logs) if (2, "x=1") in logs[name].entries] == [*expected]
+        assert [name for name in sorted(logs) if (2, "x=1") in logs[name].entries] == list(expected)
     for log in scene.details.logs:
         assert (2, "x=1") not in log.entries[: log.commit_index - log.first_index + 1]
     assert [cut[0] for cut in cuts(scene.events, scene.end_us)] == ["A", "E", "A"]
@@ -45,7 +45,7 @@ def test_figure_8() -> None:
 def test_a_lost_datagram_is_repaired() -> None:
     """Twice: a loss, a refusal of the next message, and the lost entry again."""
     arrows = [a for a in played("lost-datagram").details.arrows if "C" in (a.sender, a.receiver)]
-    marked = [arrow for arrow in arrows if {*arrow.marks} - {"answer"}]
+    marked = [arrow for arrow in arrows if set(arrow.marks) - {"answer"}]
     assert [arrow.marks[-1] for arrow in marked] == ["lost", "refusal", "again"] * 2
     assert "x=1" in marked[2].label and "z=3" in marked[5].label
     assert sum(arrow.text.endswith("It was refused.") for arrow in arrows) == 2
@@ -81,7 +81,7 @@ def test_a_replica_without_data_has_no_vote() -> None:
     scene = played("lost-data")
     lane = [s for s in spans(scene.events, scene.end_us) if s.server == "C"]
     roles = [span.role for span in lane if span.to_us > scene.notes[0].at_us]
-    assert roles[:2] == [FOLLOWER, DOWN] and {*roles[2:-1]} == {JOINING} and roles[-1] == FOLLOWER
+    assert roles[:2] == [FOLLOWER, DOWN] and set(roles[2:-1]) == {JOINING} and roles[-1] == FOLLOWER
 
 
 @pytest.mark.parametrize("bug", BUG_SCENES)

@@ -148,7 +148,7 @@ def committed_log(cluster: ScriptedCluster) -> list[Entry]:
     cluster.propose("a", "x")
     cluster.settle()
     cluster.beat()
-    return [*cluster.machines["b"].committed]
+    return list(cluster.machines["b"].committed)
 
 
 @pytest.mark.parametrize(

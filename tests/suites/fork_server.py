@@ -76,7 +76,7 @@ class ForkServer:
     ) -> ForkedProcess:
         """`streams`: standard input, output and error."""
         request = {
-            "command": [*map(str, command)],
+            "command": list(map(str, command)),
             "environment": dict(environment),
             "directory": str(directory),
         }

@@ -15,7 +15,12 @@ def test_the_win_is_after_the_vote_that_decides_it() -> None:
         "1.2 b follow 3 a; 1.5 c grant_vote 3 a"
     )
     assert [f"{e.server} {e.name}" for e in in_causal_order(told, 3, SECOND)] == [
-        *("a timeout", "b grant_vote", "a become_leader", "a open", "b follow", "c grant_vote"),
+        "a timeout",
+        "b grant_vote",
+        "a become_leader",
+        "a open",
+        "b follow",
+        "c grant_vote",
     ]
 
 

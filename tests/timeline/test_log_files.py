@@ -82,7 +82,7 @@ def test_each_usual_form(wrap: Callable[[str], str], encode: Callable[[str], byt
 def test_zero_bytes_are_skipped(compress: Callable[[bytes], bytes]) -> None:
     """`copytruncate` leaves them. A reader that follows the file gets them after other lines."""
     data = (bytes(100_000) + LINE.encode()) * 2
-    assert [*log_files.log_lines(io.BytesIO(compress(data)))] == [LINE, LINE]
+    assert list(log_files.log_lines(io.BytesIO(compress(data)))) == [LINE, LINE]
 
 
 def test_a_compressed_log_without_its_end() -> None:

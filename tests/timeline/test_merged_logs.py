@@ -25,7 +25,7 @@ def add(merger: LogMerger, now_s: float, *lines: str, with_routine: bool = False
 
 
 def shown(*lines: str, with_routine: bool = False) -> list[str]:
-    return [*add(LogMerger(STARTED), 0, *lines, with_routine=with_routine).due(math.inf)]
+    return list(add(LogMerger(STARTED), 0, *lines, with_routine=with_routine).due(math.inf))
 
 
 def test_replicas_gateways_text_and_tracebacks_become_one_text() -> None:
@@ -66,7 +66,7 @@ def test_a_line_with_a_strange_field_is_shown(name: str, value: object) -> None:
 
 def test_the_past_waits_for_other_pods_and_new_lines_do_not_delay_it() -> None:
     merger = add(LogMerger(STARTED), 0, line(2))
-    assert not [*add(merger, 1, line(1)).due(PAST_WAIT_S)]
+    assert not list(add(merger, 1, line(1)).due(PAST_WAIT_S))
     now_s = 1 + PAST_WAIT_S
     add(merger, now_s, line(41), line(40))
     assert [row[-3:] for row in merger.due(now_s)][1:] == [" 1.", " 2."]
@@ -77,8 +77,8 @@ def test_the_past_waits_for_other_pods_and_new_lines_do_not_delay_it() -> None:
 def test_the_lines_that_wait_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("raftudp.timeline.merged_logs.merger.MERGED_LINES_MAXIMUM", 2)
     merger = add(LogMerger(STARTED), 0, line(2), line(1))
-    assert not [*merger.due(0)]
-    assert [*add(merger, 0, line(3)).due(0)][-1].endswith("At 1.")
+    assert not list(merger.due(0))
+    assert list(add(merger, 0, line(3)).due(0))[-1].endswith("At 1.")
 
 
 @pytest.mark.parametrize("prefix", ["", "[pod/ss-0/replica] "])
@@ -139,7 +139,7 @@ def test_repetitions_are_counted_but_changes_and_audit_lines_are_not(is_text: bo
         "Slow: 2 ms.",
         "(3 more since 03:04:01, the slowest) Slow: 9 ms.",
     ]
-    assert texts(*({"message": state} for state in "ABABABAB")) == [*"ABABABAB"]
+    assert texts(*({"message": state} for state in "ABABABAB")) == list("ABABABAB")
     mixed = texts(*({"message": one} for state in "ABCD" for one in ("In 1 ms.", state)))
     assert mixed[3:] == [*"BCD", "(2 more since 03:04:01, the slowest) In 1 ms."]
     advised = texts(*({"state": NOT_INITIALISED, "what_to_do": one} for one in "aaab"))
@@ -161,7 +161,7 @@ def test_advice_is_obsolete_once_its_server_is_ready(selection: Selection, advis
     merger = LogMerger(STARTED)
     for one in parsed(lines, selection):
         merger.add(one, 0)
-    assert [row[-1] for row in merger.due(math.inf) if "What to do" in row] == [*advised]
+    assert [row[-1] for row in merger.due(math.inf) if "What to do" in row] == list(advised)
 
 
 def test_no_level_hides_indented_output_after_a_json_line() -> None:

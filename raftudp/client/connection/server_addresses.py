@@ -156,7 +156,9 @@ class ServerAddresses:
     def all_addresses_of(self, server: str) -> list[SocketAddress]:
         """The known addresses of a server. The one in use comes first."""
         place = self._places.get(server)
-        return [] if place is None else [*dict.fromkeys(place.addresses + place.from_other_source)]
+        return (
+            [] if place is None else list(dict.fromkeys(place.addresses + place.from_other_source))
+        )
 
     def aliases_of(self, server: str) -> frozenset[str]:
         """The other servers that have an IP address and port in common with `server`."""

@@ -144,7 +144,7 @@ class Directory:
             instance = answer.name, answer.instance_id, answer.cluster
             if instance not in by_instance or server == self._addresses.get(answer.name):
                 by_instance[instance] = ServerReport(server, answer.name, answer, None)
-        reports = [*by_instance.values()]
+        reports = list(by_instance.values())
         listed = {report.server for report in reports}
         for server, outcome in outcomes.items():
             name = self.name_of(server)

@@ -63,7 +63,7 @@ def _status(answer: StatusAnswer, diagnosis: DiagnosisAnswer | None) -> JsonObje
         }
     if answer.role == "leader":
         losses = follower_losses(diagnosis, len(answer.followers))
-        fields["followers"] = [*map(_follower, answer.followers, losses)]
+        fields["followers"] = list(map(_follower, answer.followers, losses))
     return fields
 
 

@@ -284,7 +284,7 @@ class Keyspace:
         async def with_keys(
             result: TxnResult, reads: RangeReads, pages: list[Page | None]
         ) -> TxnResult:
-            steps = [*result.steps]
+            steps = list(result.steps)
             for (at, read), first in zip(reads.items(), pages, strict=True):
                 total = await self.read_rest(sink := ranges.Pages(), read, first, timeout)
                 steps[at] = StepResult(steps[at].revision, sink.items(), total)
@@ -498,7 +498,7 @@ class Keyspace:
     async def leases(self, *, timeout: float | None = None) -> LeaseList:
         """The IDs of all leases."""
         page, more = await self.leases_page(None, timeout=timeout)
-        leases = [*page.leases]
+        leases = list(page.leases)
         while more:
             page, more = await self.leases_page(leases[-1], since=page.revision, timeout=timeout)
             leases += page.leases

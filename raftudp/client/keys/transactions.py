@@ -126,7 +126,7 @@ def receipt_of(outcome: Value | ClientError) -> tuple[Receipt, list[Page | None]
     receipt, pages, _, _ = value_or_raise(outcome, Executed)
     if receipt.failure:
         raise error_of(receipt.failure)
-    return receipt, [*pages]
+    return receipt, list(pages)
 
 
 def result_of(txn: Txn, receipt: Receipt) -> tuple[TxnResult, RangeReads]:

@@ -177,7 +177,7 @@ class QueueKeys(Generic[T]):
         deleted or moved those jobs directly.
         """
         recorded = await self._ids(self._records)
-        failed = {*await self._ids(self.failed)}
+        failed = set(await self._ids(self.failed))
         steps = [
             Txn((matches(self.failed + job_id, 0),), self._record_removal(job_id))
             for job_id in recorded

@@ -360,7 +360,7 @@ class PendingList(PendingRange):
     def _keep(self, answer: wire.RangePage) -> None:
         _, keys, records = answer.page
         revisions = map(index_of if answer.has_indexes else revision_of, records)
-        items = [*map(item_of, keys, records, revisions)]
+        items = list(map(item_of, keys, records, revisions))
         self._items += items
         self._start = keys[-1] + b"\0"
         if self.wanted.size_bytes:

@@ -127,7 +127,7 @@ def _one_per_replica(servers: list[KnownServer], answered: list[KnownServer]) ->
         by_name.setdefault(server.name or server.address, server)
     for server in sorted(answered, key=lambda server: server.condition_us or 0):
         by_name[server.name or server.address] = server
-    return [*by_name.values()]
+    return list(by_name.values())
 
 
 class Roster:
@@ -497,7 +497,7 @@ class Roster:
 
     def explain(self, since_us: int) -> NoAnswer:
         """Why a request that was sent at `since_us` was not answered."""
-        asked = [*self.servers.values()]
+        asked = list(self.servers.values())
         answered = [s for s in asked if s.answered_us is not None and s.answered_us >= since_us]
         answered = [s for s in answered if not s.has_fallen_silent(self.timer_us)]
         error = self._error(asked, answered, leaderless_us=_leaderless_us(answered, since_us))
@@ -505,7 +505,7 @@ class Roster:
 
     def explain_server(self, server: KnownServer) -> NoAnswer:
         """Why a request to this server failed, although the server answered something."""
-        return self._error([*self.servers.values()], [server], is_directed=True)
+        return self._error(list(self.servers.values()), [server], is_directed=True)
 
     def explain_silence(self, address: str) -> NoAnswer:
         """Why this one server did not answer, as far as is known."""

@@ -52,8 +52,8 @@ def parts_of(value: Any) -> list[tuple[Any, Any]] | None:
         named = [(name, getattr(value, name, ABSENT)) for name in fields]
         return [*named, *extras_of(value).items()]
     if isinstance(value, dict):
-        return [*value.items()]
-    return [*enumerate(value)] if isinstance(value, SEQUENCES + SETS) else None
+        return list(value.items())
+    return list(enumerate(value)) if isinstance(value, SEQUENCES + SETS) else None
 
 
 def contents_of(value: Any, ignored: frozenset[Any] = frozenset()) -> object:

@@ -26,7 +26,7 @@ def hints_at(kind: Any, path: Iterable[PathStep]) -> list[Any]:
     """Return the types that the annotations of `kind` allow for the field or item that `path`
     selects.
     """
-    hints = [*_alternatives(kind)]
+    hints = list(_alternatives(kind))
     for step in path:
         hints = [one for hint in hints for part in _part(hint, step) for one in _alternatives(part)]
     return hints
@@ -75,7 +75,7 @@ def _part(hint: Any, step: PathStep) -> list[Any]:
     if isinstance(owner, Mapping):
         return [arguments[0 if step.is_key else -1]]
     if origin is tuple and arguments[-1] is not ...:
-        return [*arguments[step.name : step.name + 1]]
+        return list(arguments[step.name : step.name + 1])
     return [arguments[0]]
 
 

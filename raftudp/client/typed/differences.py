@@ -135,7 +135,7 @@ def _in_collections(value: Any, copy: Any) -> list[ValueDifference]:
         if inner := differences(written, read):
             found += _below(copy, index, inner)
     if found and Counter(map(contents_of, value)) == Counter(map(contents_of, copy)):
-        return [ValueDifference((), [*value], [*copy])]  # only the order differs
+        return [ValueDifference((), list(value), list(copy))]  # only the order differs
     return found
 
 

@@ -33,7 +33,7 @@ def places_read(kind: Any, path: tuple[PathStep, ...], items: Any, array: Any) -
                 # A random default is not from the JSON. It differs between two readings.
                 random = frozenset(
                     (type(step.owner), step.name)
-                    for one in differences([*copies.values()], [*read(data)])
+                    for one in differences(list(copies.values()), list(read(data)))
                     for step in one.path[-1:]
                 )
                 for place in places.values():

@@ -88,7 +88,7 @@ class UnknownFields:
             self._additions.clear()
             parsed = parse_exactly(data)
             self._carry(self._whole, value, parsed, (), keeps_arrays=keeps_arrays)
-            if self._add([*self._additions], parsed, copy):
+            if self._add(list(self._additions), parsed, copy):
                 return msgspec.json.encode(parsed)
         # A validator reads one of these fields, such as a former name. So the type knows that one.
         for field in self._additions:
@@ -120,7 +120,7 @@ class UnknownFields:
         old = self._by_identity[id(value)] = _OldPart(value, parsed, {}, {}, has_unknown=False)
         places: dict[Any, Any] = {}
         if isinstance(parsed, list) and _is_collection(value):
-            old.items, old.written = [*map(contents_of, value)], _written(value)
+            old.items, old.written = list(map(contents_of, value)), _written(value)
             if any(isinstance(one, _NESTED) for one in parsed):
                 places = places_read(self._form.kind, path, value, parsed)
         else:
@@ -156,7 +156,7 @@ class UnknownFields:
         inner = {}
         if isinstance(parsed, list) and _is_collection(value):
             if old and old.items is not None:
-                items = [*map(contents_of, value)]
+                items = list(map(contents_of, value))
                 if keeps_arrays and self._is_unchanged(old, value, items):
                     parsed[:] = old.stored
                     return
@@ -200,7 +200,7 @@ class UnknownFields:
         """
         assert old.items is not None
         identities = {index: id(_without_root(item)) for index, item in nested}
-        present = {*identities.values()}
+        present = set(identities.values())
         gone = defaultdict(list)
         for index, one in reversed(old.inner.items()):
             if id(one.value) not in present:
@@ -231,9 +231,9 @@ def _unknown(value: Any, parsed: Any) -> dict[Any, Any]:
         known = known_keys(kind)
         extras = extras_of(value)
         return {key: one for key, one in parsed.items() if key not in known and key not in extras}
-    places = {*places_in_json(value, parsed).values()}
+    places = set(places_in_json(value, parsed).values())
     if isinstance(value, msgspec.Struct):
-        return dict([*enumerate(parsed)][max(places, default=-1) + 1 :])
+        return dict(list(enumerate(parsed))[max(places, default=-1) + 1 :])
     if isinstance(value, dict) and isinstance(parsed, dict) and len(places) == len(value):
         return {key: one for key, one in parsed.items() if key not in places}  # of a TypedDict
     return {}
@@ -241,7 +241,7 @@ def _unknown(value: Any, parsed: Any) -> dict[Any, Any]:
 
 def _written(items: Any) -> object:
     try:
-        return {*map(plain_json, items)} if isinstance(items, SETS) else plain_json([*items])
+        return set(map(plain_json, items)) if isinstance(items, SETS) else plain_json(list(items))
     except (TypeError, ValueError):  # only their model can write them
         return repr(items)
 

@@ -121,7 +121,7 @@ class ValueFormat:
         try:
             return data, self.changes(value, data)
         except ValueError:
-            if not (shorter := _without_defaults(value, data, [*_nones(value, ())])):
+            if not (shorter := _without_defaults(value, data, list(_nones(value, ())))):
                 raise
             if any(map(_may_have_moved, remaining := self.changes(value, shorter))):
                 raise

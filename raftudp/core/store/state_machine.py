@@ -324,7 +324,7 @@ class ReplicatedState:
         """
         if APPLIER is None:
             return None
-        keys = [*filter(None, map(APPLIER.key_of, commands))]
+        keys = list(filter(None, map(APPLIER.key_of, commands)))
         if len({key[:2] for key in keys}) != 1:
             return None
         sequences = {sequence for _, _, sequence in keys}
@@ -332,7 +332,7 @@ class ReplicatedState:
         are_new = session is None or session.results.keys().isdisjoint(sequences)
         if not are_new or len(sequences) != len(commands):
             return None
-        return keys, [*filter(None, map(APPLIER.parts_of, commands))]
+        return keys, list(filter(None, map(APPLIER.parts_of, commands)))
 
     @property
     def keys_count(self) -> int:
@@ -462,7 +462,9 @@ class ReplicatedState:
     def _restore_slices(self) -> Sequence[RestoreSlice | RestoreBlock]:
         if (restore := self.restore) is None:
             return ()
-        head = RestoreSlice(restore.begin, restore.begun_at, restore.is_closed, (*restore.revoked,))
+        head = RestoreSlice(
+            restore.begin, restore.begun_at, restore.is_closed, tuple(restore.revoked)
+        )
         return [head, *restore.blocks.values()]
 
     def _clock_slices(self) -> Sequence[ClockSlice]:

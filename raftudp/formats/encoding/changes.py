@@ -30,21 +30,21 @@ def decode_page(data: bytes, after: int, up_to: int) -> tuple[KeyChange, ...]:
     if not data:
         return ()
     columns = cbor.decode(data)
-    if type(columns) is not tuple or [*map(type, columns)] != [tuple] * 6:
+    if type(columns) is not tuple or list(map(type, columns)) != [tuple] * 6:
         raise DecodeError("not a page of changes")
     keys, values, revisions, created, versions, leases = columns
     numbers = revisions + created + versions
     if not (
-        {*map(len, columns)} == {len(keys)}
-        and {*map(type, keys)} == {bytes}
-        and {*map(type, values)} <= {bytes, NoneType}
-        and {*map(type, numbers + leases)} == {int}
+        set(map(len, columns)) == {len(keys)}
+        and set(map(type, keys)) == {bytes}
+        and set(map(type, values)) <= {bytes, NoneType}
+        and set(map(type, numbers + leases)) == {int}
         and max(map(len, keys)) <= KEY_BYTES_MAXIMUM
         and max(map(len, filter(None, values)), default=0) <= VALUE_BYTES_MAXIMUM
         and 0 <= min(numbers) <= max(numbers) <= INTEGER_MAXIMUM
         and -INTEGER_MAXIMUM - 1 <= min(leases) <= max(leases) <= INTEGER_MAXIMUM
         and after < revisions[0] <= revisions[-1] <= up_to
-        and sorted(revisions) == [*revisions]
+        and sorted(revisions) == list(revisions)
     ):
         raise DecodeError("not a page of changes")
     return tuple(map(KeyChange, keys, values, revisions, created, versions, leases, repeat(None)))

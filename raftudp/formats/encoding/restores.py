@@ -175,8 +175,8 @@ def _check_times(records: tuple[Any, ...], ttl_ms_maximum: int) -> None:
 
 
 def _check_sizes(values: tuple[Any, ...], minimum: int, maximum: int) -> None:
-    if not {*map(type, values)} <= {bytes}:
+    if not set(map(type, values)) <= {bytes}:
         raise DecodeError("not an array of byte strings")
-    sizes = {*map(len, values)}
+    sizes = set(map(len, values))
     if sizes and not minimum <= min(sizes) <= max(sizes) <= maximum:
         raise DecodeError(f"not byte strings of {minimum} to {maximum} bytes")

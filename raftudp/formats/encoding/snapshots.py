@@ -446,7 +446,7 @@ def _head_from(fields: tuple[object, ...]) -> SnapshotHead:
 
 def _revisions_from(value: object, head: SnapshotHead) -> Revisions:
     if not format_at(head.level).has_advances:
-        return Revisions.from_numbers([*map(integer, array(value, 4))])
+        return Revisions.from_numbers(list(map(integer, array(value, 4))))
     numbers = each(integer, value, 6 + 2 * ADVANCES_KEPT)
     has_needless_end = not len(numbers) % 2 and numbers[-1:] == (0,)
     if len(numbers) < 5 or has_needless_end or not 1 <= numbers[4] <= head.index:

@@ -236,7 +236,7 @@ class Caller(KnownCaller):
         lock: LockClaim | None,
     ) -> Position:
         """Make all changes at once, if the conditions are met and the lock is still held."""
-        await self._permit(read=[*expect], write=[*put, *delete, *([lock.name] if lock else [])])
+        await self._permit(read=list(expect), write=[*put, *delete, *([lock.name] if lock else [])])
         size_bytes = sum(len(key) + len(value) for key, value in put.items())
         await self._connection.share.take(work_of(size_bytes, len(expect) + len(put) + len(delete)))
         async with self.audited("transaction", *put, *delete, size_bytes=size_bytes):

@@ -276,5 +276,5 @@ def position_event(name: str, position: Position) -> bytes:
 
 
 def _common_start(prefixes: Iterable[bytes]) -> bytes:
-    columns = takewhile(lambda column: len({*column}) == 1, zip(*prefixes, strict=False))
+    columns = takewhile(lambda column: len(set(column)) == 1, zip(*prefixes, strict=False))
     return bytes(column[0] for column in columns)

@@ -59,7 +59,7 @@ class Certificate:
         self._certificate_file = certificate_file
         self._settings = settings
         paths = certificate_file, settings.tls_key_file, settings.tls_client_ca_file
-        self.paths = [*filter(None, paths)]
+        self.paths = list(filter(None, paths))
         self.context = _Context(ssl.PROTOCOL_TLS_SERVER)
         """The TLS context for new connections. Each reload creates a new context, so a client can't
         resume its TLS session after its certificate authority was removed.
@@ -93,7 +93,7 @@ class Certificate:
                 raise refusal(what, error, _AUTHORITIES_ADVICE) from None
             # A renewed authority replaces the one with the same name.
             expiries = _expiries(context.authorities, path)
-            found["authority"] = [*{each.subject: each for each in expiries}.values()]
+            found["authority"] = list({each.subject: each for each in expiries}.values())
         self.context, self._parsed_authorities = context, _parsed(context.authorities)
         self.loads += 1
         self.expiries = {file: min(each) for file, each in found.items() if each}
@@ -168,7 +168,7 @@ class Certificate:
         except (OSError, pem.PemError) as error:
             raise refusal(f"{path} can't be used for HTTPS", error, _PAIR_ADVICE) from None
         what = f"{self._certificate_file} and {path} can't be used for HTTPS"
-        if (count := len({*keys})) > 1:
+        if (count := len(set(keys))) > 1:
             raise refusal(what, ValueError(f"there are {count} keys"), "give only one")
         try:
             with as_path(chain) as chain_path, as_path(keys) as key_path:
@@ -229,7 +229,7 @@ def _chain(connection: ssl.SSLObject, method: str) -> list[bytes]:
     else:  # these versions have the same methods, but not in public
         found = getattr(vars(connection)["_sslobj"], method)() or ()
         chain = [ssl.PEM_cert_to_DER_cert(each.public_bytes()) for each in found]
-    return [*chain]
+    return list(chain)
 
 
 def _parsed(certificates: Iterable[bytes]) -> list[x509.Certificate]:

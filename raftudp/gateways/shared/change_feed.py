@@ -326,7 +326,7 @@ class ChangeFeed:
                 await self._share.take(work)
                 work = 0
         takers = (
-            (one, batch) for at, batch in batches.items() for one in [*self._readers.get(at, ())]
+            (one, batch) for at, batch in batches.items() for one in list(self._readers.get(at, ()))
         )
         for piece, work in pieces(takers, lambda _: 1):
             await self._share.take(work)

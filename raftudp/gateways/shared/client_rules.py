@@ -49,7 +49,7 @@ def _lists(data: bytes, labels: Collection[str]) -> list[x509.CertificateRevocat
     lists = [der for label, der in pem.parse(data, labels) if label == pem.REVOCATION_LIST]
     if not lists:
         raise pem.PemError("it has no list")
-    return [*map(x509.load_der_x509_crl, lists)]
+    return list(map(x509.load_der_x509_crl, lists))
 
 
 def first_revoked(

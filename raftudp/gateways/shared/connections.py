@@ -79,11 +79,11 @@ class Connections:
     async def close(self, timeout_s: float) -> None:
         """Give the running requests `timeout_s` to end. Then close all connections."""
         self.is_closing = True
-        for connection in [*self.open]:
+        for connection in list(self.open):
             connection.close_if_idle()
         if self.open:
             await asyncio.wait([each.closed for each in self.open], timeout=timeout_s)
-        for connection in [*self.open]:
+        for connection in list(self.open):
             connection.transport.abort()
         for task in self.tasks:
             task.cancel()
@@ -95,7 +95,7 @@ class Connections:
         gateway = self.application.gateway
         count = 0
         share = Share(gateway.urgent_turns)
-        for connection in [*self.open]:
+        for connection in list(self.open):
             await share.take(CALL_WORK)  # each may need the check of a signature
             tls = connection.tls
             if tls and connection in self.open and (refusal := certificate.check_open(tls)):
@@ -618,7 +618,7 @@ class _Exchange:
 
     def _head_of(self, start: Message) -> bytes:
         status = start["status"]
-        headers = [*start["headers"]]
+        headers = list(start["headers"])
         has_length = status in (204, 304) or b"content-length" in dict(headers)
         if not has_length and self.scope["http_version"] == "1.1":
             self._is_chunked = True

@@ -103,7 +103,7 @@ class GatewayLog:
         A JSON line is formatted here, because structlog would take four times as long.
         """
         if self._json is None:
-            self.audit(*change, keys=[*map(text_or_base64, keys)], bytes=size_bytes)
+            self.audit(*change, keys=list(map(text_or_base64, keys)), bytes=size_bytes)
         elif self._has_info:
             second, microsecond = divmod(time.time_ns() // 1_000, 1_000_000)
             line = (

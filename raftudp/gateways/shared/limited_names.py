@@ -85,7 +85,7 @@ class LimitedNames:
         """Write the unsaved marks to the cluster. Marks are the keys that record which users and
         tokens have ever existed.
         """
-        for mark in [*self._unsaved]:
+        for mark in list(self._unsaved):
             await self._client.update(mark, lambda value: value or b"")
             self._unsaved.discard(mark)
 

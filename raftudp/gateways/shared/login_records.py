@@ -139,7 +139,7 @@ class LoginRecords:
         """
         since_s = self._clock() - IDLE_S
         empty = LoginRecord()
-        for name, copy in [*self._copies.items()]:
+        for name, copy in list(self._copies.items()):
             if copy.exchange is None and copy.began_s < since_s and copy.record == empty:
                 del self._copies[name]
 
@@ -151,7 +151,7 @@ class LoginRecords:
 
     async def save(self) -> None:
         """Store the locally changed login records in the cluster. Raises ClientError."""
-        for name in [*self._unsaved]:
+        for name in list(self._unsaved):
             await self.exchange(name)
 
 

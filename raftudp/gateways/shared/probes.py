@@ -91,7 +91,7 @@ class Answers(Collector):
         durations = HistogramMetricFamily(name, text, labels=("route",))
         for route, parts in by_route.items():
             counts = accumulate(map(sum, zip(*[one.counts for one in parts], strict=True)))
-            buckets = [*zip(map(floatToGoString, BOUNDS_S), counts, strict=True)]
+            buckets = list(zip(map(floatToGoString, BOUNDS_S), counts, strict=True))
             durations.add_metric((route,), buckets, sum(one.sum_s for one in parts))
             if has_created:
                 durations.add_sample(f"{name}_created", {"route": route}, parts[0].created_s)

@@ -17,7 +17,7 @@ OpenHandler: TypeAlias = Callable[[Request], Awaitable[Response]]
 
 def open_route(path: str, **handlers: OpenHandler) -> Route:
     """A route that checks no token, as in `open_route("/livez", GET=live)`."""
-    methods = [*handlers]
+    methods = list(handlers)
     if "GET" in handlers:
         handlers["HEAD"] = handlers["GET"]
     return Route(path, Endpoint(path.replace(":rest", ""), handlers), methods=methods)

@@ -189,7 +189,7 @@ class Users:
         """Invalidate the logins made with passwords that the users file no longer has, by updating
         the login records. Raises ClientError.
         """
-        for name in [*self._retired]:
+        for name in list(self._retired):
             await self._records.exchange(name)
             await self._end_retired(name)
         if not self._is_compared:

@@ -88,7 +88,7 @@ class WatchedFiles:
                 self._invalid = self._seen
             return False
         if self._seen != self._used or self.error:
-            files = [*map(str, self._paths)]
+            files = list(map(str, self._paths))
             self._log.info(f"{self.name}_changed", message=f"The new {what} is used.", files=files)
         self._used = self._seen
         self.error = ""
@@ -99,7 +99,7 @@ class WatchedFiles:
         loaded; ConfigurationError is then raised if any other file has changed.
         """
         # To open a pipe again could block the gateway.
-        pipes = [*filter(_is_pipe, self._paths)]
+        pipes = list(filter(_is_pipe, self._paths))
         if not pipes:
             self._load()
             return
@@ -112,7 +112,7 @@ class WatchedFiles:
         self._used = self._seen
 
     def _digests(self) -> list[bytes | None]:
-        return [*map(_digest_of, self._paths)]
+        return list(map(_digest_of, self._paths))
 
 
 def _digest_of(path: Path) -> bytes | None:

@@ -267,7 +267,7 @@ class BackupComparison:
         self.restored_keys += len(wanted)
         other_expiry = old.leased ^ new.leased
         needs_new_revisions = self._source is Source.OTHER_CLUSTER
-        added = [*filterfalse(present.__contains__, wanted)]
+        added = list(filterfalse(present.__contains__, wanted))
         changed = []
         for key in filter(wanted.__contains__, present):
             if key in other_expiry:
@@ -279,13 +279,13 @@ class BackupComparison:
                     changed.append(key)
                 else:
                     self._compare_numbers(before, after)
-        deleted = [*filterfalse(wanted.__contains__, present)]
+        deleted = list(filterfalse(wanted.__contains__, present))
         for keys, count, of_tokens in (
             (added, self.added, self.tokens.added),
             (changed, self.changed, self.tokens.changed),
             (deleted, self.deleted, self.tokens.deleted),
         ):
-            count.add_all([*filterfalse(tokens.__contains__, keys)] if tokens else keys)
+            count.add_all(list(filterfalse(tokens.__contains__, keys)) if tokens else keys)
             of_tokens.extend(token_keys(keys))
         written = added + changed
         self._with_lease.add_all(sorted(leased.keys() & written))
@@ -318,7 +318,7 @@ class BackupComparison:
         IDs, in the cluster and in the backup respectively.
         """
         keeping = self._keeping
-        kept = {*held} if keeping.has_living_leases else set()
+        kept = set(held) if keeping.has_living_leases else set()
         if keeping.prefixes:
             kept.update(key for key in chain(present, wanted) if has_kept_prefix(key, keeping))
         kept_tokens = {key for key in tokens if key.startswith(self._token_prefixes)}

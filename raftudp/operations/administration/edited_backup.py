@@ -85,4 +85,4 @@ def records_of(data: CheckedBackup) -> Iterator[tuple[bytes, bytes]]:
 
 
 def _memory_of(records: Mapping[bytes, bytes]) -> int:
-    return KEY_MEMORY_BYTES * len(records) + page_bytes([*records], [*records.values()])
+    return KEY_MEMORY_BYTES * len(records) + page_bytes(list(records), list(records.values()))

@@ -78,7 +78,7 @@ class ProgramKeys:
         running = present.facts.folders
         # A program that only etcd's snapshot has is moving here, and needs its keys.
         found = running if source is Source.ETCD else {**self._backup.facts.folders, **running}
-        still_guarded = {*_still_guarded(running, present)}
+        still_guarded = set(_still_guarded(running, present))
         # --include must not replace the guard of an earlier restore with old keys.
         renewed = {folder for folder in still_guarded if running[folder].option in self._included}
         lost = {
@@ -120,7 +120,7 @@ class ProgramKeys:
             *self._lines_on_programs(found, running, waiting),
             *self._lines_on_moves(found, prefixes),
         ]
-        steps = [*_next_steps(found, waiting)]
+        steps = list(_next_steps(found, waiting))
         return ProgramPlan(
             self._edited(edits), prefixes, names, notes, self._left_out(edits, found), steps
         )

@@ -28,7 +28,7 @@ def prefixes_for(
     candidates = {*folders, *widest.values()}
     own: dict[bytes, bytes] = {}
     shared: set[bytes] = set()
-    for key in _keys_below(all_data, {*widest.values()}):
+    for key in _keys_below(all_data, set(widest.values())):
         parents = _parents(key)
         for folder in filter(folders.__contains__, parents):
             if folders[folder].owns(key[len(folder) :]):

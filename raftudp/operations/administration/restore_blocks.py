@@ -30,7 +30,7 @@ def without_ended_leases(slices: Iterable[Slice], elapsed_ms: int) -> Iterator[S
             for name, record in zip(taken.names, taken.records, strict=True)
             if int.from_bytes(record[REVISION_BYTES:]) > elapsed_ms
         }:
-            yield LeasesSlice([*left], [*left.values()])
+            yield LeasesSlice(list(left), list(left.values()))
 
 
 def blocks_of(

@@ -29,7 +29,7 @@ class UnusedPrefixes:
         """Drop the prefixes that match one of these sorted keys. Collect suggestions for the
         rest.
         """
-        for prefix, candidates in [*self._candidates.items()]:
+        for prefix, candidates in list(self._candidates.items()):
             at = bisect_left(keys, prefix)
             if at < len(keys) and keys[at].startswith(prefix):
                 del self._candidates[prefix]
@@ -50,7 +50,7 @@ class UnusedPrefixes:
         lines = []
         for prefix, candidates in self._candidates.items():
             shown = shown_key(prefix)
-            others = [*map(shown_key, candidates)]
+            others = list(map(shown_key, candidates))
             similar = get_close_matches(shown, others, 1, _SIMILARITY_MINIMUM)
             hint = f" Did you mean {similar[0]}?" if similar else ""
             lines.append(

@@ -133,7 +133,7 @@ class Controls:
         self._isolate({*self._isolated, *names}, "cut_off")
 
     def _heal(self, names: Sequence[str]) -> None:
-        self._isolate({*self._isolated} - {*names}, "healed")
+        self._isolate(set(self._isolated) - set(names), "healed")
 
     def _isolate(self, names: set[str], event: str) -> None:
         self._cluster.partition(*names)

@@ -111,7 +111,7 @@ class LocalCluster:
     @property
     def names(self) -> list[str]:
         """The names of all replicas."""
-        return [*self.addresses]
+        return list(self.addresses)
 
     def __enter__(self) -> Self:
         """Start the replicas and create the cluster. On return, the cluster serves clients."""
@@ -274,7 +274,7 @@ class LocalCluster:
         `partition("ss-0")` isolates ss-0. Clients still reach all replicas. Raises RaftudpError
         where the system does not permit it, as in many containers.
         """
-        self.processes.partition([[one] if isinstance(one, str) else [*one] for one in groups])
+        self.processes.partition([[one] if isinstance(one, str) else list(one) for one in groups])
 
     def heal(self) -> None:
         """End the partition."""

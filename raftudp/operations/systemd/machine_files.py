@@ -159,7 +159,7 @@ def _require_only_replica(root: Path, name: str) -> None:
             f"--name {name}: this can't be the name of a service. Use letters, digits and hyphens,"
             " but not `http`, `etcd-api` or `backup`"
         )
-    others = {path.stem for path in (root / SETTINGS).glob("*.env")} - {*OTHER_SETTINGS}
+    others = {path.stem for path in (root / SETTINGS).glob("*.env")} - set(OTHER_SETTINGS)
     if others and name not in others:
         other = min(others)
         raise ConfigurationError(

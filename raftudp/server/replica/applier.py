@@ -72,7 +72,7 @@ class Applier:
                 if digests.next_index is not None:
                     stop = min(stop, digests.next_index + 1)
                 self._apply_batch(
-                    index, [*entries[index - first : stop - first]], allowance, now_us
+                    index, list(entries[index - first : stop - first]), allowance, now_us
                 )
                 continue
             is_awaited = state_machine.is_half_applied or self._snapshots.awaits_pause

@@ -86,7 +86,7 @@ def _of_command(data: bytes) -> str:
             changes = changed_keys(operation)
             steps = [f"{'delete' if deletes else 'put'} {_shown(one)}" for one, deletes in changes]
         case Txn():
-            steps = [*filter(None, map(_of_step, operation.success))]
+            steps = list(filter(None, map(_of_step, operation.success)))
         case _:
             steps = []
     return f"{verb}: {', '.join(steps)}" if steps else verb

@@ -245,7 +245,7 @@ def _group_values(
         return
     for is_large, group_bytes in ((False, room), (True, SHORT_BYTES - ANSWER_OVERHEAD_BYTES)):
         chosen = [(size > room) == is_large for size in sizes]
-        yield from _cut([*compress(results, chosen)], [*compress(sizes, chosen)], group_bytes)
+        yield from _cut(list(compress(results, chosen)), list(compress(sizes, chosen)), group_bytes)
 
 
 def _cut(

@@ -47,7 +47,7 @@ class _SimulatedLink(SimulatedCaller):
     ) -> None:
         super().__init__(name, environment)
         self.session = self._session
-        self.servers = [*self._servers]
+        self.servers = list(self._servers)
         self._faults = faults
         self._wake = wake
         self._has_submitted = False
@@ -75,7 +75,7 @@ class _SimulatedLink(SimulatedCaller):
         self._arrived = []
         self._completed = []
         opened = filter(None, map(self._open_packet, arrived))
-        super().receive([*filter(self._faults.lets_pass, opened)])
+        super().receive(list(filter(self._faults.lets_pass, opened)))
         if self._has_submitted and (kept := self._faults.take_kept(self._process)):
             self.receive(kept)
         self._has_submitted = False

@@ -68,11 +68,11 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
                 self._is_closed = True
                 return
             if not self._ready:
-                for task in [*self._tasks]:
+                for task in list(self._tasks):
                     task.cancel()
                 self._skipped_us += MILLION
             self._run_due()
-        raise Stuck(f"these tasks ignore their cancellation: {[*self._tasks]}")
+        raise Stuck(f"these tasks ignore their cancellation: {list(self._tasks)}")
 
     def _wake_at(self, when_us: int) -> None:
         if not self._is_closing and (self._next_us is None or when_us < self._next_us):
@@ -108,7 +108,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         return self.now_us / MILLION
 
     def call_soon(
-        self, callback: Callable[[*Ts], object], *arguments: *Ts, context: Context | None = None
+        self, callback: Callable[list(Ts), object], *arguments: *Ts, context: Context | None = None
     ) -> asyncio.Handle:
         self._ready.append(asyncio.Handle(callback, arguments, self, context))
         self._wake_at(self.now_us + ITERATION_US)
@@ -119,7 +119,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
     def call_later(
         self,
         delay: float,
-        callback: Callable[[*Ts], object],
+        callback: Callable[list(Ts), object],
         *arguments: *Ts,
         context: Context | None = None,
     ) -> asyncio.TimerHandle:
@@ -128,7 +128,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
     def call_at(
         self,
         when: float,
-        callback: Callable[[*Ts], object],
+        callback: Callable[list(Ts), object],
         *arguments: *Ts,
         context: Context | None = None,
     ) -> asyncio.TimerHandle:

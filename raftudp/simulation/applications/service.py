@@ -183,7 +183,7 @@ class Service:
     def _disturb(self) -> None:
         if not self._has_faults:
             return
-        worker = self._random.choice([*self.workers])
+        worker = self._random.choice(list(self.workers))
         if self._random.random() < 0.5:
             worker.pause(self._random.randrange(2 * self._ttl_s * MILLION))
         else:
@@ -212,7 +212,7 @@ class Service:
         latest = max(self._pods.running(), key=lambda one: one.replica.last_applied)
         keys = [key for key, _ in latest.state_machine.store.records.items()]
         jobs = [key for key in keys if key.startswith((WAITING, RUNNING))]
-        return f"the jobs {jobs} are left to {[*self.workers]}" if jobs else ""
+        return f"the jobs {jobs} are left to {list(self.workers)}" if jobs else ""
 
     def end_all(self) -> None:
         """End all programs, because the run is over."""

@@ -147,7 +147,7 @@ def _check_one_step(before: Membership, new: Membership, found: list[MemberChang
     """Check that two consecutive memberships differ in at most one member, addresses included, and
     that no instance directly replaces another.
     """
-    touched = {member.name for member in {*before.members} ^ {*new.members}}
+    touched = {member.name for member in set(before.members) ^ set(new.members)}
     if len(touched) > 1 or any(change.kind == "SWAP" for change in found):
         raise Violation("memberships", f"one step from {before} to {new}")
 

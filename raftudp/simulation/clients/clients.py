@@ -454,7 +454,7 @@ class SimulatedClient(SimulatedCaller):
         if random.random() < 0.3:
             return Transaction((expected[0],), (), (key,))
         end = random.randrange(len(keys) + 1)
-        changed = [*keys]
+        changed = list(keys)
         puts = tuple((one, self._new_value()) for one in changed[:end])
         return Transaction(tuple(expected[: random.randrange(3)]), puts, tuple(changed[end:]))
 

@@ -232,7 +232,7 @@ class KeyspaceModel:
 
     def _is_permitted(self, operation: commands.Txn | commands.RevokeLease) -> bool:
         within = operation.within
-        leases = {*_leases_of(operation)} - {0}
+        leases = set(_leases_of(operation)) - {0}
         keys = [key for key, item in self.keys.items() if item.lease in leases]
         return within is None or all(key.startswith(within) for key in keys)
 

@@ -90,7 +90,7 @@ class Switched:
     def returning_leases(self) -> set[int]:
         """The leases that come back from the backup."""
         saved = () if self.rule is LeaseRule.NONE else self.contents.leases
-        return {*saved} - self.staying_leases
+        return set(saved) - self.staying_leases
 
     def _comes_back(self, saved: KeyValue) -> bool:
         if saved.key in self.revoked or self._is_left_alone(saved.key):
@@ -139,7 +139,7 @@ class Switched:
 
 def logins_value(signed_out: list[int]) -> bytes:
     """Encode the JSON value of a logins key that lists the sessions `signed_out` as ended."""
-    return json.dumps({"counters": [], "signed_out": sorted({*signed_out})}).encode()
+    return json.dumps({"counters": [], "signed_out": sorted(set(signed_out))}).encode()
 
 
 def _with_sign_outs(earlier: KeyValue, saved: KeyValue, revision: int) -> dict[bytes, KeyValue]:
@@ -256,7 +256,7 @@ class RestoreModel:
             return Outcome.DONE
         if isinstance(operation, SwitchRestore):
             numbers = sorted(self._blocks)
-            if numbers != [*range(operation.blocks)]:
+            if numbers != list(range(operation.blocks)):
                 return Outcome.DIFFERENT
             contents = contents_of(one for number in numbers for one in self._blocks[number].slices)
             earlier = dict(self._keys), frozenset(key for key in self._keys if key in self._timed)

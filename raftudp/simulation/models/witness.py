@@ -167,7 +167,7 @@ class Model:
             next_revision = index + self.keyspace.offset
             operation = self.restores.raised(operation, next_revision, self.keyspace.epoch)
         if isinstance(operation, ExpireLease | AdvanceEpoch | LogRenewal | Tick):
-            timed = [*self._renewals] if isinstance(operation, AdvanceEpoch) else []
+            timed = list(self._renewals) if isinstance(operation, AdvanceEpoch) else []
             self.keyspace.execute(index, operation)
             for key in timed:  # a key that got a new revision begins its time again
                 self._renewals.setdefault(key, index)

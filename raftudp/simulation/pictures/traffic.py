@@ -116,7 +116,7 @@ class Traffic:
         waiting = self._unanswered[receiver.name, sender.name, name]
         # With a slow disk, a later request can arrive before an earlier one is answered.
         round_ = getattr(message, "round", 0)
-        for request in [*waiting]:
+        for request in list(waiting):
             if not round_ or getattr(request.addressed.message, "round", 0) <= round_:
                 waiting.remove(request)
                 request.fate = "It was refused." if is_refusal(message) else "It was answered."

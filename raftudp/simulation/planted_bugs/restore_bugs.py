@@ -332,4 +332,4 @@ def _save_first(self: RestoreSteps, *, expects_empty: bool) -> restore_steps.Pro
 @replaces(restore_steps, "blocks_of")
 def _without_last(*arguments: Any) -> list[RestoreBlock]:
     """The restore command does not send the last block of its file."""
-    return [*blocks_of(*arguments)][:-1]
+    return list(blocks_of(*arguments))[:-1]

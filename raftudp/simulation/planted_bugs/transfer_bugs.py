@@ -73,7 +73,7 @@ def _keep_the_transfer(
     """A message that is split again into parts of another size keeps its transfer number, so the
     new parts contradict the earlier parts.
     """
-    return _resize(self, body_bytes, iter([*self._messages]).__next__, now_us)
+    return _resize(self, body_bytes, iter(list(self._messages)).__next__, now_us)
 
 
 @bug("pages-in-order-of-arrival", ["list"], script=transfer_schedules.pages_of_two_series)

@@ -127,7 +127,7 @@ def with_restores(history: list[Recorded], commands: Iterable[SimulatedCommand])
     as a write or deletion of every key outside its kept prefixes.
     """
     keys = sorted({one.key for one in history})
-    joined = [*map(_without_revision_of_etcd, history)]
+    joined = list(map(_without_revision_of_etcd, history))
     first_process = 1 + max((one.process for one in history), default=0)
     for process, command in enumerate(commands, first_process):
         if isinstance(command, RestoreCommand):

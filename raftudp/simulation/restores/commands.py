@@ -326,7 +326,7 @@ class RestoreCommand(SimulatedCommand):
             case restore_steps.SavePresent():
                 self.saved = await self._fetch()
             case restore_steps.SendBlocks(blocks):
-                return await self._send_blocks([*blocks])
+                return await self._send_blocks(list(blocks))
             case SwitchRestore():
                 self._schedule.after(SECOND_US_MINIMUM, self._note_moment, self._schedule.now_us)
                 return await self._execute(step)

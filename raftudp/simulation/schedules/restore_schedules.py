@@ -252,7 +252,9 @@ def lost_switch(seed: int) -> None:
     """
     with RestoreWorld(seed, is_in_use=False) as world:
         usual = world.restores.file_from(Source.ETCD)
-        file = SimulatedBackup(str(usual), usual.facts._replace(revision=2**46), [*usual.slices()])
+        file = SimulatedBackup(
+            str(usual), usual.facts._replace(revision=2**46), list(usual.slices())
+        )
         survivor = next(one for one in world.pods.running() if one is not world.leader)
         others = [one for one in world.pods.running() if one is not survivor]
         world.restores.restore(file)

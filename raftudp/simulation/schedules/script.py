@@ -163,7 +163,7 @@ class Script:
         verb, *words = head.split()
         if verb not in ("repeat", "until"):
             for seen, repeated in groupby(self.command(verb, *words)):
-                times = len([*repeated])
+                times = len(list(repeated))
                 yield seen if times == 1 else f"{seen} ({times} times)"
             return
         for count in range(REPETITIONS_MAXIMUM):
@@ -181,7 +181,7 @@ class Script:
             result = _CLUSTER_COMMANDS[verb](self.cluster, *words)
         else:
             result = getattr(self, f"_do_{verb.replace('-', '_')}")(*words)
-        lines = [*result] if isinstance(result, Iterator) else []
+        lines = list(result) if isinstance(result, Iterator) else []
         for name, outputs in history[before:]:
             if outputs.misaddressed and verb not in ("advance", "pre-vote"):
                 lines.append(f"{name} ignores a message to another instance")

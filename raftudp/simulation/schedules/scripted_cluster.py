@@ -246,14 +246,14 @@ class ScriptedCluster:
         log = self.machines[name].log
         assert state.cluster is not None and not state.log.base.index
         hard_state = HardState(state.current_term, state.voted_for)
-        return RecoveredState(state.cluster, hard_state, state.log.base, [*log], True)
+        return RecoveredState(state.cluster, hard_state, state.log.base, list(log), True)
 
     def restart(self, name: str, disk: RecoveredState) -> None:
         """Restart the server `name` with the same instance ID and the durable state `disk`."""
         before = self.machines[name].state
         server = WatchedServer(self.checks, before.configuration, before.random, self.now_us, disk)
         self.machines[name] = Machine(server, self._piece_bytes)
-        self.machines[name].log = [*disk.entries]
+        self.machines[name].log = list(disk.entries)
 
     def crash(self, name: str, with_messages: bool = False) -> None:
         """Crash the server `name`, which loses its data. Messages that it has sent stay in flight,

@@ -33,7 +33,7 @@ class ServiceWorld(RestoreWorld):
     def wait_for_job(self) -> ClientProcess:
         """Let time pass until a worker begins a job that will call `finish`. Returns the worker."""
         running = self.service.running
-        earlier = {*running}
+        earlier = set(running)
 
         def workers() -> list[ClientProcess]:
             new = [job for job in running if job not in earlier]
@@ -49,7 +49,9 @@ class ServiceWorld(RestoreWorld):
         """
         service = self.service
         service.holds_jobs = True
-        self.run_until(lambda: {*service.running.values()} >= {*service.workers}, step_us=10_000)
+        self.run_until(
+            lambda: set(service.running.values()) >= set(service.workers), step_us=10_000
+        )
         yield
         service.holds_jobs = False
 

@@ -234,7 +234,9 @@ class SceneStage(Script):
         recording = self._recording
         cuts = self.cluster.cut_links
         at_us = recording.now_us + ARRIVAL_US
-        if changes := [*self._links.changes(at_us, self.cluster.names, lambda *way: way in cuts)]:
+        if changes := list(
+            self._links.changes(at_us, self.cluster.names, lambda *way: way in cuts)
+        ):
             recording.events += changes
             recording.now_us = at_us
         self._record_losses()

@@ -73,7 +73,7 @@ class PathSizes:
 
     def change_all_of(self, name: str) -> None:
         """Give a new random datagram size limit to each known path from or to the host `name`."""
-        for path in [*self._carried]:
+        for path in list(self._carried):
             if name in path:
                 self.change(*path)
 

@@ -158,7 +158,7 @@ class KeyspaceUser(CoroutineCaller):
             self._delete_prefix: 1,
             self._increment: 3,
         }
-        await self._random.choices([*weights], [*weights.values()])[0]()
+        await self._random.choices(list(weights), list(weights.values()))[0]()
 
     async def _observe(
         self, call: Awaitable[T], check: Callable[[KeyspaceModel, T, int, int], None]

@@ -113,7 +113,7 @@ def inspect(files: Files, *, is_set_aside: bool = False) -> Inspection:
     level_of_snapshot = dict(
         _inspect_snapshot(files, index) for name in names if (index := snapshot_index(name))
     )
-    snapshots = [*level_of_snapshot]
+    snapshots = list(level_of_snapshot)
     server = None
     log = None
     base = 0

@@ -39,7 +39,7 @@ def to_sectors(batch: bytes) -> bytes:
         return _BEGINS + batch.ljust(ROOM, b"\0") + _BEGINS
     # The markers are between the pieces, so that Python takes no step for each sector.
     last_at = (len(batch) - 1) // ROOM * ROOM
-    pieces = [*chain.from_iterable(_PIECE.iter_unpack(memoryview(batch)[ROOM:last_at]))]
+    pieces = list(chain.from_iterable(_PIECE.iter_unpack(memoryview(batch)[ROOM:last_at])))
     pieces.append(batch[last_at:].ljust(ROOM, b"\0") + _CONTINUES)
     pieces[0] = to_sectors(batch[:ROOM]) + _CONTINUES + pieces[0]
     return (2 * _CONTINUES).join(pieces)

@@ -51,7 +51,7 @@ class MarkerContent(NamedTuple):
     def servers(self) -> list[tuple[str, str]]:
         """The name and `host:port` of each latest known member."""
         first = [(member.name, member.address) for member in self.membership.members]
-        return [*self.current_members] or first
+        return list(self.current_members) or first
 
     @property
     def survivor(self) -> Member:

@@ -175,7 +175,7 @@ class ShellCommand(NamedTuple):
     def usage(self) -> str:
         """The complete usage, for example `submit read KEY [--raw]`."""
         replacing = {option.replaces: option for option in self.options if option.replaces}
-        shown = [*self.words]
+        shown = list(self.words)
         for argument in self.arguments:
             other = replacing.get(argument.name)
             shown.append(f"{argument.usage}|{other.usage}" if other else argument.usage)
@@ -492,7 +492,7 @@ def _without_common_options(texts: Sequence[str]) -> tuple[set[str], list[str]]:
     end = texts.index(OPTIONS_END) if OPTIONS_END in texts else len(texts)
     names = {option.name for option in COMMON_OPTIONS}
     rest = [text for text in texts[:end] if text not in names]
-    return names & {*texts[:end]}, [*rest, *texts[end:]]
+    return names & set(texts[:end]), [*rest, *texts[end:]]
 
 
 def _call(root: Node, texts: Sequence[str], *, has_options: bool = False) -> CommandCall:
@@ -565,7 +565,7 @@ def _wrong_arguments(
         return f"{missing.name} is missing. Usage: {command.usage}{looks_like_option}"
     if len(position.values) <= taken or (command.arguments and command.arguments[-1].repeated):
         return None
-    if not takes_value(command) and (short := [*filter(_is_short_option, position.values)]):
+    if not takes_value(command) and (short := list(filter(_is_short_option, position.values))):
         return f"'{short[0]}' is not an option here. Usage: {command.usage}"
     quoting = ". Put a value with spaces in quotes" if takes_value(command) else ""
     return f"unexpected argument '{position.values[taken]}'. Usage: {command.usage}{quoting}"

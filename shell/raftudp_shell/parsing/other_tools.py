@@ -85,12 +85,12 @@ def about_other_tool(texts: Sequence[str], known: Container[str]) -> str | None:
 
     `known` has the first words of this shell's commands.
     """
-    typed = [*dropwhile(_PROGRAMS.__contains__, texts)]
+    typed = list(dropwhile(_PROGRAMS.__contains__, texts))
     # The options of Consul have one hyphen.
     words = [re.sub("^-+", "--", text.partition("=")[0].lower()) for text in typed]
     for ours, theirs in _OURS.items():
         for first, *others in map(str.split, theirs.split(",")):
-            if words[:1] == [first] and {*others} <= {*words[1:]}:
+            if words[:1] == [first] and set(others) <= set(words[1:]):
                 found = [typed[words.index(word)] for word in (first, *others)]
                 rest = [text for text in typed if text not in found and not text.startswith("-")]
                 meant = (f"'{_filled(one, rest)}'" for one in ours.split("|"))

@@ -38,7 +38,7 @@ def request_in(words: Sequence[str]) -> QueueRequest:
     """Parse the words after `queue` into the action, the prefix and the job IDs. A queue that is
     named like an action is typed with its trailing `/`.
     """
-    rest = [*words]
+    rest = list(words)
     action = _taken_action(rest)
     if len(words) == 3 and words[0].lower() in _RETRY_WORDS and words[1] == ALL:
         rest.reverse()
@@ -69,7 +69,7 @@ def check_request(request: QueueRequest, *, has_all: bool) -> None:
             raise WrongUsage(f"unexpected argument '{request.jobs[0]}'. {_USAGE}")
     elif not (request.jobs or has_all):
         raise WrongUsage(f"ID is missing: name a failed job, or write 'all'. {_USAGE}")
-    elif (has_all or ALL in request.jobs) and {*request.jobs} - {ALL}:
+    elif (has_all or ALL in request.jobs) and set(request.jobs) - {ALL}:
         raise WrongUsage(f"give either IDs or 'all'. {_USAGE}")
 
 
@@ -80,7 +80,7 @@ def complete(words: Sequence[str], letters: str, keys: Callable[[str], Iterable[
     request = request_in(words)
     if request.prefix is None:
         folders = (key for key in keys(letters) if key.endswith(("/", "…")))
-        choices = [*dict.fromkeys(map(_queue_or_folder, folders))]
+        choices = list(dict.fromkeys(map(_queue_or_folder, folders)))
     elif not request.retries:
         choices = [] if request.jobs else [RETRY]
     elif ALL in request.jobs:

@@ -74,7 +74,7 @@ def typed_keys(*keys: bytes) -> str:
     """Format keys as the arguments of one command, quoted if necessary. If any key has unprintable
     characters, all keys are escaped and `--escapes` is appended.
     """
-    texts = [*map(text_of, keys)]
+    texts = list(map(text_of, keys))
     if all(visible(text) == text for text in texts):
         return " ".join(map(quoted, texts))
     escaped = (quoted(visible(text.replace("\\", "\\\\"))) for text in texts)

@@ -127,7 +127,7 @@ def item_texts(
             yield visible(text_of(key)), beginning_of(value), numbers
 
     remaining = rows()
-    first = [*islice(remaining, ROWS_PER_PAGE + 1)]
+    first = list(islice(remaining, ROWS_PER_PAGE + 1))
     is_long = len(first) > ROWS_PER_PAGE
     number = f"more than {ROWS_PER_PAGE:,} keys" if is_long else counted(count)
     beginning = f" beginning with '{visible(text_of(prefix))}'" if prefix else ""

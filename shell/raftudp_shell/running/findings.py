@@ -66,7 +66,7 @@ def urgent_advice(
     deadline = time.monotonic() + (LOSS_TIMEOUT_S if emptied else 0)
     while not Voters(evidence := evidence_of(context)).have_majority():
         found = judge(evidence)
-        is_clear = found.is_urgent and evidence.answers.keys() >= {*emptied}
+        is_clear = found.is_urgent and evidence.answers.keys() >= set(emptied)
         if is_clear or time.monotonic() >= deadline:
             if is_brief and found.cause == "quorum-lost" and found.survivor and found.command:
                 return f"{found.problem} Next, run:\n{found.command}"
@@ -101,4 +101,4 @@ def _is_marker_of(path: Path, reports: Sequence[ServerReport]) -> bool:
         return False
     if clusters := {each.cluster.cluster_id for each in answers.values() if each.cluster}:
         return clusters == {content.cluster.cluster_id}
-    return {(answer.name, address) for address, answer in answers.items()} <= {*content.servers}
+    return {(answer.name, address) for address, answer in answers.items()} <= set(content.servers)

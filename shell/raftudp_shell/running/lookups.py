@@ -68,9 +68,9 @@ class Lookups:
                     found[text] = None
                 after = max(key, (segment + b"\xff")[:KEY_BYTES_MAXIMUM]) if slash else key
             if len(keys) < KEYS_MAXIMUM and len(found) <= KEYS_MAXIMUM:
-                return [*found]
+                return list(found)
             if len(found) > KEYS_MAXIMUM or time.monotonic() > end_s:
-                return [*[*found][:KEYS_MAXIMUM], f"{letters}…"]
+                return [*list(found)[:KEYS_MAXIMUM], f"{letters}…"]
 
     def leases(self) -> list[str]:
         """The IDs of the leases."""

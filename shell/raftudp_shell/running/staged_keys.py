@@ -70,7 +70,7 @@ class StagedKeys:
             self._write_batch()
 
     def _write_batch(self) -> None:
-        replace_rows(self._database, "wanted", [*self._batch.items()])
+        replace_rows(self._database, "wanted", list(self._batch.items()))
         self._batch = {}
         self._batch_bytes = 0
 

@@ -102,7 +102,7 @@ def test_an_acknowledgement_after_an_outage_does_not_slow_the_pace_for_long() ->
     now_us = 3_600_000_000
     flight.arrived([single(0)], now_us)
     while flight.path.may_send(now_us):
-        flight.sent(single(len([*flight])), 1_000, now_us)
+        flight.sent(single(len(list(flight))), 1_000, now_us)
     flight.arrived(list(flight), now_us + RTT_US)
     assert flight.path.may_send(now_us + 2 * RTT_US)
 
@@ -120,6 +120,6 @@ def test_a_run_behaves_like_its_single_datagrams(answers: list[tuple[int, int, i
         now_us += wait_us
         keys = [range(first, first + count)]
         assert whole.arrived(keys, now_us) == singles.arrived(keys, now_us)
-        assert [*chain(*whole.take_lost(now_us))] == [*chain(*singles.take_lost(now_us))]
+        assert list(chain(*whole.take_lost(now_us))) == list(chain(*singles.take_lost(now_us)))
         assert whole.deadline_us() == singles.deadline_us()
         assert whole.path.in_flight_bytes == singles.path.in_flight_bytes

@@ -20,8 +20,8 @@ def test_it_behaves_like_a_set(changes: list[tuple[bool, range]]) -> None:
     for is_added, numbers in changes:
         changed = ranges.add(numbers) if is_added else ranges.remove(numbers)
         before = model
-        model = model | {*numbers} if is_added else model - {*numbers}
-        assert [*chain(*changed)] == sorted(before ^ model)
-        assert [*chain(*ranges)] == [one for one in range(13) if one in ranges] == sorted(model)
+        model = model | set(numbers) if is_added else model - set(numbers)
+        assert list(chain(*changed)) == sorted(before ^ model)
+        assert list(chain(*ranges)) == [one for one in range(13) if one in ranges] == sorted(model)
         assert ranges.count == len(model) and ranges.first == next(iter(ranges), range(0))
         assert all(ranges) and all(one.stop < other.start for one, other in pairwise(ranges))

@@ -66,7 +66,7 @@ class Leading(OneServer):
     def answer_heartbeat(self) -> None:
         """The leader's write is done, members acknowledge, and challenges are answered."""
         self.replicate(sorted(self.answering))
-        for receiver, challenge in [*self.challenges]:
+        for receiver, challenge in list(self.challenges):
             if receiver in self.proving:
                 self.prove(receiver, challenge)
 

@@ -28,7 +28,7 @@ def test_a_burst_is_one_message() -> None:
     entries = (command(1), command(2), command(2, b"pieces"), command(2, b"last"))
     whole = BURST[0]._replace(message=AppendEntries(2, 5, 1, 1, 2, entries))
     joined = bursts.joined(follower_of("b").state, BURST)
-    assert [*joined] == [whole]
+    assert list(joined) == [whole]
 
 
 def replacements(sent: Any) -> Iterator[list[AddressedMessage]]:

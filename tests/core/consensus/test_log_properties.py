@@ -103,7 +103,7 @@ class LogAgainstAList(RuleBasedStateMachine):
         self.log.install(head_of(snapshot))
         self.model = [*snapshot, *rest]
         self.base = len(snapshot)
-        self.written = [*snapshot]
+        self.written = list(snapshot)
 
     @precondition(lambda self: self.model)
     @rule(data=st.data())

@@ -103,7 +103,7 @@ def test_the_log_continues_after_the_snapshot() -> None:
     outputs = one.give()
     state = one.state
     assert (state.log.base, state.log.last_index) == (head, 41)
-    assert (state.commit_index, state.delivered_index, [*outputs.committed]) == (40, 40, [])
+    assert (state.commit_index, state.delivered_index, list(outputs.committed)) == (40, 40, [])
     assert state.is_open and state.membership == membership_of(NAMES)
     one.receive("b", AppendEntries(TERM, 1, 41, 4, 41, ()))
     assert [entry.term for entry in one.last.committed] == [4]

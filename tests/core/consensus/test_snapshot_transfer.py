@@ -306,7 +306,7 @@ def test_a_transfer_begun_anew_sends_only_what_the_follower_lacks() -> None:
         ends.incoming.receive(single(number), 1, ends.ahead)
     first = ends.send(1_200, 2)
     ends.answer(2)
-    sent = [*first]
+    sent = list(first)
     for round_ in range(3, 30):
         numbers = ends.send(1_200, round_)
         sent += numbers

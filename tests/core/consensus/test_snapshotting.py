@@ -127,7 +127,7 @@ def test_a_whole_snapshot_takes_the_place_of_a_log_that_it_goes_beyond() -> None
     one = receiving()
     one.give(arrived())
     assert one.last.installed == HEAD
-    assert (one.last.truncate_after, one.last.entries, [*one.last.committed]) == (None, [], [])
+    assert (one.last.truncate_after, one.last.entries, list(one.last.committed)) == (None, [], [])
     assert one.sent(AppendEntriesResponse) == [AppendEntriesResponse(2, 7, True, 6, 0, 0, 0)]
     state = one.state
     assert (state.log.base, state.commit_index, state.delivered_index) == (HEAD, 6, 6)

@@ -103,8 +103,8 @@ def everything(state: State) -> dict[str, object]:
         for name in State.__dataclass_fields__
         if name not in ("log", "random", "leadership")
     }
-    picture["log"] = [*state.log.between(1, state.log.last_index)]
-    picture["memberships"] = [*state.log._memberships]
+    picture["log"] = list(state.log.between(1, state.log.last_index))
+    picture["memberships"] = list(state.log._memberships)
     picture["random"] = state.random.getstate()
     picture["leadership"] = pickle.dumps(state.leadership)
     return picture

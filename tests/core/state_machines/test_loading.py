@@ -23,7 +23,7 @@ class Good:
 @pytest.fixture(autouse=True)
 def own_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Changes of the import path and the imported modules end with the test."""
-    monkeypatch.setattr(sys, "path", [*sys.path])
+    monkeypatch.setattr(sys, "path", list(sys.path))
     monkeypatch.setattr(sys, "modules", {**sys.modules})
     monkeypatch.chdir(tmp_path)
 

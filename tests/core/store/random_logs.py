@@ -169,7 +169,7 @@ class Log:
             opened.append(index)
 
     def compare(self) -> None:
-        assert [*self.machine.store.items()] == sorted(self.model.items.values())
+        assert list(self.machine.store.items()) == sorted(self.model.items.values())
         for key in (b"", b"a", b"ab", b"b", b"absent"):
             assert self.machine.get(key) == self.model.items.get(key)
             renewal = self.model.renewals.get(key)

@@ -43,7 +43,7 @@ def state_with(
     state.apply_level(2, level)
     if machine:
         apply(state, c.Command(bytes(16), 0, 0, 0, c.UseMachine("Words", 1)))
-    assert {*run(state, *operations)} <= {Outcome.DONE, Outcome.ANSWERED}
+    assert set(run(state, *operations)) <= {Outcome.DONE, Outcome.ANSWERED}
     return state
 
 

@@ -224,7 +224,7 @@ def test_the_latest_revision_is_kept_whole() -> None:
     for number in range(100):
         store.put(b"k%d" % number, b"", 1)
     changes, _ = finish(read_changes(store, [(b"", b"z")], 0, 1))
-    assert [len([*each]) for _, each in groupby(changes, lambda one: one.revision)] == [100]
+    assert [len(list(each)) for _, each in groupby(changes, lambda one: one.revision)] == [100]
     for revision in range(2, 200):
         store.put(b"other", b"", revision)
     assert store.history.changes.size_bytes <= SHORT_HISTORY.size_bytes
@@ -331,7 +331,7 @@ def test_the_history_is_freed_in_steps() -> None:
     store = KeyValueStore(HistoryLimits(block_changes=3))
     for revision in range(1, 3_001):
         store.put(b"k", b"v", revision)
-    assert len([*iter(store.free_some, 0)]) > 1_000
+    assert len(list(iter(store.free_some, 0))) > 1_000
     assert not store.history.changes.blocks
 
 

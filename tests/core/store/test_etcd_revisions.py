@@ -56,7 +56,7 @@ def test_only_the_revision_of_the_snapshot_is_continued() -> None:
     for store in (machine.store, loaded.store):
         item = store.get(b"a")
         assert item is not None and (item.create_revision, item.revision) == (20, 50)
-        assert [*map(store.revisions.continued, (0, 59, 60, 61))] == [0, 59, store.revision, 61]
+        assert list(map(store.revisions.continued, (0, 59, 60, 61))) == [0, 59, store.revision, 61]
         assert store.revisions.compacted == store.revisions.before_advance + 1 == store.revision
         assert store.revisions.advanced(99, 0, 2).continued(60) == 60
 

@@ -17,7 +17,7 @@ def test_deleted_ranges_stay_in_the_freeze(seed: int) -> None:
     store = KeyValueStore(HistoryLimits(single_deletions=1))
     for number in range(0, 3_000, 2):
         store.put(b"%04d" % number, b"old", 1)
-    expected = [*store.records.items()]
+    expected = list(store.records.items())
     frozen = store.freeze()
     found = []
     for index in range(2, 10_000):

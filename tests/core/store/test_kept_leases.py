@@ -35,7 +35,7 @@ def test_a_living_lease_has_exactly_its_present_keys(source: Source, rule: Lease
     assert [numbers(state, key) for key in held] == before
     assert state.store.leases.get(9) and not state.ttls and not state.store.revisions.restored
     run(state, k.RevokeLease(8))
-    assert [*values(state)] == held
+    assert list(values(state)) == held
     run(state, k.RevokeLease(7))
     assert not values(state)
 
@@ -52,7 +52,7 @@ def test_ended_leases_come_back_by_the_rule(rule: LeaseRule, keys: list[bytes]) 
     """By default with their data, and without their places in queues."""
     saved = [*lease(26, b"event", b"lock/1a", b"node/26", b"x1a"), *lease(-27, b"lock/-1b")]
     state = pending(saved, [], Keeping(rule))
-    assert [*switched(state)] == keys
+    assert list(switched(state)) == keys
     assert bool(state.store.leases.get(26)) == bool(keys)
 
 
@@ -71,7 +71,7 @@ def test_deleted_keys_of_a_lease_stay_deleted() -> None:
     present = [*lease(7, *many, b"z"), k.DeletePrefix(b"k"), c.Put(b"k1", b"")]
     state = pending([], present)
     assert len(state.store.leases.index) > 1
-    assert [*switched(state)] == [b"z"]
+    assert list(switched(state)) == [b"z"]
 
 
 @pytest.mark.parametrize("rule", LeaseRule)
@@ -140,7 +140,7 @@ def test_only_keys_that_stay_can_be_deleted_during_a_restore() -> None:
     ):
         assert run(state, refused) == [Outcome.RESTORING]
     assert run(state, c.Delete(b"owner")) == [Outcome.DONE]
-    assert [*switched(state)] == [b"a", b"data"]
+    assert list(switched(state)) == [b"a", b"data"]
 
 
 @pytest.mark.parametrize(("key", "is_same"), [(b"event", True), (b"lock/1a", False)])

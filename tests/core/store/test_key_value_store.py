@@ -54,7 +54,7 @@ def page_of(
     place = Place(store.changed_at)
     with patch.object(range_reads, "LIST_BYTES_MAXIMUM", limit_bytes):
         total, keys, records = finish(range_reads.read_page(store, fetch, place, counts=False))
-    return [*map(item_of, keys, records, map(revision_of, records))], total > len(keys)
+    return list(map(item_of, keys, records, map(revision_of, records))), total > len(keys)
 
 
 @given(changes, keys)

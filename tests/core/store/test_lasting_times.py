@@ -47,7 +47,7 @@ def random_log(state: ReplicatedState, seed: int) -> Iterator[Operation]:
         yield from (random_write(random) for _ in range(4))
         yield k.Tick(minute * MINUTE_US)
         backups.append(backup_of(state))
-        keeping = Keeping(random.choice([*LeaseRule]), (b"kept/",))
+        keeping = Keeping(random.choice(list(LeaseRule)), (b"kept/",))
         restore = [BEGIN._replace(keeping=keeping), random.choice(backups), SWITCH]
         events: list[list] = [restore, [recovery_of(state)], [k.Tick(MINUTE_US)], []]
         yield from random.choice(events)

@@ -103,7 +103,7 @@ def test_freeing_step_by_step_ends(changed: list[tuple[bytes, bytes | None]]):
     """Blocks are freed one by one until nothing is left."""
     records, _ = filled(changed)
     count = len(records.blocks)
-    assert len([*iter(records.free_some, 0)]) == count
+    assert len(list(iter(records.free_some, 0))) == count
     assert not records.blocks
 
 
@@ -153,4 +153,4 @@ def test_sorted_keys_are_found_together() -> None:
     keys = [b"%05d" % number for number in range(5_000)]
     records.append(keys[10:-10:2], keys[10:-10:2])
     for wanted in ([], keys, keys[::1_500], records.lower_bounds):
-        assert records.get_sorted(wanted) == [*map(records.get, wanted)]
+        assert records.get_sorted(wanted) == list(map(records.get, wanted))

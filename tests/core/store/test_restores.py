@@ -250,7 +250,7 @@ def test_keys_and_machine_are_replaced_together_or_not_at_all() -> None:
         saved = RestoreBlock(9, 0, (MachineSlice("Words", 1, data), *block(0, b"a").slices))
         return state_with(c.Call(b"old"), WITH_MACHINE, saved, machine=Picky)
 
-    good, bad, large = states = [*map(pending, (b"new", b"fail", b"memory"))]
+    good, bad, large = states = list(map(pending, (b"new", b"fail", b"memory")))
     assert run(good, SWITCH) + run(bad, SWITCH) == [Outcome.DONE, Outcome.WRONG_MACHINE]
     assert run(bad, WITH_MACHINE._replace(machine_version=2)) == [Outcome.WRONG_MACHINE]
     assert run(bad, WITH_MACHINE._replace(expects_empty=True)) == [Outcome.DIFFERENT]

@@ -93,7 +93,7 @@ def test_the_table_of_advances_is_limited() -> None:
     revisions = Revisions().unified(1)
     for index in range(2, ADVANCES_KEPT + 3):
         revisions = revisions.advanced(index, 0, 1)
-    assert [index for index, _ in revisions.advances] == [*range(3, ADVANCES_KEPT + 3)]
+    assert [index for index, _ in revisions.advances] == list(range(3, ADVANCES_KEPT + 3))
 
 
 def copy_of(machine: ReplicatedState) -> ReplicatedState:

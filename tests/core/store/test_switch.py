@@ -49,7 +49,7 @@ def test_a_kept_prefix_is_left_out_anywhere_in_a_slice(kept: bytes) -> None:
     """Its key was deleted after the backup, and stays absent."""
     keys = [b"a", b"b", b"c"]
     state = pending([c.Put(key, b"") for key in keys], [], Keeping(prefixes=(kept,)))
-    assert {*switched(state)} == {*keys} - {kept}
+    assert set(switched(state)) == set(keys) - {kept}
 
 
 def test_the_lowest_reserved_key_is_treated_as_reserved() -> None:

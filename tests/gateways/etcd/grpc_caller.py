@@ -61,7 +61,7 @@ class Http2:
         call: int = self.http2.get_next_available_stream_id()
         fields = {":method": "POST", ":scheme": "http", ":authority": "localhost"}
         fields |= {":path": f"/etcdserverpb.{name}", "content-type": "application/grpc"}
-        self.http2.send_headers(call, [*(fields | (headers or {})).items()])
+        self.http2.send_headers(call, list((fields | (headers or {})).items()))
         self.send(call, body, ends=ends)
         return call
 
@@ -91,4 +91,4 @@ class Http2:
 
     def urls(self, call: int) -> list[str]:
         assert self.status(call) == (0, "")
-        return [*pb.MemberListResponse.FromString(self.bodies[call][5:]).members[0].clientURLs]
+        return list(pb.MemberListResponse.FromString(self.bodies[call][5:]).members[0].clientURLs)

@@ -176,7 +176,7 @@ class Response:
 
     def objects(self) -> list[Any]:
         """The complete lines of JSON."""
-        return [*map(json.loads, self.body.split(b"\n")[:-1])]
+        return list(map(json.loads, self.body.split(b"\n")[:-1]))
 
 
 class RawClient:
@@ -367,7 +367,9 @@ class RawClient:
         pairs = [(n.decode(), v.decode("latin-1")) for n, v in self._decoder.decode(data, raw=True)]
         names = [name for name, _ in pairs]
         assert all(name == name.lower() for name in names), "8.2.1"
-        assert not {"connection", "keep-alive", "transfer-encoding", "upgrade"} & {*names}, "8.2.2"
+        assert not {"connection", "keep-alive", "transfer-encoding", "upgrade"} & set(names), (
+            "8.2.2"
+        )
         assert not any(name.startswith(":") for name in names[1:]), "8.3"
         assert (names[:1] == [":status"]) == (not response.headers), "8.3.2"
         if response.headers:

@@ -293,7 +293,7 @@ def test_the_calls_of_a_crowd_wait_in_their_sockets(
 
     with mock.patch.object(batches, "add", wraps=batches.add) as add:
         counts = world.run(parsed_in_each_iteration())
-    assert [*map(statuses, crowd, streams)] == [[0] * 100] * 12
+    assert list(map(statuses, crowd, streams)) == [[0] * 100] * 12
     assert len(counts) >= 10, "the calls of one connection are more than a budget"
 
 
@@ -304,7 +304,7 @@ def test_earlier_calls_delay_neither_renewals_nor_a_quiet_connection(
     world: GatewayWorld, served: Served, idle_s: int, lasting_calls: int, pays: bool
 ) -> None:
     """Among a thousand busy connections, a turn for much work comes only after seconds."""
-    others = {*served.connections.open}
+    others = set(served.connections.open)
     client = RawClient(world, served)
     assert client.works()
     (connection,) = served.connections.open - others

@@ -119,7 +119,7 @@ def test_reads_of_one_key_share_a_request_while_an_equal_one_runs() -> None:
         reads = SharedReads(space.range)
         for requests in (3, 2):
             calls = [reads.read_short(Range(key)) for key in (b"a", b"a", b"a", b"b")]
-            callers = [*map(asyncio.create_task, calls)]
+            callers = list(map(asyncio.create_task, calls))
             await settle()
             assert space.reads == requests
             for caller in callers:
@@ -169,7 +169,7 @@ def test_calls_beyond_the_limit_wait(world: GatewayWorld, monkeypatch: pytest.Mo
     calls = [crowd.begin("KV/Put", put, headers={"token": ADMINISTRATOR_TOKEN}) for put in puts]
     assert crowd.status(calls[12]) == (8, "etcdserver: too many requests")
     assert other.urls(other.begin(MEMBERS))
-    assert begun == [*range(10)]
+    assert begun == list(range(10))
     for number in (10, 9, 8):
         crowd.http2.reset_stream(calls[number])
     crowd.socket.sendall(crowd.http2.data_to_send())

@@ -165,7 +165,7 @@ def test_equal_blocks_can_mean_different_headers(world: GatewayWorld, client: Ra
     names = {"KV/Put": put(b"a", b"1"), "KV/DeleteRange": READ}
     rest = block(PUT[:2] + PUT[3:])
     stream = 1
-    for name, body in [*names.items()] * 3:
+    for name, body in list(names.items()) * 3:
         for path in (block([grpc_fields(name)[2]], b"\x40"), b"\xbe", b"\xbe"):
             client.send(frame(HEADERS, END_HEADERS, stream, path + rest))
             client.send(frame(DATA, END_STREAM, stream, body))

@@ -17,7 +17,7 @@ def test_a_hash_depends_on_the_keys_and_not_on_the_pages() -> None:
     def hash_of(*pages: dict[bytes, bytes]) -> int:
         checksum = key_hashes._Checksum()
         for page in pages:
-            checksum.add(Page(0, (*page,), (*page.values(),)))
+            checksum.add(Page(0, tuple(page), tuple(page.values())))
         return checksum.value
 
     whole = hash_of({b"a": b"1b", b"c": b"2"})

@@ -50,8 +50,8 @@ ITEMS = st.builds(
 @given(st.lists(ITEMS | st.just(KeyValue(b"short", b"record", 1, 1, 1, 0)), max_size=4))
 def test_keys_are_encoded_as_protobuf_does_it(items: list[KeyValue]) -> None:
     """In Python, in the native module, and in JSON."""
-    keys = (*[one.key for one in items],)
-    records = (*[record_of(1, one) for one in items],)
+    keys = tuple([one.key for one in items])
+    records = tuple([record_of(1, one) for one in items])
     kvs = [item._asdict() for item in items]
     field = field_of(pb.RangeResponse, "kvs")
     encoded = pb.RangeResponse(kvs=kvs).SerializeToString()

@@ -56,6 +56,6 @@ def test_a_watch_does_not_fail_with_the_read_of_an_earlier_one(
         )
         latest = LatestRevision(served, lambda: None)
         both = (latest.refresh(requires_leader=False) for _ in range(2))
-        return [*await asyncio.gather(*both, return_exceptions=True)]
+        return list(await asyncio.gather(*both, return_exceptions=True))
 
     assert asyncio.run(start_two()) == [error, None]

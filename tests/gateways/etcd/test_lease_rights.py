@@ -51,7 +51,7 @@ def test_a_check_expires(renewals: Renewals) -> None:
     renewals.attach(b"foreign/", *leases)
     for periods, allowed in ((0.99, {True}), (1.5, {True, False}), (2, {False})):
         renewals.now_s = periods * REMEMBERED_S
-        assert {*map(renewals.are_allowed, leases)} == allowed
+        assert set(map(renewals.are_allowed, leases)) == allowed
 
 
 def test_a_check_holds_only_for_its_prefixes(renewals: Renewals) -> None:
@@ -84,4 +84,4 @@ def test_the_oldest_check_makes_room(renewals: Renewals, monkeypatch: pytest.Mon
     renewals.attach(b"own/", 1, 2, 3)
     assert all(map(renewals.are_allowed, (1, 2, 3)))
     renewals.attach(b"foreign/", 1, 2, 3)
-    assert [*map(renewals.are_allowed, (1, 2, 3))] == [False, True, True]
+    assert list(map(renewals.are_allowed, (1, 2, 3))) == [False, True, True]

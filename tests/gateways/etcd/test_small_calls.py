@@ -74,7 +74,7 @@ def test_a_nested_transaction_has_the_same_answers(served: Served) -> None:
         inner = answer.responses[0].response_txn.responses or answer.responses
         for each in inner:
             getattr(each, each.WhichOneof("choice")).header.revision -= before
-        answers.append([*inner])
+        answers.append(list(inner))
     assert len(answers[0]) == 3 and answers[0] == answers[1]
 
 

@@ -54,6 +54,6 @@ def test_streams_return_the_window_of_their_last_request(client: RawClient, call
         fields[":path"] = "/v3electionpb.Election/Observe"
         request = pb.LeaderRequest(name=b"n")
     request.MergeFromString(unknown)
-    streams = [client.begin([*fields.items()], message(request)) for _ in range(300)]
+    streams = [client.begin(list(fields.items()), message(request)) for _ in range(300)]
     assert client.works()
     assert not any(client.responses[each].has_ended for each in streams)

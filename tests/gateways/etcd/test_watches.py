@@ -100,7 +100,7 @@ def test_an_event_is_encoded_once_for_each_form(
             "bmV3",
             "DELETE",
         )
-    assert [*calls.values()] == [1] * 6
+    assert list(calls.values()) == [1] * 6
 
 
 def test_a_watch_starts_after_a_write_through_another_gateway(
@@ -291,7 +291,7 @@ def test_many_watches_far_behind_take_little_memory(world: GatewayWorld, served:
     world.until(lambda: own_reads(answered) >= count)
     assert unsent_bytes() < 2 * MIB
     responses = [slow.receive() for _ in range(2 * count)]
-    assert sorted(each.watch_id for each in responses if each.events) == [*range(1, count + 1)]
+    assert sorted(each.watch_id for each in responses if each.events) == list(range(1, count + 1))
 
 
 def test_watches_that_are_behind_together_share_their_reads(

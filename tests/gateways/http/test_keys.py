@@ -102,7 +102,7 @@ def test_the_log_names_who_has_filled_the_store(http: Served, world: GatewayWorl
         ({"put": "a"}, "write put as {KEY: VALUE}"),
         ({"expect": [{"key": "a"}]}, "write expect as {KEY: VALUE}"),
         ({"delete": "b"}, "delete is a list"),
-        ({"delete": [*map(str, range(TRANSACTION_KEYS_MAXIMUM + 1))]}, "send fewer"),
+        ({"delete": list(map(str, range(TRANSACTION_KEYS_MAXIMUM + 1)))}, "send fewer"),
         ({"expect": {"a": {"etag": "new"}}}, "the etag for 'a' is not valid"),
     ],
 )

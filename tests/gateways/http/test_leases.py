@@ -63,7 +63,7 @@ def test_a_write_can_keep_the_lifetime(
         assert http(f"PUT /v1/keys/{key}?keep_lease", b"new", condition).status == 200
     http(f"PUT /v1/keys/d?lease={lease}")
     http("PUT /v1/keys/d", b"new", condition)
-    assert [*map(world.store.value, (b"a", b"b", b"c", b"d"))] == [b"new"] * 4
+    assert list(map(world.store.value, (b"a", b"b", b"c", b"d"))) == [b"new"] * 4
     world.store.run(11 * SECOND_US)
     assert [item["key"] for item in http("GET /v1/keys")["items"]] == ["c", "d"]
 

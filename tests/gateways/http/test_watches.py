@@ -24,7 +24,7 @@ def test_only_permitted_prefixes_are_read(http: Served, world: GatewayWorld) -> 
     http("POST /v1/transaction", {"put": dict.fromkeys(["app/1", "other/1", "settings/1"], "")})
     token = world.add_token("app", read=["app/", "settings/"])
     events = http.begin("GET /v1/watch", token=token).events(b"ready")
-    assert [*contents_of(events)] == ["app/1", "settings/1"]
+    assert list(contents_of(events)) == ["app/1", "settings/1"]
     assert http.client.listed == [b"app/1", b"settings/1"]
 
 
@@ -80,7 +80,7 @@ def test_a_slow_reader_gets_every_change(http: Served, world: GatewayWorld) -> N
         world.store.write(Put(key.encode(), value.encode()))
     assert contents_of(fast.events(b"last")) == values
     world.until(http.has_full_socket)
-    assert [*contents_of(slow.events(b"last")).items()] == [*values.items()]
+    assert list(contents_of(slow.events(b"last")).items()) == list(values.items())
 
 
 def test_the_contents_are_those_of_one_epoch(http: Served, world: GatewayWorld) -> None:
@@ -94,5 +94,5 @@ def test_the_contents_are_those_of_one_epoch(http: Served, world: GatewayWorld) 
     http("POST /v1/transaction", {"put": {"a/1": "", "c/1": ""}})
     http.client.before = recover
     watch = http.begin("GET /v1/watch", token=world.add_token("app", read=["a/", "c/"]))
-    assert [*contents_of(watch.events(b"ready"))] == ["a/1", "c/1"]
+    assert list(contents_of(watch.events(b"ready"))) == ["a/1", "c/1"]
     assert http.client.listed == [b"a/1", b"a/1", b"c/1"]

@@ -65,7 +65,7 @@ def test_an_authority_is_replaced(gateway: Gateway, version: ssl.TLSVersion) -> 
     assert all(map(gateway.still_trusts, connections))
     gateway.trust(gateway.new.file)
     for check in (gateway.still_trusts, gateway.accepts):
-        assert [*map(check, connections)] == [False, True, True, True, False]
+        assert list(map(check, connections)) == [False, True, True, True, False]
     with pytest.raises(ssl.SSLCertVerificationError):
         old.connect(gateway)
     assert gateway.accepts(new.connect(gateway))
@@ -180,7 +180,7 @@ def test_a_revoked_certificate(gateway: Gateway, version: ssl.TLSVersion, is_der
     gateway.revoke(gateway.old.revoke(pair[0], is_der=is_der))
     connections += [caller.connect(gateway) for caller in callers]
     for check in (gateway.still_trusts, gateway.accepts):
-        assert [*map(check, connections)] == [False, True, True, True] * 3
+        assert list(map(check, connections)) == [False, True, True, True] * 3
 
 
 @pytest.mark.parametrize("is_sent", [True, False])

@@ -29,7 +29,7 @@ def test_the_audit_line_of_a_change_is_the_one_of_structlog(
     began = datetime.now(UTC)
     with (tmp_path / "log").open("w") as file:
         log = GatewayLog(log_format, level, file.fileno())
-        log.audit(*change, keys=[*map(text_or_base64, keys)], bytes=7)
+        log.audit(*change, keys=list(map(text_or_base64, keys)), bytes=7)
         log.audit_change(change, keys, 7)
     lines = (tmp_path / "log").read_text().split("\n")[:-1]
     assert len(lines) == count

@@ -141,7 +141,7 @@ def test_the_shortest_and_longest_names_and_passwords_are_valid(tmp_path: Path) 
 
     def names(name: str, password: str = "p") -> list[str]:
         (tmp_path / "users").write_text(f'[users."{name}"]\nread = [""]\npassword = "{password}"')
-        return [*read_users_file(tmp_path / "users")]
+        return list(read_users_file(tmp_path / "users"))
 
     longest = "a" * USER_NAME_BYTES_MAXIMUM
     assert names("a") + names(longest, "p" * PASSWORD_BYTES_MAXIMUM) == ["a", longest]

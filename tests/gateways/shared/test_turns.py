@@ -71,7 +71,7 @@ def test_the_work_of_earlier_iterations_makes_nobody_wait() -> None:
 def test_pieces_have_all_items_in_order() -> None:
     """A large item ends its piece."""
     items = [1, PIECE_WORK, 2, 3]
-    assert [*pieces(items, int)] == [([1, PIECE_WORK], PIECE_WORK + 1), ([2, 3], 5)]
+    assert list(pieces(items, int)) == [([1, PIECE_WORK], PIECE_WORK + 1), ([2, 3], 5)]
 
 
 def test_a_renewal_does_not_wait_for_new_work(http: Served, world: GatewayWorld) -> None:

@@ -26,7 +26,7 @@ from tests.operations.administration.etcd_files import (
 
 def slices_of(data: bytes) -> list[tuple[Sequence[bytes], Sequence[bytes]]]:
     with snapshot.open_snapshot("db", io.BytesIO(data)) as opened:
-        return [*opened.slices()]
+        return list(opened.slices())
 
 
 @pytest.mark.parametrize("batch_bytes", [1, 70_000, 10**7])

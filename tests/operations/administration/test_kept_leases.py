@@ -63,7 +63,7 @@ def test_the_preview_says_what_stays_and_what_comes_back(place: Path) -> None:
         "- bring back 1 key with a time to live: timed",
     ]
     assert re.match(r"What comes back is \d+s old.*--leases none", confirm.lines[-2])
-    assert [*target.held] == [b"data", b"event", b"lock/b", b"sync", b"timed"]
+    assert list(target.held) == [b"data", b"event", b"lock/b", b"sync", b"timed"]
     run_restore(place, target, keep=(b"sync",), tell=told.append)
     assert "- leave out 1 key because of --keep: sync" in told and "already" not in str(told)
 

@@ -163,7 +163,7 @@ def test_every_replaced_write_is_saved(place: Path, is_file: bool) -> None:
     confirm = Asked(meanwhile=lambda: target.apply(Put(b"late", b"1")))
     run_restore(place, target, confirm, None if is_file else StandardOutput(output))
     saved = backup_file.items(place / "saved" if is_file else InMemory("out", output.getvalue()))
-    assert values([*saved]) == values(PRESENT) | {b"late": b"1", b"last": b"2"}
+    assert values(list(saved)) == values(PRESENT) | {b"late": b"1", b"last": b"2"}
     assert values(list(target.held.values())) == values(ITEMS)
 
 

@@ -263,7 +263,7 @@ def test_no_key_is_replaced_if_the_state_machine_is_not(with_machine: Path, comm
     target.before[command] = Outcome.WRONG_MACHINE
     with pytest.raises(BackupError, match=r"Nothing was changed.* not restored.*\n--keys-only$"):
         run_restore(with_machine, target, Asked())
-    assert ([*target.held], target.state.restore) == ([OTHER.key], None)
+    assert (list(target.held), target.state.restore) == ([OTHER.key], None)
     run_restore(with_machine, target, Asked(), keys_only=True)
 
 
@@ -287,7 +287,7 @@ def test_keys_come_with_their_numbers_and_a_second_run_changes_nothing(place: Pa
     revision = target.state.revision
     assert revision >= MINIMUM + AHEAD and target.state.ttls.latest_token >= 77
     wanted = [item._replace(mod_revision=revision) for item in (TTL, LEASED, PLAIN, TOKEN)]
-    assert [*target.held.values()] == wanted
+    assert list(target.held.values()) == wanted
     assert target.state.ttls.get(TTL.key).ttl_ms == 5_000
     run_restore(place, target)
     assert target.steps == ["lock", BeginRestore, RestoreBlock, SwitchRestore, "lock"]

@@ -64,9 +64,9 @@ def test_time_passes_for_leases(
 ) -> None:
     save(place, LEASES, **backup)
     after, shown = restored(place, present)
-    assert [*after] == returning
+    assert list(after) == returning
     assert ("whose lease has ended" in shown) == (len(returning) < 2)
-    assert [*restored(place, present, leases=LeaseRule.LIVE)[0]] == [b"day", b"hour"]
+    assert list(restored(place, present, leases=LeaseRule.LIVE)[0]) == [b"day", b"hour"]
 
 
 def test_inspect_shows_what_a_new_cluster_does_not_get(place: Path) -> None:
@@ -83,7 +83,7 @@ def test_time_passes_during_the_question(place: Path, monkeypatch: pytest.Monkey
     target = cluster_with(IN_USE)
     monkeypatch.setattr(BackupFacts, "age_ms", lambda _: ages_ms[-1])
     done = run_restore(place, target, Asked(meanwhile=lambda: ages_ms.append(1_000 * HOUR_S)))
-    assert [*target.held] == [b"day"] and done.keys == 1
+    assert list(target.held) == [b"day"] and done.keys == 1
 
 
 @pytest.mark.parametrize("added", [{}, {"include": ("patroni",)}])
@@ -115,7 +115,7 @@ def test_patroni_keeps_its_keys_in_any_namespace(place: Path, folder: bytes) -> 
     command = "failover citus --group 0" if b"citus" in folder else "failover db"
     assert after == guard(folder) and f"{command} --candidate" in shown
     assert "leave out 1 key of Patroni" in shown
-    assert command in restored(place, [*map(Put, after, after.values())])[1]
+    assert command in restored(place, list(map(Put, after, after.values())))[1]
     assert restored(place, new, include=("patroni",))[0] == dict(old)
     save(place, [])
     assert restored(place, new + IN_USE)[0] == dict(new)
@@ -203,7 +203,7 @@ def test_keep_has_priority_over_include(place: Path) -> None:
     save(place, patroni(b"old"))
     after, shown = restored(place, [], keep=(b"/service/",), include=("patroni",))
     assert after == guard() and "--include restores" not in shown
-    for present in ([], [*map(Put, after, after.values())]):  # a second restore keeps the guard
+    for present in ([], list(map(Put, after, after.values()))):  # a second restore keeps the guard
         assert restored(place, present, include=("patroni",))[0] == dict(patroni(b"old")) | guard()
 
 

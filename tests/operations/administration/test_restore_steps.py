@@ -55,7 +55,7 @@ def test_a_new_cluster_must_still_be_empty(backup: OwnBackup) -> None:
     """Nothing is fetched or saved, so only the replicas can protect a write that came first."""
     (begin, *rest), has_changed = follow(steps_for(backup, keys_only=True).run(is_new=True), None)
     assert begin.expects_empty and (begin.machine, begin.machine_version) == ("", 0)
-    assert [*map(type, rest)] == [ShowPreview, SendBlocks, SwitchRestore] and has_changed
+    assert list(map(type, rest)) == [ShowPreview, SendBlocks, SwitchRestore] and has_changed
 
 
 def test_data_is_replaced_after_a_question_and_a_copy(
@@ -64,6 +64,6 @@ def test_data_is_replaced_after_a_question_and_a_copy(
     """If it equals the backup, nothing is done."""
     steps, has_changed = follow(steps_for(backup).run(), present)
     order = [FetchPresent, AskToReplace, BeginRestore, SavePresent, SendBlocks, SwitchRestore]
-    assert [*map(type, steps)] == order and has_changed
+    assert list(map(type, steps)) == order and has_changed
     steps, has_changed = follow(steps_for(backup).run(), backup)
-    assert [*map(type, steps)] == [FetchPresent] and not has_changed
+    assert list(map(type, steps)) == [FetchPresent] and not has_changed

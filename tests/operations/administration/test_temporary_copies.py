@@ -99,9 +99,9 @@ def test_an_incomplete_file_has_no_name(
     (path := tmp_path / "monday").write_text("earlier")
     file = backup_places.NewFile(path)
     file.write(b"later")
-    assert len([*tmp_path.iterdir()]) == (1 if can_be_unnamed else 2)
+    assert len(list(tmp_path.iterdir())) == (1 if can_be_unnamed else 2)
     file.finish()
-    assert [*tmp_path.iterdir()] == [path]
+    assert list(tmp_path.iterdir()) == [path]
     assert (path.read_text(), path.stat().st_mode & 0o777) == ("later", 0o600)
 
 

@@ -98,7 +98,12 @@ def test_the_longest_bar_is_as_long_as_may_be_and_the_shortest_is_seen() -> None
 def test_durations_have_a_unit_that_suits_them() -> None:
     """Three digits are enough."""
     assert [report.duration(us) for us in (0, 999, 1_000, 12_345, 999_000, 1_500_000)] == [
-        *("0 µs", "999 µs", "1 ms", "12.3 ms", "999 ms", "1.5 s")
+        "0 µs",
+        "999 µs",
+        "1 ms",
+        "12.3 ms",
+        "999 ms",
+        "1.5 s",
     ]
 
 

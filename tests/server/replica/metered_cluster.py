@@ -69,7 +69,7 @@ def key(number: int) -> bytes:
 @cache
 def million_keys() -> OrderedRecords:
     records = OrderedRecords()
-    records.append([*map(key, range(KEYS))], [(1).to_bytes(REVISION_BYTES) + VALUE] * KEYS)
+    records.append(list(map(key, range(KEYS))), [(1).to_bytes(REVISION_BYTES) + VALUE] * KEYS)
     return records
 
 

@@ -218,7 +218,7 @@ def test_reads_of_etcd_are_answered_without_secrets(
     ).page
     assert (page.total, list(page.keys)) == (len(visible), visible)
     transaction = w.TxnRequest(2, False, encode_operation(k.Txn((), (fetch,), ())))
-    assert [*decode_result(application.ask(leader, transaction, w.TxnAnswer)[1])[1]] == [page]
+    assert list(decode_result(application.ask(leader, transaction, w.TxnAnswer)[1])[1]) == [page]
     watch = old_wire.EventsRequest(3, key, end, Place(0), False, False, 0)
     assert [each.key for each in application.ask(leader, watch, w.EventsAnswer).events] == visible
 

@@ -110,7 +110,7 @@ def test_small_writes_come_between_long_commands() -> None:
     cluster.run(ELECTION_US // 10)
     (small,) = results_of(other.take(leader))
     long = results_of(busy.take(leader))
-    assert [one.sequence for one in long] == [*range(1, 11)]
+    assert [one.sequence for one in long] == list(range(1, 11))
     assert sum(one.revision < small.revision for one in long) <= 2
 
 

@@ -563,7 +563,7 @@ def test_most_commands(cluster: MeteredCluster) -> None:
         lambda one: key_commands.PlainPut(one, b""),
         commands.Delete,
     ):
-        operations = [*map(make, keys)]
+        operations = list(map(make, keys))
         writes = [cluster.write(one, operations) for one in cluster.callers[:6]]
         assert Outcome.DONE in outcomes(cluster.ask(writes)) <= {Outcome.DONE, Outcome.ABSENT}
     assert outcomes(cluster.execute([commands.Put(one, bytes(400)) for one in LONG_KEYS])) == {
@@ -596,8 +596,8 @@ def test_small_commands_for_large_values(cluster: MeteredCluster) -> None:
         lambda one: commands.PutWithTtl(one, b"", HOUR_MS, b"", 1),
         lambda one: commands.RenewTtl(one, b"", HOUR_MS),
     ):
-        assert outcomes(cluster.execute([*map(make, LARGE_KEYS)])) == {Outcome.DIFFERENT}
-    assert outcomes(cluster.execute([*map(commands.Delete, LARGE_KEYS)])) == {Outcome.DONE}
+        assert outcomes(cluster.execute(list(map(make, LARGE_KEYS)))) == {Outcome.DIFFERENT}
+    assert outcomes(cluster.execute(list(map(commands.Delete, LARGE_KEYS)))) == {Outcome.DONE}
 
 
 @row(commands.PutWithTtl, commands.RenewTtl)
@@ -731,12 +731,12 @@ def test_short_commands_of_etcd(start: Start) -> None:
             [key_commands.GrantLease(number, HOUR_MS) for number in numbers],
             key_commands.Failure.NONE,
         ),
-        ([*map(key_commands.KeepLease, numbers)], key_commands.Failure.NONE),
+        (list(map(key_commands.KeepLease, numbers)), key_commands.Failure.NONE),
         (
             [key_commands.RestoreKey(one, b"", b"", 1, 1, 0, HOUR_MS) for one in LARGE_KEYS],
             key_commands.Failure.DIFFERENT,
         ),
-        ([*map(key_commands.RevokeLease, numbers)], key_commands.Failure.NONE),
+        (list(map(key_commands.RevokeLease, numbers)), key_commands.Failure.NONE),
         (
             [key_commands.AdvanceRevision(number << 40) for number in numbers],
             key_commands.Failure.NONE,
@@ -785,14 +785,14 @@ def test_the_end_of_a_restore(start: Start) -> None:
 def largest_blocks() -> list[restore_commands.RestoreBlock]:
     """Keys that the store has, each with a lease and a time to live, and the most slices."""
     numbers = range(1, 1 + limits.RESTORE_BLOCK_RECORDS_MAXIMUM)
-    keys = [*map(key, numbers)]
+    keys = list(map(key, numbers))
     times = [HOUR_MS.to_bytes(16)] * len(numbers)
     records = [record_of(1, KeyValue(b"", bytes(128), 1, 1, 1, lease)) for lease in numbers]
     singles = names(b"n", limits.RESTORE_BLOCK_SLICES_MAXIMUM)
     return [
         restore_commands.RestoreBlock(1, 0, (RecordsSlice(keys, records),)),
         restore_commands.RestoreBlock(1, 1, (TtlsSlice(0, keys, times),)),
-        restore_commands.RestoreBlock(1, 2, (LeasesSlice([*map(lease_name, numbers)], times),)),
+        restore_commands.RestoreBlock(1, 2, (LeasesSlice(list(map(lease_name, numbers)), times),)),
         restore_commands.RestoreBlock(
             1, 3, tuple(RecordsSlice([one], records[:1]) for one in singles)
         ),
@@ -842,7 +842,7 @@ def test_a_switch_that_keeps_many_keys(start: Start) -> None:
     cluster = start()
     most = limits.RESTORE_KEPT_PREFIXES_MAXIMUM
     cluster.add_keys(held := names(b"n", MANY // 5), lease=1)
-    cluster.add_times([*map(lease_name, range(1, MANY // 5))], HOUR_MS, are_leases=True)
+    cluster.add_times(list(map(lease_name, range(1, MANY // 5))), HOUR_MS, are_leases=True)
     results = begin_keeping_switch(cluster, *(key(100 * number)[:-2] for number in range(most)))
     assert outcomes(results()) == {Outcome.DONE}
     assert len(cluster.store) == len(held) + 100 * most
@@ -927,8 +927,8 @@ def test_the_rights_on_a_huge_lease(start: Start) -> None:
 def test_many_times_to_live_end_at_once(start: Start) -> None:
     """Of keys and of leases."""
     cluster = start()
-    cluster.add_times([*map(key, range(MANY // 20))], 1_000, are_leases=False)
-    cluster.add_times([*map(lease_name, range(1, MANY // 20))], 1_000, are_leases=True)
+    cluster.add_times(list(map(key, range(MANY // 20))), 1_000, are_leases=False)
+    cluster.add_times(list(map(lease_name, range(1, MANY // 20))), 1_000, are_leases=True)
     cluster.run_until(lambda: not (cluster.store.ttls or cluster.store.leases.times))
     assert cluster.store.get(key(0)) is None
 
@@ -938,7 +938,7 @@ def test_many_long_leases_are_renewed_after_a_tick(start: Start) -> None:
     """Each needs a log entry."""
     cluster = start()
     size = wire.RENEWALS_MAXIMUM
-    leases = [*map(lease_name, range(1, 1 + 50 * size))]
+    leases = list(map(lease_name, range(1, 1 + 50 * size)))
     cluster.add_times(leases, HOUR_MS, are_leases=True)
     cluster.run_until(lambda: cluster.store.clock.reading_us)
     renewals = [wire.renewal_of(b"".join(leases[at::50])) for at in range(50)]
@@ -951,7 +951,7 @@ def test_many_long_leases_are_renewed_after_a_tick(start: Start) -> None:
 def test_a_new_leader_takes_over(start: Start) -> None:
     """It reads all times to live, and the old one forgets them."""
     cluster = start(size=2)
-    cluster.add_times([*map(key, range(MANY))], HOUR_MS, are_leases=False)
+    cluster.add_times(list(map(key, range(MANY))), HOUR_MS, are_leases=False)
     cluster.settle()
     successor = follower(cluster)
     cluster.administer(admin_wire.Transfer(successor.name))
@@ -964,7 +964,7 @@ def test_a_new_leader_takes_over(start: Start) -> None:
 def test_a_leader_with_full_queues_steps_down(start: Start) -> None:
     """It refuses all that wait."""
     cluster = start(64, size=2)
-    locks = watches(cluster, [*map(key, range(WATCHES_MAXIMUM))], old_wire.WAITS_FOR_LOCK)
+    locks = watches(cluster, list(map(key, range(WATCHES_MAXIMUM))), old_wire.WAITS_FOR_LOCK)
     cluster.cluster.cut_off.add(follower(cluster).name)
     cluster.is_time_stopped = True
     gets = wire.Read(False, (wire.GetRequest(0, b"a"),) * COMMANDS_PER_REQUEST_MAXIMUM)
@@ -1010,9 +1010,10 @@ def test_the_largest_steps_together(start: Start) -> None:
     )
     writing = [cluster.write(one, [READING["comparisons"]]) for one in cluster.callers]
     results = cluster.ask([*writing, *[reading] * 4, *[wire.renewal_of(b"".join(leases))] * 248])
-    assert [*map(type, results)] == [wire.Called] * 4 + [wire.TxnAnswer] * 4 + [
-        wire.RenewalAnswer
-    ] * 248
+    assert (
+        list(map(type, results))
+        == [wire.Called] * 4 + [wire.TxnAnswer] * 4 + [wire.RenewalAnswer] * 248
+    )
 
 
 # ---- a user's state machine

@@ -36,7 +36,7 @@ def test_an_election(cluster: InMemoryCluster) -> None:
     leader = cluster.leader()
     events = ask(InMemoryClient(cluster), leader, 0, 0).events
     assert [event.action for event in events][-2:] == [Action.TIMEOUT, Action.BECOME_LEADER]
-    (third,) = {*cluster.nodes} - {old.name, leader.name}
+    (third,) = set(cluster.nodes) - {old.name, leader.name}
     follows = ask(InMemoryClient(cluster), cluster.nodes[third], 0, 0).events[-1]
     assert (follows.action, follows.other) == (Action.FOLLOW, leader.name)
     assert 0 < follows.ago_us < 2_000_000

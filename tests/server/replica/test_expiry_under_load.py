@@ -75,7 +75,7 @@ def test_the_delay_in_a_flood_is_bounded(
 def burst() -> MeteredCluster:
     """As after a change of leader: many times have ended at once, 0.15 s ago."""
     cluster = MeteredCluster(64)
-    cluster.add_times([*map(key, range(10_000))], 1_000, are_leases=False)
+    cluster.add_times(list(map(key, range(10_000))), 1_000, are_leases=False)
     cluster.execute([PutWithTtl(LOCK, b"", 1_150, 0, 0), GrantLease(1, 1_130)])
     cluster.run(1_350_000)
     return cluster
@@ -90,7 +90,7 @@ def test_locks_and_leases_do_not_wait_for_other_keys(burst: MeteredCluster) -> N
 def test_late_expiry_slows_only_the_writes_that_add_to_it(burst: MeteredCluster) -> None:
     def ended_during(write: Callable[[int], Operation]) -> int:
         before = burst.leader.state.last_applied
-        burst.execute([*map(write, range(2, 66))])
+        burst.execute(list(map(write, range(2, 66))))
         return burst.leader.state.last_applied - before - 64
 
     assert 64 < ended_during(lambda n: Put(b"plain", b"")) < 200

@@ -113,7 +113,7 @@ def test_other_requests_do_not_wait() -> None:
     leader = Leader(range(8), range(8))
     hello = write_of(1)._replace(request=Hello(1))
     assert leader.arrive(write_of(1), hello) == [hello]
-    assert [*leader.arrive(hello)] == [hello]
+    assert list(leader.arrive(hello)) == [hello]
     assert leader.arrive(hello, after_us=WAIT_US_MAXIMUM) == [write_of(1), hello]
 
 

@@ -281,4 +281,4 @@ def test_a_leader_of_level_9_proposes_only_the_expiry(ttl_s: int) -> None:
     for answer in (ttl_s * 1_000, None):
         assert leader.renew() == answer
         leader.run(ttl_s + 2, commits=False)
-    assert {*leader.proposed} == {leader_command(ExpireLease(7, state.last_applied))}
+    assert set(leader.proposed) == {leader_command(ExpireLease(7, state.last_applied))}

@@ -50,7 +50,7 @@ def test_a_repeated_batch_gets_its_first_receipts(client: InMemoryClient, leader
 def test_an_earlier_client_gets_single_receipts(client: InMemoryClient, name: str) -> None:
     """It would drop a CalledBatch."""
     client.origin = EARLIER_ORIGINS.get(name, Origin)(*client.origin)
-    assert [*map(type, client.execute(CREATE, CREATE))] == [w.Called] * 2
+    assert list(map(type, client.execute(CREATE, CREATE))) == [w.Called] * 2
 
 
 def test_a_full_store_refuses_a_small_transaction() -> None:

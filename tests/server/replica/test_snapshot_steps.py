@@ -252,7 +252,7 @@ def test_damaged_pieces_are_detected(before: list[Operation], data: st.DataObjec
     place = data.draw(st.integers(0, len(pieces) - 1))
     wrong = bytearray(pieces[place].data)
     wrong[data.draw(st.integers(0, len(wrong) - 1))] ^= data.draw(st.integers(1, 255))
-    damaged = [*pieces]
+    damaged = list(pieces)
     damaged[place] = pieces[place]._replace(data=bytes(wrong))
     incoming = receiver()
     answers = []

@@ -259,7 +259,7 @@ def test_a_sweep_has_small_steps_and_changes_no_end(prefix: bytes, steps: int) -
     assert expiry.is_late(end_us + SECOND)
     if steps > 1:
         assert expiry._queue + expiry._lock_queue == [(end_us, keys[0])]
-        assert [*expiry._ends] == [*expiry._queued] == keys[:1]
+        assert list(expiry._ends) == list(expiry._queued) == keys[:1]
     (proposal,) = proposals(expiry, end_us)
     assert proposal.commands == [ttl_expiry.leader_command(ExpireKey(keys[0], 7))]
 

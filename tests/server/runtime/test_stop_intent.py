@@ -288,7 +288,7 @@ def test_without_a_valid_answer_it_is_asked_again() -> None:
         assert (found is None) == (now_us < ANSWER_TIMEOUT_US)
         assert found is None or (found.waits and "401" in found.why)
     pauses = [later - earlier for earlier, later in pairwise(asked_us)]
-    assert pauses[: len(RETRY_US)] == [*RETRY_US]
+    assert pauses[: len(RETRY_US)] == list(RETRY_US)
     assert set(pauses[len(RETRY_US) :]) == {RETRY_US[-1]}
     answers.append(LEAVES)
     now_us = 200_000_000

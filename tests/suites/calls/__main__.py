@@ -25,7 +25,7 @@ def main() -> None:
         rewrite()
     elif not options.row:
         print(*counted_lines(is_native=is_native, has_disks=has_disks), sep="\n")
-    elif rows := [row for row in ROWS if [*map(str, row)] == options.row]:
+    elif rows := [row for row in ROWS if list(map(str, row)) == options.row]:
         (calls,) = measure(
             rows, is_native=is_native, has_disks=has_disks, libraries=options.libraries
         )

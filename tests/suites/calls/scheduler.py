@@ -187,7 +187,7 @@ def _random_bytes(size: int) -> bytes:
 
 def install() -> None:
     """There is no way back."""
-    os.sched_setaffinity(0, [random.choice([*os.sched_getaffinity(0)])])  # see `run_next`
+    os.sched_setaffinity(0, [random.choice(list(os.sched_getaffinity(0)))])  # see `run_next`
     threading.Thread, threading.Condition, queue.SimpleQueue = Thread, Condition, SimpleQueue
     threading.current_thread = lambda: scheduler.threads[0]
     select.poll, selectors.DefaultSelector = Poll, Selector

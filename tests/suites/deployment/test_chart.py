@@ -77,7 +77,7 @@ def test_the_size_of_the_history_is_a_value() -> None:
 def test_the_chart_and_the_script_set_logs_as_text() -> None:
     """For replicas and gateways."""
     script = run(str(DEPLOY / "deployCluster.sh"), "--log-format", "text", "--render", "-")
-    for made in (templated("logFormat=text"), [*yaml.safe_load_all(script.stdout)]):
+    for made in (templated("logFormat=text"), list(yaml.safe_load_all(script.stdout))):
         assert re.findall(r"LOG_FORMAT', 'value': '(\w+)", str(made)) == ["text", "text"]
 
 

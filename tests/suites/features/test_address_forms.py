@@ -127,11 +127,11 @@ def test_the_shell_lists_a_silent_replica_once_at_its_given_address(tmp_path: Pa
     with RealCluster(tmp_path, 2) as cluster:
         named = cluster.addresses | {"ss-1": f"127.0.0.1:{free_ports(1)[0]}"}
         with Client(named, key_file=cluster.key_file) as client:
-            assert [one.name for one in Servers(client, named).ask()] == [*named]
+            assert [one.name for one in Servers(client, named).ask()] == list(named)
             cluster.kill("ss-1")
-            assert [(one.name, one.server) for one in Servers(client, named).ask()] == [
-                *named.items()
-            ]
+            assert [(one.name, one.server) for one in Servers(client, named).ask()] == list(
+                named.items()
+            )
 
 
 def test_a_port_is_closed_only_if_no_address_of_its_name_is_open(cluster: RealCluster) -> None:

@@ -44,7 +44,7 @@ def test_what_a_server_reports(client: Any, cluster: RealCluster, done: Any) -> 
         isinstance(history, raftudp.HistoryAnswer) and history.commit_index >= answer.commit_index
     )
     dump = done(client.store("ss-0", "a"))
-    assert isinstance(dump, raftudp.Dump) and [*dump.items] == [(b"a", b"1", revision)]
+    assert isinstance(dump, raftudp.Dump) and list(dump.items) == [(b"a", b"1", revision)]
 
 
 @tries(
@@ -165,12 +165,12 @@ def test_a_disk_keeps_the_data_until_it_is_lost(tmp_path: Path) -> None:
 def test_the_low_level_methods_for_backups() -> None:
     with LocalCluster(1, machine=NOTES) as local, local.client(timeout=TIMEOUT_S) as client:
         item = raftudp.Item(b"a", b"1", 0)
-        assert [*client.create_all([item], timeout=TIMEOUT_S)] == [(item, None)]
+        assert list(client.create_all([item], timeout=TIMEOUT_S)) == [(item, None)]
         late = raftudp.ConditionalChange(b"a", b"0", b"2")
         ((_, found),) = client.change_all([late], timeout=TIMEOUT_S)
         assert isinstance(found, raftudp.Found) and late.size_bytes > 0
-        assert [*client.list_page(None, 10, timeout=TIMEOUT_S)] == [found.item] == client.list()
-        assert [*client.lifetimes([b"a"])] == [(b"a", None)]
+        assert list(client.list_page(None, 10, timeout=TIMEOUT_S)) == [found.item] == client.list()
+        assert list(client.lifetimes([b"a"])) == [(b"a", None)]
         client.grant_leases({7: LONG_S * 1_000}, timeout=TIMEOUT_S)
         assert client.lease_info(7).ttl == LONG_S
         client.raise_token(10**15, timeout=TIMEOUT_S)

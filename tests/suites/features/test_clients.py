@@ -51,7 +51,7 @@ def test_a_prefix(client: Any, other: Client, done: Any) -> None:
     assert items == [(b"a/1", b"x", revision), (b"a/2", b"y", revision)]
     assert done(client.list_names("a/")) == [b"a/1", b"a/2"] and done(client.count("a/")) == 2
     page = done(client.read_page(b"a/", limit=1))
-    assert ([*page.items], page.more, page.revision) == (items[:1], True, revision)
+    assert (list(page.items), page.more, page.revision) == (items[:1], True, revision)
     assert done(client.delete_prefix("a/")) == raftudp.PrefixDeleted(
         deleted=2, revision=other.list().revision
     )
@@ -106,7 +106,7 @@ def test_leases(client: Any, other: Client, done: Any) -> None:
     done(inside(client.lease(LONG_S), use))
     done(inside(client.keep_lease_alive(7), use))
     assert done(client.leases()) == [7] and done(client.renew_lease(7)).ttl == LONG_S
-    assert [*done(client.lease_info(7, keys=True)).keys] == other.list_names() == [b"key of 7"]
+    assert list(done(client.lease_info(7, keys=True)).keys) == other.list_names() == [b"key of 7"]
     done(client.revoke_lease(7))
     assert other.list() == []
     with pytest.raises(raftudp.LeaseNotFound):
@@ -167,7 +167,7 @@ def test_locks_that_outlast_their_use(cluster: RealCluster, other: Client, done:
 
     async def take(client: AsyncClient) -> None:
         taken = await client.lock("taken", ttl=LONG_S).take()
-        assert other.transact(taken.condition, delete=[*taken.condition])
+        assert other.transact(taken.condition, delete=list(taken.condition))
         taken.client_closed()
         assert taken.lost.is_set()
 
@@ -208,7 +208,11 @@ def test_a_mirror(client: Any, other: Client, done: Any) -> None:
     assert is_a(mirror, "Mirror", client) and mirror.age >= 0
     done(mirror.close())
     assert mirror.copy() == dict(mirror.items()) == {b"a/1": b"y"}
-    assert ([*mirror.keys()], [*mirror.values()], mirror.get("a/1")) == ([b"a/1"], [b"y"], b"y")
+    assert (list(mirror.keys()), list(mirror.values()), mirror.get("a/1")) == (
+        [b"a/1"],
+        [b"y"],
+        b"y",
+    )
 
 
 @tries(
@@ -234,7 +238,7 @@ def test_a_view(client: Any, other: Client, done: Any) -> None:
         done(view.get("bad"))
     mirror = done(view.mirror())
     assert is_a(mirror, "TypedMirror", client)
-    assert (mirror.copy(), [*mirror.errors]) == ({"a": 2}, ["bad"])
+    assert (mirror.copy(), list(mirror.errors)) == ({"a": 2}, ["bad"])
     done(mirror.close())
     assert done(view.delete("a")) and done(view.get("a")) is None
 
@@ -262,7 +266,7 @@ def test_a_job_belongs_to_its_worker_while_it_runs(client: Any, done: Any) -> No
 
 @tries("StateMachine", "Rejected", "CallRejected", Client="call ask")
 def test_a_state_machine_of_the_user(client: Any, done: Any) -> None:
-    assert {*dir(Notes)} >= {name for name in dir(raftudp.StateMachine) if name[0] != "_"}
+    assert set(dir(Notes)) >= {name for name in dir(raftudp.StateMachine) if name[0] != "_"}
     assert done(client.call("milk")) == b"noted"
     with pytest.raises(raftudp.Rejected) as own:
         Notes().apply(b"")
@@ -278,7 +282,7 @@ def test_a_state_machine_of_the_user(client: Any, done: Any) -> None:
 def test_errors_have_a_common_base(client: Any, done: Any) -> None:
     with pytest.raises(raftudp.InvalidRequest) as raised:
         done(client.put("k" * 5_000, ""))
-    assert {raftudp.ClientError, raftudp.RaftudpError} < {*raised.type.__mro__}
+    assert {raftudp.ClientError, raftudp.RaftudpError} < set(raised.type.__mro__)
     with pytest.raises(raftudp.NotDone):
         done(client.put("a", "", lease=404))
     error = raftudp.ConfigurationError.of_setting("name", "is empty")

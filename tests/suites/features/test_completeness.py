@@ -41,7 +41,7 @@ def test_each_exported_name() -> None:
         module = ast.parse((ROOT / "tests" / file).read_text())
         (function,) = (node for node in module.body if getattr(node, "name", None) == test)
         assert name in {node.id for node in ast.walk(function) if isinstance(node, ast.Name)}
-    missing = {*raftudp.__all__} - TRIED - {*IN_UNIT_TESTS}
+    missing = set(raftudp.__all__) - TRIED - set(IN_UNIT_TESTS)
     assert not missing, "use these names in a test, and give them to @tries"
 
 
@@ -73,4 +73,4 @@ def test_each_subcommand() -> None:
         if name != "up"  # each session of test_shell.py runs it
         for below in getattr(subcommand(name), "commands", [""])
     ]
-    assert not {*names} - TRIED, "add a test with @runs to test_subcommands.py"
+    assert not set(names) - TRIED, "add a test with @runs to test_subcommands.py"

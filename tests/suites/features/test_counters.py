@@ -104,7 +104,7 @@ def test_many_increments_at_once_need_no_lease(new_client: AsyncClient, other: C
         async with new_client as client:
             return await asyncio.gather(*(client.increment("n", ttl=600) for _ in range(3_000)))
 
-    assert sorted(asyncio.run(main())) == [*range(1, 3_001)]
+    assert sorted(asyncio.run(main())) == list(range(1, 3_001))
     assert other.get("n").value == b"3000" and not other.leases()
 
 

@@ -81,7 +81,7 @@ def test_the_order_is_by_age_and_not_by_name(other: Client) -> None:
     other.put("q/waiting/0", "60")
     with patch.object(other, "_result_of", wraps=other._result_of) as calls:
         drain(queue, lambda job: seen.append(job.value))
-    assert seen == [*range(61)]
+    assert seen == list(range(61))
     assert sum(isinstance(call.args[0], Txn) for call in calls.call_args_list) < 1.5 * len(seen)
 
 
@@ -268,7 +268,7 @@ def test_many_workers_run_each_job_once(cluster: RealCluster, other: Client) -> 
         wait_until(lambda: other.count("q/idle/") == 10)
         other.transact(put={f"q/waiting/{number}": str(number) for number in range(100)})
         wait_until(lambda: queue.counts() == (0, 0, 0))
-    assert sorted(seen) == [*range(100)] and not any(worker.result() for worker in workers)
+    assert sorted(seen) == list(range(100)) and not any(worker.result() for worker in workers)
 
 
 def test_an_idle_worker_only_watches(cluster: RealCluster, other: Client) -> None:
@@ -505,7 +505,7 @@ def test_only_failures_are_logged(other: Client, caplog: pytest.LogCaptureFixtur
     drain(queue, lambda job: job.value and results.append(job.finish()))
     attempt, message = caplog.messages
     assert attempt.startswith("attempt 1 of 1 of the job 'c'")
-    assert [*map(bool, results)] == [True] and "'q/failed/c' was put aside" in message
+    assert list(map(bool, results)) == [True] and "'q/failed/c' was put aside" in message
 
 
 def test_a_worker_reports_a_lost_claim_and_pauses(
@@ -560,7 +560,7 @@ def test_lost_answers_cost_no_attempt(other: Client) -> None:
         patch.object(other, "_raftudp_sleep", AsyncMock()),
     ):
         drain(queue, lambda job: seen.append(job.value))
-    assert seen == [*range(7)] and len(sent) == 7 and not other.list()
+    assert seen == list(range(7)) and len(sent) == 7 and not other.list()
 
 
 def test_a_job_does_not_start_if_its_claim_is_answered_after_the_lease(other: Client) -> None:

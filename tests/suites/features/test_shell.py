@@ -43,7 +43,7 @@ def run_steps(steps: Sequence[Step], directory: Path, *options: str, repeats: bo
 
         for line, expected in steps[:-1]:
             for _ in until_timeout(0.2):
-                outputs = [*outputs_of(line)]
+                outputs = list(outputs_of(line))
                 if (is_met := any(has(output, expected) for output in outputs)) or not repeats:
                     break
             assert is_met, (line, outputs)

@@ -78,7 +78,7 @@ def test_a_line_reaches_its_method(other: Client, line: str, text: str) -> None:
 def test_each_command_has_a_method() -> None:
     methods = [name.removeprefix("do_") for name in vars(Shell) if name.startswith("do_")]
     assert methods[:4] == ["status", "store", "stop", "submit"]
-    assert {*command_tree(with_start=True).children} <= {*methods}
+    assert set(command_tree(with_start=True).children) <= set(methods)
 
 
 def test_results_and_help_go_to_stdout(other: Client) -> None:

@@ -209,7 +209,7 @@ def test_a_mirror_keeps_the_last_good_value(
     other.put("n/a", "2")
     other.transact(put={"n/a": "many", "n/never": "3"}, delete=["n/gone"])
     assert any(done(asyncio.sleep(0.01)) or "never" in mirror for _ in until_timeout())
-    assert mirror == {"a": 2, "never": 3} and [*mirror.errors] == ["a"]
+    assert mirror == {"a": 2, "never": 3} and list(mirror.errors) == ["a"]
     assert "'n/a'" in caplog.text
     done(mirror.close())
 

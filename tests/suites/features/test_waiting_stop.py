@@ -16,7 +16,7 @@ from tests.suites.integration.replicas import (
 def test_the_replica_serves_until_the_other_is_back_and_names_it(tmp_path: Path) -> None:
     options = ("--stop-timeout", "1", "--last-copy-timeout", str(LONG_S), *STABLE_LEADER)
     with RealCluster(tmp_path, 3, options=options) as cluster, cluster.client() as client:
-        down, stopping = sorted({*cluster.names} - {cluster.leader(client)})
+        down, stopping = sorted(set(cluster.names) - {cluster.leader(client)})
         cluster.kill(down)
         cluster.terminate(stopping)
         wait_until(lambda: cluster.lines(stopping, "stop_delayed"))

@@ -45,7 +45,7 @@ def on(cluster: RealCluster, *words: str) -> subprocess.CompletedProcess[str]:
 
 
 def backup(*words: object) -> Result:
-    return CommandRunner().invoke(backup_command, [*map(str, words)], catch_exceptions=False)
+    return CommandRunner().invoke(backup_command, list(map(str, words)), catch_exceptions=False)
 
 
 def where(cluster: LocalCluster) -> list[str]:

@@ -21,7 +21,7 @@ def call(*words: object) -> subprocess.CompletedProcess[str]:
 
     Only the main thread may call this. Tests of signals, pipes and terminals need a process.
     """
-    arguments = [*map(str, words)]
+    arguments = list(map(str, words))
     if is_for_shell(arguments[0]):
         arguments = ["shell", *separate(arguments).in_order()]
     environment = dict.fromkeys(os.environ) | _environment()  # None removes a variable

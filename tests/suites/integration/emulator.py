@@ -29,7 +29,7 @@ class Emulator:
         **options: Any,
     ) -> None:
         self.process = TerminalProcess(
-            command[0], [*command[1:]], env=environment, dimensions=size, **options
+            command[0], list(command[1:]), env=environment, dimensions=size, **options
         )
         os.set_blocking(self.process.child_fd, False)
         self.screen = pyte.Screen(size[1] or 80, size[0] or 24)
@@ -68,12 +68,12 @@ class Emulator:
 
     def expect(self, keys: str, *rows: str) -> None:
         """Press keys, and wait until the screen ends with these rows."""
-        self.type_until(keys, lambda: self.rows[-len(rows) :] == [*rows])
+        self.type_until(keys, lambda: self.rows[-len(rows) :] == list(rows))
 
     def complete(self, *rows: str) -> None:
         """Press Tab until the screen ends with these rows. A busy cluster may answer too late."""
         end_s = time.monotonic() + _TOTAL_DEADLINE_S
-        while self.rows[-len(rows) :] != [*rows]:
+        while self.rows[-len(rows) :] != list(rows):
             assert time.monotonic() < end_s, "\n".join(self.rows)
             self.type_until("\t", lambda: True)
             while select.select([self.process.child_fd], [], [], 0.2)[0]:

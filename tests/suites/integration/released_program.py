@@ -207,7 +207,7 @@ def use_concurrent_calls(client: Client) -> None:
             return await asyncio.gather(*(other.call(b"1") for _ in range(50)))
 
     first = int(client.ask(b"")) + 1
-    assert sorted(map(int, asyncio.run(call_many()))) == [*range(first, first + 50)]
+    assert sorted(map(int, asyncio.run(call_many()))) == list(range(first, first + 50))
 
 
 def use_recipes(client: Client) -> None:
@@ -229,7 +229,7 @@ def use_leases_and_revisions(client: Client) -> None:
         client.put("leased", "2", keep_lease=True)
         assert (client.get("leased").version, client.get("leased").lease) == (2, lease.id)
         assert client.renew_lease(lease.id).ttl == 600 and lease.id in client.leases()
-        assert [*client.lease_info(lease.id, keys=True).keys] == [b"leased"]
+        assert list(client.lease_info(lease.id, keys=True).keys) == [b"leased"]
     assert client.get("leased", revision=first).value == b"1"
     with client.watch("leased", after=first) as watch:
         assert [change.value for change in islice(watch, 2)] == [b"2", None]

@@ -37,7 +37,7 @@ class RestStore(ThreadingHTTPServer):
         )
 
     def names(self, folder: str) -> set[str]:
-        return {name for name in [*self.files] if name.startswith(folder)}
+        return {name for name in list(self.files) if name.startswith(folder)}
 
     def create_repository(self) -> None:
         """With a weak key file. Each command needs half a second to open restic's own."""

@@ -99,7 +99,7 @@ def test_du_counts_only_visible_keys(cluster: LocalCluster, key_file: Path, tmp_
     with cluster.client(timeout=30) as client:
         client.transact(put=keys)
         shown = python("-m", "raftudp", "du", "raftudp/", *options, cwd=tmp_path).stdout
-        client.transact(delete=[*keys])
+        client.transact(delete=list(keys))
     assert "raftudp/visible/" in shown and "system" not in shown
 
 

@@ -100,11 +100,11 @@ def test_a_dropped_client_ends_with_its_block(
     cluster: RealCluster, client: Client, name: str, without_collector: None
 ) -> None:
     """Not before, and not only at the next collection of cycles."""
-    threads = {*threading.enumerate()}
+    threads = set(threading.enumerate())
     with dropping_client(), BLOCKS[name](cluster.client(timeout=TIMEOUT_S)):
         assert is_kept(client)
     assert not is_kept(client)
-    wait_until(lambda: {*threading.enumerate()} <= threads)
+    wait_until(lambda: set(threading.enumerate()) <= threads)
 
 
 def test_a_dropped_client_ends_after_a_refused_lock(
@@ -160,7 +160,7 @@ def test_a_decorator_covers_a_generator(client: Client, name: str) -> None:
         yield is_kept(client)
         yield is_kept(client)
 
-    assert [*work()] == [True, True] and not is_kept(client)
+    assert list(work()) == [True, True] and not is_kept(client)
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
@@ -219,7 +219,7 @@ def test_a_plain_function_may_return_a_generator(client: Client, name: str) -> N
         yield from values
 
     block = BLOCKS[name](client)
-    assert [*block(lambda: generate(is_kept(client)))()] == [True]
+    assert list(block(lambda: generate(is_kept(client)))()) == [True]
     assert asyncio.run(block(lambda: asyncio.sleep(0, is_kept(client)))())
     assert not is_kept(client)
 

@@ -133,7 +133,9 @@ def test_no_job_overlaps_or_fails_and_no_field_is_lost(
 
     added = {event["subject"]: event["is_new"] for event in deployment.events("added")}
     for kind in ("started", "sent"):  # each job runs once, so no two attempts overlap
-        assert Counter(event["subject"] for event in deployment.events(kind)) == Counter([*added])
+        assert Counter(event["subject"] for event in deployment.events(kind)) == Counter(
+            list(added)
+        )
     assert [queue.counts().failed for queue in queues] == [0, 0]
     for event in deployment.events("sent"):
         if added[event["subject"]]:

@@ -613,7 +613,7 @@ def test_a_short_log_of_slow_commands_is_replaced_by_a_snapshot(tmp_path: Path) 
         execute(client, [Txn((all_exist,), (PutKey(b"last"),))] * count)
         wait_until(lambda: any(directories["ss-0"].glob("snapshot-*")))
         run.kill("ss-0")
-        assert len([*directories["ss-0"].glob("snapshot-*")]) == 1
+        assert len(list(directories["ss-0"].glob("snapshot-*"))) == 1
         run.start("ss-0")
         item = client.get("last")
         assert item is not None and item.version == count

@@ -93,7 +93,7 @@ def test_gunicorn_replaces_a_worker_during_an_outage(start: Start, cluster: Loca
         assert server.fetch() == b"real"
         os.kill(int(server.expect(r"worker with pid: (\d+)")), signal.SIGKILL)
         server.expect("worker with pid", times=2)
-        assert {*pool.map(lambda _: server.fetch(), range(8))} == {b"hello"}
+        assert set(pool.map(lambda _: server.fetch(), range(8))) == {b"hello"}
     wait_until(lambda: server.fetch() == b"real")
     assert server.stop() == 0
 

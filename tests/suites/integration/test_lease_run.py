@@ -63,7 +63,7 @@ def started(
     ) as script:
         try:
             script.expect(r"runs (\d+) (\d+)\.")
-            yield script, [*map(int, script.match.groups())]
+            yield script, list(map(int, script.match.groups()))
         finally:
             with suppress(ProcessLookupError):
                 os.killpg(script.pid, signal.SIGKILL)

@@ -31,7 +31,7 @@ def restart_all(cluster: RealCluster, client: Client, *, at_once: bool) -> float
         wait_for_voters(client, *cluster.names)
     else:
         leader = cluster.leader(client)
-        roll(cluster, client, NEW, leader, *sorted({*cluster.names} - {leader}))
+        roll(cluster, client, NEW, leader, *sorted(set(cluster.names) - {leader}))
     return time.monotonic() - began
 
 
@@ -56,7 +56,7 @@ def check_ends(durability: str, directory: Path) -> None:
         allowed_s = restarts_s + len(RESTARTS_AT_S) * DELAY_PER_RESTART_S
         while starts:
             time.sleep(1)
-            for key, start_s in [*starts.items()]:
+            for key, start_s in list(starts.items()):
                 asked_s = time.monotonic() - start_s
                 if client.get(key):
                     assert asked_s < PROMISED_S[key] + allowed_s, f"{durability}: {key} is late"

@@ -214,7 +214,7 @@ def test_the_tutorial_prints_what_it_shows(cluster: LocalCluster) -> None:
     printed = ended(hello)
     visit = visit.replace("Client()", f"Client(timeout={4 * TIMEOUT_S})")
     with ThreadPoolExecutor() as pool:
-        assert [*pool.map(ended, [visit, visit])] == [[], []]
+        assert list(pool.map(ended, [visit, visit])) == [[], []]
     count = block(TUTORIAL, "$ raftudp get")
     get = [sys.executable, "-m", *count.commands.splitlines()[-1].split()]
     answer = subprocess.check_output(get, text=True, env=clean_environment())

@@ -178,7 +178,7 @@ def test_alerts_and_dashboard_follow_a_failover(tmp_path: Path) -> None:
 
         def is_up() -> bool:
             with suppress(OSError):
-                return shown(api, "Processor").keys() == {*three.names}
+                return shown(api, "Processor").keys() == set(three.names)
             return False
 
         writes = 30

@@ -81,9 +81,9 @@ def test_the_leader_skips_the_command_and_executes_the_others_once() -> None:
             calls = [pool.submit(client.call, command) for command in commands]
         errors = [str(call.exception()) for call in calls if call.exception()]
         assert len(errors) == 8 and all("failed with MemoryError" in text for text in errors)
-        assert sorted(int(call.result()) for call in calls if not call.exception()) == [
-            *range(1, 13)
-        ]
+        assert sorted(int(call.result()) for call in calls if not call.exception()) == list(
+            range(1, 13)
+        )
         with pytest.raises(NotDone, match="MemoryError"):
             client.ask("99999999999999999")
         assert cluster.processes.failures() == {}

@@ -74,7 +74,7 @@ def advice(cluster: RealCluster, reader: str) -> str:
         wait_until(lambda: cluster.lines("ss-0", "restore_interrupted"))
         return re.sub("[:;] ", "\n", cluster.lines("ss-0", "restore_interrupted")[-1]["what_to_do"])
     if reader == "pod":
-        pod = Places(str(cluster.marker_file), known_in_pod=(*cluster.addresses.items(),))
+        pod = Places(str(cluster.marker_file), known_in_pod=tuple(cluster.addresses.items()))
         with cluster.client() as asking:
             return str(judge(gather(asking, asking.status(timeout=TIMEOUT_S), pod)))
     return paste(cluster, f"raftudp {reader} {' '.join(places(cluster))}")[1]

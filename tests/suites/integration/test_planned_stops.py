@@ -49,7 +49,7 @@ def test_a_stop_and_a_crash_read_differently() -> None:
         cluster.start(old)
         lines += logs.until("member_restarted")
         planned = {one["server"] for one in lines if one["message"].startswith("Planned handover")}
-        assert planned >= {*cluster.names} - {old}
+        assert planned >= set(cluster.names) - {old}
         assert f"Planned stop: {old} was told" in messages(lines, "member_stopping")[0]
         assert f"{old} is back after its planned stop" in messages(lines, "member_restarted")[0]
         assert not messages(lines, "member_silent")

@@ -110,7 +110,7 @@ def test_queues_can_be_found(client: Client, capsys: Captured) -> None:
     add_failed(client, 5_100)
     client.transact(put={"q/high/waiting/a": "1", "settings/a": "1"})
     assert shell(client, "queue --json") == 0
-    assert [*map(json.loads, capsys.readouterr().out.splitlines())] == [
+    assert list(map(json.loads, capsys.readouterr().out.splitlines())) == [
         {"prefix": "q/", "waiting": 0, "running": 0, "failed": 5_100},
         {"prefix": "q/high/", "waiting": 1, "running": 0, "failed": 0},
     ]

@@ -111,7 +111,7 @@ def test_long_reads_show_one_moment_while_transactions_run(cluster: LocalCluster
 
     def paged() -> list[Item]:
         page = first = client.read_page("many/")
-        items = [*page.items]
+        items = list(page.items)
         while page.more:
             page = client.read_page("many/", items[-1].key, revision=first.revision)
             items += page.items

@@ -67,7 +67,7 @@ def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Pa
     backup = tmp_path / "backup"
     export = tmp_path / "export.jsonl"
     with cluster_of(release, "disk", tmp_path) as cluster:
-        written = [*map(tuple, run_program(release, cluster, "leave_data"))]
+        written = list(map(tuple, run_program(release, cluster, "leave_data")))
         python_of(release, cluster, *RAFTUDP, "backup", backup)
         if "0.4.0" in since:
             export.write_text(python_of(release, cluster, *RAFTUDP, "export"))

@@ -37,7 +37,9 @@ def test_loops_raise_or_say_once_that_waiting_does_not_help(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def stand_by() -> None:
-        async with AsyncClient([*cluster.addresses.values()], key_file=cluster.key_file) as other:
+        async with AsyncClient(
+            list(cluster.addresses.values()), key_file=cluster.key_file
+        ) as other:
             await other.put("async", "ready")
             leading = other.run_as_leader("lock", lambda _: asyncio.sleep(0))
             await asyncio.wait_for(leading, TIMEOUT_S)

@@ -165,7 +165,7 @@ def test_only_a_new_leader_raises_the_level_to_the_floor(
     cluster = cluster_of(TOO_OLD, "disk", tmp_path, options=STABLE_LEADER)
     with cluster, cluster.client(timeout=LONG_TIMEOUT_S) as client:
         restart_with(PREVIOUS, cluster, client)
-        new = min({*cluster.names} - {cluster.leader(client)})
+        new = min(set(cluster.names) - {cluster.leader(client)})
         roll(cluster, client, NEW, new)
         assert reads_for(1) and reads_for(2)
         wait_until(lambda: client.get("n") in client.store(new).items)

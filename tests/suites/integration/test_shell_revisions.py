@@ -118,7 +118,7 @@ def test_an_export_that_loses_its_revision_leaves_no_file(
 
     monkeypatch.setattr(client, "read_page", only_the_first)
     shell("export --file f", status=1)
-    assert "incomplete" in shell.errors and not [*Path().iterdir()]
+    assert "incomplete" in shell.errors and not list(Path().iterdir())
 
 
 def test_the_life_of_a_lease(client: Client, shell: Shell) -> None:

@@ -62,7 +62,7 @@ def test_a_subclass_has_attributes_of_its_own(own: Any, done: Done) -> None:
 
 def test_the_clients_take_no_further_private_names(own: Any) -> None:
     """Each could break a program."""
-    private = {name for name in dir(own) if name[0] == "_"} - {*TAKEN_NAMES.split()}
+    private = {name for name in dir(own) if name[0] == "_"} - set(TAKEN_NAMES.split())
     assert not [name for name in private if not name.startswith(("__", "_raftudp_"))]
 
 
@@ -108,4 +108,4 @@ def test_a_subclass_gives_a_name_another_meaning(
 def test_create_all_uses_an_overridden_change_all(cluster: RealCluster) -> None:
     """Only `Client` has them."""
     with cluster.client() as client, patch.object(client, "change_all", return_value=[]):
-        assert not [*client.create_all([Item(b"new", b"", 0)], timeout=TIMEOUT_S)]
+        assert not list(client.create_all([Item(b"new", b"", 0)], timeout=TIMEOUT_S))

@@ -31,7 +31,7 @@ def expect(client: Client, cause: str, *texts: str) -> Explanation:
 
 
 async def _expect_async(cluster: LocalCluster, cause: str) -> None:
-    async with AsyncClient([*cluster.addresses.values()], key_file=cluster.key_file) as client:
+    async with AsyncClient(list(cluster.addresses.values()), key_file=cluster.key_file) as client:
         for _ in until_timeout():
             if (await client.explain()).cause == cause:
                 return

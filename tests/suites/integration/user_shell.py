@@ -34,7 +34,7 @@ class Ports(dict[str, int | str]):
     def applied(self, text: str) -> str:
         """The text with these ports of the loopback address."""
         text = re.sub(rf"{_HOST}:[\d$i]+", lambda found: f"127.0.0.1:{self[found[0]]}", text)
-        assert {*re.findall(_HOST, text)} <= {"127.0.0.1"}, f"another host:\n{text}"
+        assert set(re.findall(_HOST, text)) <= {"127.0.0.1"}, f"another host:\n{text}"
         assert not re.search(r"://(?!127\.0\.0\.1:)", text), f"another host:\n{text}"
         return text
 

@@ -79,7 +79,7 @@ def expect_full_packets(
     counts = {path: lab.count_packets(*path, mtus[path[1]] - 64, mtus[path[1]]) for path in paths}
     for _ in until_timeout():
         before = {path: count() for path, count in counts.items()}
-        fragments = [*map(lab.reassembled, HOSTS)]
+        fragments = list(map(lab.reassembled, HOSTS))
         transfer()
         not_full = [
             path
@@ -88,7 +88,7 @@ def expect_full_packets(
         ]
         seen = (
             not_full,
-            [*map(lab.reassembled, HOSTS)] == fragments,
+            list(map(lab.reassembled, HOSTS)) == fragments,
             logged_sizes(cluster, leader),
         )
         if seen == ([], True, sizes):
@@ -120,7 +120,7 @@ def test_each_path_gets_its_size_also_after_it_has_shrunk(
         with lab.cluster(NAMES, tmp_path, options=options) as cluster:
             with running_client(cluster, lab) as transfer:
                 expect_full_packets(cluster, lab, transfer, mtus)
-                assert [*map(lab.reassembled, HOSTS)] == [0, 0, 0, 0]
+                assert list(map(lab.reassembled, HOSTS)) == [0, 0, 0, 0]
                 elections = cluster.elections()
                 for host in HOSTS:
                     lab.narrow(host, narrowest)

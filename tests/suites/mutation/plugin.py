@@ -106,7 +106,7 @@ def count_passing(tests: Sequence[pytest.Item], mutants: Sequence[Mutant], secon
         os.killpg(child, signal.SIGKILL)
         os.waitpid(child, 0)
         os.close(ours)
-    assert passed >= 0, f"can't plant {[*map(str, mutants)]}"
+    assert passed >= 0, f"can't plant {list(map(str, mutants))}"
     return passed
 
 
@@ -148,7 +148,7 @@ class Trials:
         return sorted(ranks, key=ranks.__getitem__)
 
     def _first(self, names: Sequence[str], seconds: float) -> Sequence[str]:
-        return names[: 1 + bisect_left([*accumulate(map(self._cost_s.get, names))], seconds)]
+        return names[: 1 + bisect_left(list(accumulate(map(self._cost_s.get, names))), seconds)]
 
     def _decide(self, mutant: Mutant, verdict: str) -> None:
         del self._untried[mutant]
@@ -179,7 +179,7 @@ class Trials:
                 count += 1
             for left in self._untried.values():
                 left.difference_update(names[:count])
-        for mutant in [*self._untried]:
+        for mutant in list(self._untried):
             self._decide(mutant, "survived")
 
     def _find_cause(self, name: str, mutants: Sequence[Mutant]) -> bool:

@@ -83,7 +83,7 @@ def main() -> None:
         parser.error("this needs at least one round, and two processors")
     try:
         enter_ethernet()
-        print(table(HEADS, [*rows(options.seconds, options.rounds)]))
+        print(table(HEADS, list(rows(options.seconds, options.rounds))))
     except AbsentError as error:
         sys.exit(f"not measured: {error}")
 

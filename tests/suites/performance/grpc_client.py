@@ -96,7 +96,7 @@ class Connection(asyncio.Protocol):
 
     def connection_lost(self, _error: Exception | None) -> None:
         self.is_closed = True
-        for call in [*self.calls.values()]:
+        for call in list(self.calls.values()):
             self._end(call, CLOSED)
 
     def close(self) -> None:
@@ -192,7 +192,7 @@ class Connection(asyncio.Protocol):
             self._take(length_and_kind & 0xFF, flags, stream, data[start + FRAME_HEAD.size : end])
             start = end
         self._input = data[start:]
-        for call in [*self._blocked.values()]:
+        for call in list(self._blocked.values()):
             self._send_unsent(call)
 
     def _take(self, kind: int, flags: int, stream: int, payload: bytes) -> None:

@@ -60,7 +60,7 @@ def test_equal_means_are_not_called_equal_if_the_rounds_vary() -> None:
 
 
 def test_the_quantiles_are_those_of_the_tables() -> None:
-    assert [*map(student_t, (2, 5, 30))] == pytest.approx([4.303, 2.571, 2.042], rel=0.002)
+    assert list(map(student_t, (2, 5, 30))) == pytest.approx([4.303, 2.571, 2.042], rel=0.002)
 
 
 @pytest.mark.parametrize(

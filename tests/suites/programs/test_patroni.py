@@ -79,7 +79,7 @@ def positions(patroni: Patroni, *names: str) -> dict[str, Position]:
         time.sleep(1)  # Patroni's loop_wait
         rows = json.loads(patronictl(patroni, LIST, "--format=json"))
         lists.append({row["Member"]: position_in(row) for row in rows if row.get("TL")})
-        return lists[-1] == lists[-2] and lists[-1].keys() >= {*names}
+        return lists[-1] == lists[-2] and lists[-1].keys() >= set(names)
 
     eventually("the list no longer changes", is_stable)
     return lists[-1]

@@ -45,7 +45,7 @@ def suggestions() -> Suggestions:
 
 
 def saved() -> list[str]:
-    return [*SharedHistory(pytest.fail).load_history_strings()][::-1]
+    return list(SharedHistory(pytest.fail).load_history_strings())[::-1]
 
 
 @contextmanager
@@ -222,7 +222,7 @@ def test_an_empty_variable_turns_it_off(tmp_path: Path, monkeypatch: pytest.Monk
     monkeypatch.setenv(VARIABLE, "")
     history = SharedHistory(pytest.fail)
     history.add("get a")
-    assert history.get_strings() == ["get a"] and not [*tmp_path.iterdir()]
+    assert history.get_strings() == ["get a"] and not list(tmp_path.iterdir())
 
 
 @pytest.mark.parametrize(("name", "count"), [(VARIABLE, 1), ("HOME", 0)])

@@ -59,7 +59,9 @@ def paged_lines(pager: str, directory: Path) -> list[str]:
 
 
 def test_a_result_is_printed_once_by_a_working_pager(tmp_path: Path) -> None:
-    assert [*filter(None, paged_lines("cat", tmp_path))] == [str(number) for number in range(500)]
+    assert list(filter(None, paged_lines("cat", tmp_path))) == [
+        str(number) for number in range(500)
+    ]
 
 
 @pytest.mark.parametrize("pager", ["broken", "'unclosed"])

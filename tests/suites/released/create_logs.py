@@ -44,7 +44,7 @@ def draw_txn(random: Random, depth: int) -> Any:
     def compare() -> Any:
         target = k.Target(random.randrange(1, 6))
         operand = choice(VALUES) if target is k.Target.VALUE else choice((0, 1, 2, 50))
-        return k.Compare(*key_range(), target, choice([*k.Relation]), operand)
+        return k.Compare(*key_range(), target, choice(list(k.Relation)), operand)
 
     def step() -> Any:
         keeps = (random.random() < 0.15 for _ in range(2))
@@ -122,10 +122,10 @@ def draw_restore(random: Random, machine: ReplicatedState, backups: list[Any]) -
     frozen = machine.freeze(only_data=True)
     backups.append(tuple(one for one in iter(frozen.read, None) if isinstance(one, r.DataSlice)))
     frozen.release()
-    source = random.choice([*r.Source])
+    source = random.choice(list(r.Source))
     expects_empty = random.random() < 0.1
     begin = r.BeginRestore(9, "file", source, 1, 1, expects_empty, revision=machine.revision)
-    keeping = r.Keeping(random.choice([*r.LeaseRule]), random.choice(((), (), (b"a", b"c"))))
+    keeping = r.Keeping(random.choice(list(r.LeaseRule)), random.choice(((), (), (b"a", b"c"))))
     steps = (
         random.choice((begin, begin._replace(keeping=keeping))),
         r.RestoreBlock(9, int(random.random() < 0.05), random.choice(backups)),

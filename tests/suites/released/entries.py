@@ -30,7 +30,7 @@ def apply(machine: Any, entry: Entry, has_digest: bool = True) -> list[Any]:
     elif kind == "part":
         machine.apply_part(index, term, bytes.fromhex(data))
     else:
-        result = [*map(int, machine.apply_command(index, term, bytes.fromhex(data))[1])]
+        result = list(map(int, machine.apply_command(index, term, bytes.fromhex(data))[1]))
     item = machine.get(b"a")
     digest = machine.digest() if has_digest else _digest_of_snapshot(machine)
     return [result, item and [item.revision, item.value.hex()], digest.hex()[:8]]
@@ -53,4 +53,4 @@ def _with_results(log: list[Entry]) -> list[Any]:
 
 
 if __name__ == "__main__":
-    json.dump([*map(_with_results, json.load(sys.stdin))], sys.stdout)
+    json.dump(list(map(_with_results, json.load(sys.stdin))), sys.stdout)

@@ -173,7 +173,7 @@ CURRENT: dict[str, set[str]] = {
     "log_events": set(log_events()),
     "trace_events": {snake_case(action) for action in Action},
     "planted_bugs": {plant.name for plant in all_planted_bugs()}
-    | {*filter(find_planted_bug, EARLIER_NAMES)},
+    | set(filter(find_planted_bug, EARLIER_NAMES)),
 }
 
 

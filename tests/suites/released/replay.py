@@ -25,11 +25,11 @@ def apply(machine: ReplicatedState, entry: int | str, *, is_native: bool = False
     with suppress(DecodeError):
         operation = decode_command(data).operation
         # For etcd's transaction it is only an upper limit, and for an expiry nobody asks.
-        if not {"compares", "renewed_at"} & {*operation._fields}:
+        if not {"compares", "renewed_at"} & set(operation._fields):
             growth = machine.growth_of(operation)
     kind = EntryKind.COMMAND
     if not (is_native and machine.apply_small_writes([(1, kind, data)], 0, kind)[0]):
-        result = [*map(int, machine.apply_command(index, 1, data)[1])]
+        result = list(map(int, machine.apply_command(index, 1, data)[1]))
     while machine.store.needs_clean_up:
         machine.store.clean_up()
     receipt = machine.keyspace.receipt_at(index)

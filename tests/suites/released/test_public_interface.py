@@ -31,7 +31,7 @@ def test_the_reference_page_has_each_export() -> None:
 def test_both_clients_have_the_same_methods() -> None:
     """With the same arguments and defaults. Only `Client` has the steps of administration."""
     only_blocking = public(Client) - public(AsyncClient) - public(LowLevelMethods)
-    assert only_blocking == {*api_reference.ONLY_BLOCKING}
+    assert only_blocking == set(api_reference.ONLY_BLOCKING)
     for name in public(AsyncClient):
         assert parameters(getattr(Client, name)) == parameters(getattr(AsyncClient, name)), name
 

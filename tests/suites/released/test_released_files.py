@@ -127,7 +127,7 @@ def test_data_directory(tmp_path: Path) -> None:
     memberships = [entry.data for entry in state.entries if entry.kind is EntryKind.MEMBERSHIP]
     assert isinstance(memberships[-1], Membership)
     assert memberships[-1].is_filled_by(identity)
-    assert [*store.store.items()] == [*ITEMS]
+    assert list(store.store.items()) == list(ITEMS)
 
 
 @pytest.mark.parametrize("is_native", [False, True])

@@ -43,7 +43,7 @@ def imports_of(module: str) -> Iterator[str]:
 
 def test_no_files_import_each_other() -> None:
     """The contract on circles does not see one between a package's `__init__.py` and its files."""
-    TopologicalSorter({module: {*imports_of(module)} - {module} for module in MODULES}).prepare()
+    TopologicalSorter({module: set(imports_of(module)) - {module} for module in MODULES}).prepare()
 
 
 def test_each_folder_of_a_group_has_a_layer() -> None:

@@ -60,7 +60,7 @@ def blocks_named_in(path: Path) -> Iterator[CodeBlock]:
 
     for call in ast.walk(module):
         if isinstance(call, ast.Call) and (read := READERS.get(getattr(call.func, "id", ""))):
-            arguments = [*map(value, call.args)]
+            arguments = list(map(value, call.args))
             options = {option.arg: value(option.value) for option in call.keywords}
             if None not in (*arguments, *options.values()):
                 yield from read(*arguments, **options)

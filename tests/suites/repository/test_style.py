@@ -36,7 +36,9 @@ def test_modules_say_what_they_are_responsible_for() -> None:
 def test_the_public_interface_is_described() -> None:
     """Exported classes, their public methods and properties, and all commands have docstrings."""
     missing = [name for name, command in COMMANDS.items() if not command.help]
-    for kind in (getattr(raftudp, name) for name in {*raftudp.__all__} - {"__version__", "DELETE"}):
+    for kind in (
+        getattr(raftudp, name) for name in set(raftudp.__all__) - {"__version__", "DELETE"}
+    ):
         if not ast.get_docstring(api_reference.definition(kind)):
             missing.append(kind.__name__)
         for name, (_, docstring) in api_reference.members(kind).items():

@@ -78,7 +78,7 @@ def test_a_restart_is_quoted_while_it_is_recent() -> None:
 def test_missing_and_ending_pods_are_reported_and_not_deleted(server: ApiServer) -> None:
     server.put(PODS + "ss-1", {**pod(CRASHES), "metadata": {"deletionTimestamp": "now"}})
     names = ["ss-0", "ss-1", "ss-2"]
-    assert [*stuck_pods(server.api(), "here", names)] == ["ss-0", "ss-1"]
+    assert list(stuck_pods(server.api(), "here", names)) == ["ss-0", "ss-1"]
     assert stuck_pods(server.api(), "here", names)["ss-1"].is_ending
     assert remove_stuck(server.api(), "here", names) == []
 

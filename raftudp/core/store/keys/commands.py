@@ -160,7 +160,7 @@ class Txn(NamedTuple):
     def leases(self) -> list[int]:
         """The leases that the transaction's puts name, in all branches."""
         named = [part.lease for part in self.parts() if isinstance(part, PutKey) and part.lease]
-        return [*dict.fromkeys(named)]
+        return list(dict.fromkeys(named))
 
     def parts(self) -> Iterator[Compare | Step]:
         """The transaction's comparisons and steps, in all branches."""

@@ -125,7 +125,7 @@ class FrozenKeys:
         for start, stop, deleted in self._deleted:
             if end is not None and start > end:
                 break
-            items = [*islice(deleted.items_between(max(start, first), stop), room)]
+            items = list(islice(deleted.items_between(max(start, first), stop), room))
             merged.update(items)
             if not (room := room - len(items)):
                 end = items[-1][0] if end is None else min(end, items[-1][0])

@@ -220,7 +220,7 @@ class KeyValueStore:
         # A transaction can have thousands of ranges. They must not all be deleted key by key.
         has_many = self.history.count_at(index) >= self._single_deletions
         if count <= self._single_deletions // (64 if has_many else 1):
-            for key in [*self.records.keys_between(start, end)]:
+            for key in list(self.records.keys_between(start, end)):
                 self.delete(key, index)
             return count
         deleted = DeletedRange(self.records.cut(start, end))

@@ -95,7 +95,7 @@ class Leases:
             elif self._has(key, lease):
                 return False
             else:
-                for stale in [*islice(self.index.keys_between(entry, end), _STALE_PER_STEP)]:
+                for stale in list(islice(self.index.keys_between(entry, end), _STALE_PER_STEP)):
                     self.detach(lease, stale[LEASE_ID_BYTES:])
                 yield FIND_WORK + 2 * _STALE_PER_STEP
 

@@ -104,7 +104,7 @@ def _fitting(keys: list[bytes], records: list[bytes], room: int) -> tuple[int, i
         return len(keys), left
     pairs = zip(keys, records, strict=True)
     sizes = accumulate([len(key) + len(record) + ITEM_OVERHEAD_BYTES for key, record in pairs])
-    return bisect_right([*sizes], room), left
+    return bisect_right(list(sizes), room), left
 
 
 def estimate_page(

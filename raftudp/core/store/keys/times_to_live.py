@@ -178,7 +178,7 @@ class FrozenTtls:
         """The next slice, or None after the last one."""
         if (found := self._frozen.read(bytes_maximum)) is None:
             return None
-        records = [*map(_in_backup, found.records)] if self._for_backup else found.records
+        records = list(map(_in_backup, found.records)) if self._for_backup else found.records
         return TtlsSlice(self._latest_token, found.keys, records)
 
 

@@ -174,7 +174,7 @@ class Switch:
         if not ended:
             return saved
         left = {key: record for key, record in zip(*saved, strict=True) if key not in ended}
-        return RecordsSlice([*left], [*left.values()])
+        return RecordsSlice(list(left), list(left.values()))
 
     def _returns(self, key: bytes, lease: int) -> bool:
         name = lease_name(lease)

@@ -75,7 +75,7 @@ class _Batch:
     def take(self) -> list[UnaryCall]:
         """Mark the token check as finished, and return the calls that have not ended meanwhile."""
         self.is_checking = False
-        return [*self.calls]
+        return list(self.calls)
 
     def remove(self, call: UnaryCall) -> None:
         """Remove a call that has ended, and cancel the token check if no call is left. Without a

@@ -34,7 +34,7 @@ class _Checksum:
         self._of_bytes = self._of_lengths = 0
 
     def add(self, page: Page) -> bool:
-        parts = [*chain.from_iterable(zip(page.keys, page.records, strict=True))]
+        parts = list(chain.from_iterable(zip(page.keys, page.records, strict=True)))
         lengths = struct.pack(f">{len(parts)}I", *map(len, parts))
         self._of_bytes = zlib.crc32(b"".join(parts), self._of_bytes)
         self._of_lengths = zlib.crc32(lengths, self._of_lengths)

@@ -74,7 +74,7 @@ class QueuePlaces:
     def delete(self, key: bytes) -> None:
         self._created.pop(key, None)
         if len(self._heap) > 2 * len(self._created):
-            self._heap = [*filter(self.__contains__, self._heap)]
+            self._heap = list(filter(self.__contains__, self._heap))
             heapq.heapify(self._heap)
 
     @property

@@ -80,7 +80,7 @@ class MemberUrls:
     async def for_caller(self, used_url: str) -> list[str]:
         """Return the gateway URLs for the member list of a caller that connected to `used_url`."""
         if self._settings.advertise_urls:
-            return [*self._settings.advertise_urls]
+            return list(self._settings.advertise_urls)
         if not self._has_begun.is_set():
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._has_begun.wait(), PATIENCE_S)
@@ -152,7 +152,7 @@ class MemberUrls:
     async def _announce(self, listen: HostPort, cluster: str) -> None:
         gateway = self._gateway
         file = self._gateway.settings.tls_certificate_file
-        ip = await asyncio.to_thread(own_ip, listen.host, [*gateway.statuses])
+        ip = await asyncio.to_thread(own_ip, listen.host, list(gateway.statuses))
         host = await asyncio.to_thread(certified_host, file, ip) if ip and file else ip
         if not (ip and host):
             if not self._was_told:
@@ -181,7 +181,7 @@ def look_up(host: str) -> list[str]:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError):
         return []
-    return [*dict.fromkeys(str(each[4][0]) for each in found)]
+    return list(dict.fromkeys(str(each[4][0]) for each in found))
 
 
 def own_ip(listen_host: str, replicas: Iterable[str]) -> str | None:

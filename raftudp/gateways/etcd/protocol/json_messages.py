@@ -187,7 +187,7 @@ def _writer(field: FieldDescriptor) -> tuple[str, Callable[[Any], object]]:
             field.TYPE_UINT32: int,
         }
         write = others.get(field.type, str)  # integers of 64 bits are strings too
-    return field.name, (lambda values: [*map(write, values)]) if field.is_repeated else write
+    return field.name, (lambda values: list(map(write, values))) if field.is_repeated else write
 
 
 def _name_or_number(names: dict[int, str], number: int) -> str | int:

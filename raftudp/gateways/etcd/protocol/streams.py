@@ -66,7 +66,7 @@ class UnaryStream(MessageStream, Protocol):
 
 async def until_first_ends(*works: Coroutine[Any, Any, None]) -> None:
     """Run the coroutines until one returns or raises an error. Then cancel the others."""
-    tasks = [*map(asyncio.create_task, works)]
+    tasks = list(map(asyncio.create_task, works))
     try:
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
     finally:

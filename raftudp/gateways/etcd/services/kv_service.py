@@ -167,7 +167,7 @@ def _checked(
     leases, and its audit record. Raises EtcdError if the transaction is invalid or not allowed.
     """
     txn = _transaction(request, earlier)
-    parts = [*txn.parts()]
+    parts = list(txn.parts())
     change = change_of("transaction", parts)
     if change is not None and len(change[1]) > 1:
         _refuse_duplicates([txn])
@@ -357,9 +357,9 @@ def _refuse_duplicates(parts: Sequence[Step | Txn]) -> tuple[set[bytes], list[De
             add(one[0] | other[0])  # only one branch runs, so both may put the same key
             deletes += one[1] + other[1]
     own = [part.key for part in parts if isinstance(part, PutKey)]
-    if len({*own}) < len(own):
+    if len(set(own)) < len(own):
         raise EtcdError(*failures.DUPLICATE_KEY)
-    add({*own})
+    add(set(own))
     return puts, deletes
 
 

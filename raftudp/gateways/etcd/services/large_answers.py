@@ -214,7 +214,7 @@ class SortedKeys(AnswerKeys):
                 keys.append(item.key)
                 records.append(record_of(0, item._replace(value=b"") if wanted.keys_only else item))
                 size_bytes += len(item.key) + len(records[-1])
-            self._parts.append(self._answer.format.items(self._field, (*keys,), (*records,)))
+            self._parts.append(self._answer.format.items(self._field, tuple(keys), tuple(records)))
             if (work := work_of(size_bytes, len(keys))) > CALL_WORK:
                 await self._answer.caller.share.take(work)
         return self._parts, 0 < wanted.limit < self._count

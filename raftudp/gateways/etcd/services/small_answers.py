@@ -28,7 +28,7 @@ def small_response(
         size_bytes += sum(map(len, page.keys)) + sum(map(len, page.records))
         if size_bytes > ETCD_UNCOUNTED_BYTES:
             return None
-        found.append([*map(key_value_of, page.keys, page.records)])
+        found.append(list(map(key_value_of, page.keys, page.records)))
     steps = _ResponseBuilder(receipt, iter(found))
     if type(request) is pb.TxnRequest:
         steps.txn(response := caller.response(pb.TxnResponse, receipt.revision), request)

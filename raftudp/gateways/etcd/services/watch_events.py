@@ -102,12 +102,12 @@ async def _encode_all(batch: Batch, after: int, form: Form, share: Share) -> lis
                 fragments[-1].append(b", ")
             fragments[-1].append(event)
             size += len(event)
-    return [Events((*_joined(parts),), sum(map(len, parts))) for parts in fragments]
+    return [Events(tuple(_joined(parts)), sum(map(len, parts))) for parts in fragments]
 
 
 def _joined(parts: list[bytes]) -> Iterator[bytes]:
     for is_large, run in groupby(parts, lambda part: len(part) >= LARGE_BYTES):
-        neighbours = [*run]
+        neighbours = list(run)
         yield from neighbours if is_large else [b"".join(neighbours)]
 
 

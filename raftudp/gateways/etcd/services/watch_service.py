@@ -267,7 +267,7 @@ class _Watches:
             await self.caller.shared.streams.serve(self._open)
         finally:
             self._open.on_new_cluster = None
-            for watch_id in [*self._running]:
+            for watch_id in list(self._running):
                 self._stop(watch_id)
             self.outbox.close()
 
@@ -378,7 +378,7 @@ class _Watches:
 
     def _cancel_all(self) -> None:
         current = self._latest.revision
-        for watch_id in [*self._running]:
+        for watch_id in list(self._running):
             self._cancel(watch_id, current, compact_revision=max(current, 1))
 
     def _stop(self, watch_id: int) -> None:

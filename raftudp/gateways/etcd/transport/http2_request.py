@@ -78,7 +78,7 @@ class Http2Request(StreamCall):
     def _scope(self) -> Scope:
         head = self._stream.head
         path, _, query = head.by_name[b":path"].partition(b"?")
-        headers = [*head.fields]
+        headers = list(head.fields)
         if b":authority" in head.by_name and b"host" not in head.by_name:
             headers.append((b"host", head.by_name[b":authority"]))
         return {

@@ -67,10 +67,10 @@ class Monitor:
     async def _new_view(self) -> JsonObject:
         evidence = await self._ask()
         faults = None if self._controls is None else self._controls.faults()
-        diagnoses = await self._client.ask_diagnosis([*evidence.histories])
+        diagnoses = await self._client.ask_diagnosis(list(evidence.histories))
         evidence = await asyncio.to_thread(completed, replace(evidence, diagnoses=diagnoses))
         now_us = monotonic_us()
-        chart = chart_data(self._recorder.events(), [*evidence.addresses], 0, now_us)
+        chart = chart_data(self._recorder.events(), list(evidence.addresses), 0, now_us)
         chart["start"] = round(time.time_ns() // 1_000 - monotonic_us(), -4)
         return {**cluster_view(evidence, faults), "chart": chart}
 
@@ -84,7 +84,7 @@ class Monitor:
         reports = await client.status(timeout=STATUS_TIMEOUT_S)
         answering = {report.server for report in reports if report.answer is not None}
         history_us = monotonic_us()
-        histories = await client.ask_history([*answering], entries_maximum=LOG_ENTRIES)
+        histories = await client.ask_history(list(answering), entries_maximum=LOG_ENTRIES)
         evidence = Evidence(reports, self._places, {}, histories, used_cluster=client.cluster_id)
         if controls is not None:
             evidence = controls.completed(evidence)

@@ -23,7 +23,7 @@ async def _list(request: Request, caller: Caller) -> Response:
     query = Query(request, "after", "since")
     found, more = await caller.list_leases(query.lease("after"))
     await caller.require_same_leases(query.integer("since", INTEGER_MAXIMUM))
-    leases = [*map(lease_text, found.leases)]
+    leases = list(map(lease_text, found.leases))
     following = continued({"after": leases[-1], "since": found.revision} if more else None)
     return json_response({"leases": leases, **following})
 
@@ -43,7 +43,7 @@ async def _show(request: Request, caller: Caller) -> Response:
     following = continued(
         {"keys": "true", "after": info.keys[-1], "since": info.revision} if more else None
     )
-    keys = [*map(text_or_base64, info.keys)]
+    keys = list(map(text_or_base64, info.keys))
     return json_response({**lease_fields(info), "keys": keys, **following})
 
 

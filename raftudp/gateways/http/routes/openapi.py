@@ -45,7 +45,7 @@ def _named(name: str) -> JsonObject:
 
 def _object(optional: JsonObject | None = None, /, **required: JsonObject) -> JsonObject:
     properties = {**required, **(optional or {})}
-    return {"type": "object", "properties": properties, "required": [*required]}
+    return {"type": "object", "properties": properties, "required": list(required)}
 
 
 def _closed(schema: JsonObject) -> JsonObject:
@@ -57,7 +57,7 @@ def _array(items: JsonObject) -> JsonObject:
 
 
 def _either(*schemas: JsonObject) -> JsonObject:
-    return {"anyOf": [*schemas]}
+    return {"anyOf": list(schemas)}
 
 
 def _by_key(value: JsonObject) -> JsonObject:
@@ -102,7 +102,7 @@ def _operation(
     return {
         "operationId": name,
         "summary": summary,
-        "parameters": [*parameters],
+        "parameters": list(parameters),
         **({} if body is None else {"requestBody": {"content": body}}),
         "responses": responses,
     }
@@ -186,7 +186,7 @@ _SCHEMAS: Final = {
         administrator=_FLAG,
         read=_array(_TEXT),
         write=_array(_TEXT),
-        rights=_array({**_TEXT, "enum": [*Right]}),
+        rights=_array({**_TEXT, "enum": list(Right)}),
     ),
     "Error": _object(
         {"token_name": _TEXT, "key": _either(_BYTES, _NULL), "right": _TEXT, "request_id": _TEXT},

@@ -118,7 +118,7 @@ def _check_fields(name: str, fields: Mapping[str, object]) -> None:
 
 def _rights(fields: Mapping[str, object]) -> Rights:
     read, write, allow = (_texts(fields, field) for field in ("read", "write", "allow"))
-    if unknown := sorted({*allow} - {*GRANTABLE}):
+    if unknown := sorted(set(allow) - set(GRANTABLE)):
         raise ConfigurationError(f"allow has {unknown[0]!r}. Use {', '.join(GRANTABLE)}")
     if not (read or write or allow):
         raise ConfigurationError(

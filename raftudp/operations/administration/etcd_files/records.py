@@ -109,7 +109,7 @@ def _fields(record: bytes, absent: Fields) -> Fields:
     """Decode the fields 1, 2 and so on of a protobuf message. `absent` has their defaults, which
     tell their types.
     """
-    fields = [*absent]
+    fields = list(absent)
     at = 0
     last = 0
     size_bytes = len(record)

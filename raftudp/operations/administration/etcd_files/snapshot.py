@@ -173,9 +173,9 @@ class EtcdSnapshot:
                 keys, leases = zip(*some, strict=True)
                 empty = {
                     lease: record_of(_LOG_INDEX, KeyValue(b"", b"", 1, 1, 1, lease))
-                    for lease in {*leases}
+                    for lease in set(leases)
                 }
-                yield RecordsSlice(keys, [*map(empty.__getitem__, leases)])
+                yield RecordsSlice(keys, list(map(empty.__getitem__, leases)))
             yield from self._lease_slices()
 
     def _key_slices(self) -> Iterator[RecordsSlice]:
@@ -193,11 +193,11 @@ class EtcdSnapshot:
 
     def _slice_of(self, rows: list[_Row]) -> RecordsSlice:
         keys, created, modified, versions, leases, offsets, sizes, crcs = zip(*rows, strict=True)
-        values = [*map(self._bolt.read, offsets, sizes)]
-        if (*map(zlib.crc32, values),) != crcs:
+        values = list(map(self._bolt.read, offsets, sizes))
+        if tuple(map(zlib.crc32, values)) != crcs:
             raise DecodeError("it has changed while it was read")
         heads = long_heads(_LOG_INDEX, created, modified, versions, leases)
-        return RecordsSlice([*keys], [*map(add, heads, values)])
+        return RecordsSlice(list(keys), list(map(add, heads, values)))
 
     def _lease_slices(self) -> Iterator[LeasesSlice]:
         granted_at = _LOG_INDEX.to_bytes(REVISION_BYTES)
@@ -346,7 +346,7 @@ class EtcdSnapshot:
         lines = []
         for text, condition in _REFUSED:
             if count := self._count(condition):
-                names = [*map(shown_key, islice(self._keys_where(condition), NAMES_MAXIMUM))]
+                names = list(map(shown_key, islice(self._keys_where(condition), NAMES_MAXIMUM)))
                 names += ["..."] * (count > NAMES_MAXIMUM)
                 lines.append(f"- {count} key{'s' * (count > 1)} {text}: {', '.join(names)}")
         if not lines:

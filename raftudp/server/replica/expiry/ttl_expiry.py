@@ -413,7 +413,7 @@ class LeaseExpiry(TtlExpiry):
     def step(self, now_us: int) -> tuple[list[Input], int]:
         proposals, work = super().step(now_us)
         each_work = COMMAND_WORK + CHANGE_WORK
-        names = [*islice(self._unlogged, SMALL_WORK // each_work)]
+        names = list(islice(self._unlogged, SMALL_WORK // each_work))
         for name in names:
             del self._unlogged[name]
         if names:

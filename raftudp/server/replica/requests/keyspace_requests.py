@@ -251,7 +251,7 @@ class KeyspaceRequests:
             visited = len(keys) if first_key is None else count
             count = LIST_ITEMS_MAXIMUM
             yield work_of(SEEK_WORK + 2 * visited, sum(map(len, keys)))
-        count = bisect_right([*accumulate(map(len, keys))], LIST_BYTES_MAXIMUM)
+        count = bisect_right(list(accumulate(map(len, keys))), LIST_BYTES_MAXIMUM)
         more = first_key is not None or count < len(keys)
         keys = keys[:count]
         return LeaseAnswer(number, Failure.NONE, revision, found.ttl_ms, left_us, tuple(keys), more)

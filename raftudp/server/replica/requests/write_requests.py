@@ -599,7 +599,7 @@ class WriteRequests:
         lost = self.pending
         self.pending = {}
         self._responses.add_later(self._refuse_lost(lost, now_us))
-        for key in [*self._audit.pending]:
+        for key in list(self._audit.pending):
             self._audit.end(key, "unknown")
         self.data_limit.forget_all()
 

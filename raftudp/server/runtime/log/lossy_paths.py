@@ -44,7 +44,7 @@ class LossyPaths:
         }
         leader = status.identity.name
         lines = []
-        for name in [*self._samples]:
+        for name in list(self._samples):
             if name not in heard or status.term != self._term:
                 del self._samples[name]
                 if self.percents.pop(name, 0):
@@ -65,7 +65,7 @@ class LossyPaths:
         samples.append(latest)
         between = f"between {leader} and {name}"
         if name not in self.percents:
-            recent = [*samples][-LOSSY_PERIODS - 1 :]
+            recent = list(samples)[-LOSSY_PERIODS - 1 :]
             losses = [after.lost_count - before.lost_count for before, after in pairwise(recent)]
             is_lasting = len(losses) == LOSSY_PERIODS and min(losses) > 0
             percent = _percent(recent[0], latest)

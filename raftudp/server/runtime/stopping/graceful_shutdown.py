@@ -156,7 +156,7 @@ class GracefulShutdown:
         if status.cluster is None or not status.membership.is_filled_by(status.identity):
             return not self._may_be_listed(status)
         membership = status.membership
-        is_alone = len(membership.identities()) == 1 and self._peers <= {*membership.dismissed}
+        is_alone = len(membership.identities()) == 1 and self._peers <= set(membership.dismissed)
         is_permitted = status.may_stop and status.role is not Role.LEADER and self._asks_permission
         return is_alone or is_permitted
 

@@ -112,7 +112,7 @@ class Keyboard:
         """Remove all waiting input and the rest of its paste, and return it for `restore`."""
         while self.is_readable(PASTE_PAUSE_S):
             self._parse(self._read())
-        taken = [*self._keys]
+        taken = list(self._keys)
         self._keys.clear()
         return taken
 

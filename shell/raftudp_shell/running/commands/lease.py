@@ -43,7 +43,7 @@ deadline. The lease may still exist then, because a change of leader extends it.
 
 def run(context: CommandContext) -> CommandResult:
     """Run `lease list` or `lease`, which lists the IDs of all leases."""
-    ids = [*map(lease_text, context.client.leases())]
+    ids = list(map(lease_text, context.client.leases()))
 
     def texts(layout: TableLayout) -> Iterable[str]:
         is_explained = layout.is_terminal and not ids
@@ -157,7 +157,7 @@ def show(context: CommandContext, lease: str) -> CommandResult:
         f" {time_left_text(int(info.left_s))}, has {counted(len(info.keys))}\n"
     )
     lines = joined(chain([head], (f"{visible(text_of(key))}\n" for key in info.keys)))
-    fields = {**lease_fields(info), "keys": [*map(text_or_base64, info.keys)]}
+    fields = {**lease_fields(info), "keys": list(map(text_or_base64, info.keys))}
     context.show(LongResult(lambda _: lines, json_lines([fields])))
     return CommandResult()
 

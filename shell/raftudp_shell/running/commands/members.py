@@ -79,7 +79,7 @@ def run(context: CommandContext) -> CommandResult:
             shown.append(MemberEntry(answer.name, answer.instance_id, False, server, answer.state))
     shown += _learners_of_leader(best, {member.name for member in shown})
     shown.sort(key=lambda member: numbers_in_order(member.name))
-    return CommandResult(_text(shown, context.width()), [*map(_fields, shown)])
+    return CommandResult(_text(shown, context.width()), list(map(_fields, shown)))
 
 
 def _of_member(member: Member, answer: StatusAnswer | None, *, runs_twice: bool) -> MemberEntry:

@@ -181,7 +181,7 @@ def _failure_text(failure: JobFailure, layout: TableLayout) -> str:
 def _reason_lines(reason: str | None) -> list[str]:
     if reason is None:
         return ["not recorded; see the log of the worker"]
-    lines = [*map(visible, reason.rstrip("\n").split("\n"))]
+    lines = list(map(visible, reason.rstrip("\n").split("\n")))
     if len(lines) > REASON_LINES_SHOWN:
         # A message begins with its subject, and a traceback ends with it.
         half = REASON_LINES_SHOWN // 2
@@ -250,7 +250,7 @@ def _failed_keys(context: CommandContext, request: QueueRequest, folder: bytes) 
                 f"nothing was retried: {visible(text_of(folder))} has no job '{visible(job)}'. To"
                 f" see the failed jobs, run:\n{context.to_copy(request.line())}"
             )
-    return [*dict.fromkeys(keys)]
+    return list(dict.fromkeys(keys))
 
 
 def _retries(

@@ -42,7 +42,7 @@ def show_live(context: CommandContext) -> CommandResult:
                 view.update(reports, diagnoses, histories, time.time())
                 screen.show(view.lines(*screen.size))
                 keys = screen.read_keys(max(0.0, next_s - time.monotonic()))
-                if keys is None or _QUIT & {*keys}:
+                if keys is None or _QUIT & set(keys):
                     return CommandResult()
     except KeyboardInterrupt:
         return CommandResult()

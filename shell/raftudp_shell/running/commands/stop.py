@@ -87,7 +87,7 @@ def _only_member(context: CommandContext) -> str | None:
     This happens after a recovery, until the other servers start again.
     """
     reports = context.servers.ask()
-    members = [*Evidence(reports).members]
+    members = list(Evidence(reports).members)
     return members[0] if len(members) == 1 and len(reports) > 1 else None
 
 

@@ -63,7 +63,7 @@ def run(context: CommandContext, letters: str | None = None, prefix: str = "") -
         return LongResult(lambda _: [f"{visible(text)}\n"], json_lines([fields]))
 
     with ThreadPoolExecutor(len(reports)) as pool:  # a slow server does not delay the others
-        stores = [*pool.map(store_or_error, reports)]
+        stores = list(pool.map(store_or_error, reports))
 
     def texts(layout: TableLayout) -> Iterator[str]:
         for number, store in enumerate(stores):

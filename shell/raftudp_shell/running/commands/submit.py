@@ -73,7 +73,9 @@ def read(
     lines = _value_lines(context, key, item.value)
     lines[0] = f"{key} = {lines[0]}"
     lines[-1] += notes
-    return CommandResult([*map(Unwrapped, lines)] if lines[1:] else Unwrapped(lines[0]), [fields])
+    return CommandResult(
+        list(map(Unwrapped, lines)) if lines[1:] else Unwrapped(lines[0]), [fields]
+    )
 
 
 def _value_lines(context: CommandContext, key: str, value: bytes) -> list[str]:

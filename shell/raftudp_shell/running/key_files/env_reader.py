@@ -214,8 +214,8 @@ def _double_quotes_problem(inner: str) -> str:
     """Return a warning if a double-quoted value looks like a path or pattern whose backslashes are
     read as escapes, or has a variable that is not replaced. Otherwise return ''.
     """
-    escaped = {*_BACKSLASH_AND_NEXT.findall(inner)}
-    has_unknown = bool(escaped - {*"nrtxuU\"'\\$`\n"})
-    if escaped & {*"nrt"} and (has_unknown or _WINDOWS_PATH.match(inner)):
+    escaped = set(_BACKSLASH_AND_NEXT.findall(inner))
+    has_unknown = bool(escaped - set("nrtxuU\"'\\$`\n"))
+    if escaped & set("nrt") and (has_unknown or _WINDOWS_PATH.match(inner)):
         return _PATH_WITH_ESCAPES
     return _NOT_REPLACED if _VARIABLE.search(_BACKSLASH_AND_NEXT.sub("", inner)) else ""

@@ -96,7 +96,7 @@ def lines_in(
 
 
 def _json_fields(items: Iterator[Item]) -> Iterator[str]:
-    first = [*islice(items, 3)]
+    first = list(islice(items, 3))
     looks_like_entry = {item.key for item in first} == {b"key", b"value"}
     for item in chain(first, items):
         is_escaped = looks_like_entry and item.key == b"key"

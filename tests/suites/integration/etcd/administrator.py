@@ -36,7 +36,7 @@ class Administrator:
 
         restore(
             self._file,
-            [*self.cluster.addresses.items()],
+            list(self.cluster.addresses.items()),
             FileMarker(self.cluster.marker_file),
             self.client,
             CommandSettings(TIMEOUT_S, show_work=show_work),

@@ -75,7 +75,7 @@ class Python:
 
     def read_all(self, revision: int | None) -> tuple[int, list[Key]]:
         items = self._client.list(PREFIX, revision=revision)
-        return items.revision, [*map(self._key, items)]
+        return items.revision, list(map(self._key, items))
 
     def leases(self) -> dict[int, list[str]]:
         found = [self._client.lease_info(one, keys=True) for one in self._client.leases()]
@@ -137,7 +137,7 @@ class Shell:
 
     def read_all(self, revision: int | None) -> tuple[int, list[Key]]:
         (fields,) = self._run("ls", PREFIX, revision=revision)
-        return fields["revision"], [*map(_key_of_json, fields["items"])]
+        return fields["revision"], list(map(_key_of_json, fields["items"]))
 
     def leases(self) -> dict[int, list[str]]:
         names = [fields["lease"] for fields in self._run("lease", "list")]
@@ -236,7 +236,7 @@ class Etcd:
     def read_all(self, revision: int | None) -> tuple[int, list[Key]]:
         answer = self._call("Range", **RANGE, revision=revision)
         # etcd's header always has the current revision.
-        return revision or answer.header.revision, [*map(self._key, answer.kvs)]
+        return revision or answer.header.revision, list(map(self._key, answer.kvs))
 
     def leases(self) -> dict[int, list[str]]:
         listed = self._call("LeaseLeases").leases

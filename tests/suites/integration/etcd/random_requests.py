@@ -71,7 +71,7 @@ class RandomRequests:
             "lease": (0, *LEASES),
         }
         target = self._random.randrange(len(operands))
-        name = [*operands][target]
+        name = list(operands)[target]
         fields = {"target": target, "result": self._random.randrange(4), **self._keys(0.25)}
         return fields | self._some(0.95, **{name: operands[name]})
 

@@ -46,7 +46,7 @@ def running(
     variables = {**clean_environment(), **(environment or {})}
     with (
         log_file.open("ab") as log,
-        LAUNCHER.start([*map(str, command)], log, variables, log_file.parent) as process,
+        LAUNCHER.start(list(map(str, command)), log, variables, log_file.parent) as process,
     ):
         try:
             yield process
@@ -85,7 +85,7 @@ def server_process(
         yield process
     assert process.returncode in (0, -signal.SIGKILL)
     logged = [line for line in log_of(cluster, port) if line["level"] == "error"]
-    assert [line["event"] for line in logged] == [*errors], logged
+    assert [line["event"] for line in logged] == list(errors), logged
 
 
 @contextmanager

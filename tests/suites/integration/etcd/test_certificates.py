@@ -47,7 +47,9 @@ def curl(port: int, path: str, *options: object) -> str:
     """Empty after an error."""
     command = [program("curl"), "-sf", "--noproxy", "*", "-m", TIMEOUT_S, *options]
     command.append(f"https://127.0.0.1:{port}{path}")
-    return subprocess.run([*map(str, command)], capture_output=True, text=True, check=False).stdout
+    return subprocess.run(
+        list(map(str, command)), capture_output=True, text=True, check=False
+    ).stdout
 
 
 def events(cluster: LocalCluster, port: int, name: str) -> int:
@@ -130,7 +132,9 @@ def test_an_expired_certificate_is_named(cluster: LocalCluster, tmp_path: Path) 
         return round((float(value) - time.time()) / 86_400)
 
     async def cause() -> str:
-        async with AsyncClient([*cluster.addresses.values()], key_file=cluster.key_file) as client:
+        async with AsyncClient(
+            list(cluster.addresses.values()), key_file=cluster.key_file
+        ) as client:
             return (await client.explain()).cause
 
     with (
@@ -200,7 +204,7 @@ def test_refused_files_are_named_until_they_are_repaired(tmp_path: Path) -> None
     users.write_text("[users]\n")
 
     def refused() -> set[str]:
-        return {*re.findall(r'file_refused{file="(\w+)"} 1', curl(port, "/metrics", "-k"))}
+        return set(re.findall(r'file_refused{file="(\w+)"} 1', curl(port, "/metrics", "-k")))
 
     with (
         LocalCluster(1) as cluster,

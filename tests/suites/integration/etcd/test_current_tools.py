@@ -41,7 +41,7 @@ def test_status_and_checks_with_and_without_a_leader(tmp_path: Path) -> None:
         client("Put", key=b"a", value=bytes(5_000))
         assert limited("Status").dbSize == 1
         until(lambda: limited("Status").dbSizeQuota > client("Status").dbSize > 5_000)
-        for name in {*cluster.names} - {cluster.leader()}:
+        for name in set(cluster.names) - {cluster.leader()}:
             cluster.kill(name)
         until(lambda: not (one := client("Status")).leader and one.dbSizeQuota > one.dbSize > 5_000)
         assert get(port, "/readyz/linearizable_read")[0] == 503

@@ -30,7 +30,7 @@ REQUESTS = 500
 PROBE = 9_999
 if _GIVEN := os.environ.get("ETCD_SEEDS"):
     _FIRST, _LAST = map(int, _GIVEN.split("-"))
-    SEEDS = [*range(_FIRST, _LAST + 1)]
+    SEEDS = list(range(_FIRST, _LAST + 1))
 else:
     SEEDS = [7, 8, *(pytest.param(seed, marks=pytest.mark.release) for seed in range(9, 13))]
 

@@ -119,7 +119,7 @@ class Process:
     def step(self) -> None:
         key = self._random.choice(KEYS)
         value = next(self._values)
-        kind = self._random.choices([*OperationKind], (4, 3, 1, 3))[0]
+        kind = self._random.choices(list(OperationKind), (4, 3, 1, 3))[0]
         compare = CompareArgument(self._seen.get(key), value)
         argument = {OperationKind.WRITE: value, OperationKind.COMPARE: compare}.get(kind)
         began = time.monotonic_ns()

@@ -97,7 +97,7 @@ class Model:
         """The present keys, and one other random read."""
         assert reader.read_all(None) == (self.revision, sorted(self.keys.values()))
         key = self.random.choice(KEYS)
-        revision, then = self.random.choice([*self.moments.items()])
+        revision, then = self.random.choice(list(self.moments.items()))
         match self.random.randrange(4):
             case 0:
                 assert reader.get(key, None) == self.keys.get(key)
@@ -137,13 +137,13 @@ def change_and_compare(model: Model, interfaces: Sequence[Interface]) -> None:
     with ExitStack() as stack:
         watches = [stack.enter_context(interface.watch()) for interface in interfaces]
         for watch in watches:
-            assert [*islice(watch, len(model.keys))] == sorted(model.keys.values())
-        writes = [*product(interfaces, WRITES)]
+            assert list(islice(watch, len(model.keys))) == sorted(model.keys.values())
+        writes = list(product(interfaces, WRITES))
         for writer, write in model.random.sample(writes, len(writes)):
             model.events.clear()
             write(model, writer)
             for reader, watch in zip(interfaces, watches, strict=True):
-                assert [*islice(watch, len(model.events))] == model.events, (writer, reader)
+                assert list(islice(watch, len(model.events))) == model.events, (writer, reader)
                 if reader is not writer:
                     model.check(reader)
 

@@ -63,6 +63,6 @@ def test_kubeadm_accepts_the_gateway(cluster: LocalCluster, tmp_path: Path) -> N
         kubeadm(tmp_path, "init", "phase", "control-plane", "apiserver", *dry)
         (manifest,) = tmp_path.rglob("kube-apiserver.yaml")
         flags = dict(re.findall(r"--etcd-(\w+)=(\S+)", manifest.read_text()))
-        assert {*flags["servers"].split(",")} == {url}
+        assert set(flags["servers"].split(",")) == {url}
         files = "--cacert", flags["cafile"], "--cert", flags["certfile"], "--key", flags["keyfile"]
         assert etcdctl(port, *files, "put", "/registry/a", "1").stdout == "OK\n"

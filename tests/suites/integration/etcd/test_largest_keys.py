@@ -44,7 +44,7 @@ def http(cluster: LocalCluster) -> Iterator[Http]:
 
 def has(client: Client, *values: bytes) -> bool:
     """Whether the keys have these values. A failed comparison would print megabytes."""
-    return [item[:2] for item in client.list(PREFIX)] == [*zip(KEYS, values, strict=False)]
+    return [item[:2] for item in client.list(PREFIX)] == list(zip(KEYS, values, strict=False))
 
 
 def in_json(data: bytes) -> dict[str, str]:

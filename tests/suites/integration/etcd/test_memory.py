@@ -68,6 +68,6 @@ def test_many_ranges_stay_within_the_maximum(cluster: LocalCluster) -> None:
 
     with growing_less_than(1.3 * 50 * MIB, cluster, "--answer-bytes-maximum=50MiB") as port:
         with ThreadPoolExecutor(8) as pool:
-            assert {*pool.map(read, [ALL | {"limit": 2_000}] * 8)} == {2_000}
+            assert set(pool.map(read, [ALL | {"limit": 2_000}] * 8)) == {2_000}
         with Grpc(port) as client:
             assert "`limit`" in str(client.error("Range", **ALL))

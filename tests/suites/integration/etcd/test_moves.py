@@ -43,7 +43,9 @@ def state_of(etcd: Grpc, **fields: Any) -> tuple[object, ...]:
     """All keys with their numbers, and all leases with their time to live and their keys."""
     leases = sorted(one.ID for one in etcd("LeaseLeases").leases)
     told = [etcd("LeaseTimeToLive", ID=lease, keys=True) for lease in leases]
-    return [*etcd("Range", **ALL, **fields).kvs], [(a.ID, a.grantedTTL, [*a.keys]) for a in told]
+    return list(etcd("Range", **ALL, **fields).kvs), [
+        (a.ID, a.grantedTTL, list(a.keys)) for a in told
+    ]
 
 
 def first_watch_response(port: int, revision: int) -> dict[str, Any]:

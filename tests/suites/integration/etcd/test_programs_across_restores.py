@@ -64,7 +64,7 @@ def test_async_watches_end_and_mirrors_follow(administrator: Administrator) -> N
     async def follow() -> None:
         async with (
             asyncio.timeout(TIMEOUT_S),
-            AsyncClient([*cluster.addresses.values()], key_file=cluster.key_file) as client,
+            AsyncClient(list(cluster.addresses.values()), key_file=cluster.key_file) as client,
             client.mirror("a") as mirror,
             client.watch("added") as watch,
         ):

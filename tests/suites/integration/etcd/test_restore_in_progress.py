@@ -35,7 +35,7 @@ class Interfaces(NamedTuple):
     def begin(self, keys: dict[bytes, bytes], *, is_closed: bool = False) -> None:
         self.execute(BeginRestore(1, "monday", Source.SAME_CLUSTER, 2 * len(keys), 0, is_closed))
         records = [(1).to_bytes(8) + value for value in keys.values()]
-        self.execute(RestoreBlock(1, 0, (RecordsSlice([*keys], records),)))
+        self.execute(RestoreBlock(1, 0, (RecordsSlice(list(keys), records),)))
 
     def switch(self) -> None:
         self.execute(SwitchRestore(1, 1, 0))

@@ -67,7 +67,7 @@ def test_watches_count_for_the_limit_until_they_end(cluster: LocalCluster) -> No
             for number in range(most + 1):
                 stream.send(create_request={"key": b"many/%d" % number})
             *created, refused = (stream.receive() for _ in range(most + 1))
-            assert [response.watch_id for response in created] == [*range(most)]
+            assert [response.watch_id for response in created] == list(range(most))
             assert "too many requests" in refused.cancel_reason
             client("Put", key=b"many/700")
             assert stream.receive().watch_id == 700
@@ -100,7 +100,7 @@ def test_many_watches_resume_and_get_the_next_event(client: Grpc) -> None:
 def test_each_renewal_of_a_stream_is_answered_in_order(client: Grpc) -> None:
     """Also a repeated one, and one of a lease that does not exist."""
     leases = [client("LeaseGrant", TTL=600 + number).ID for number in range(3)]
-    asked = [*zip([*leases, 5], [600, 601, 602, 0], strict=True)] * 300
+    asked = list(zip([*leases, 5], [600, 601, 602, 0], strict=True)) * 300
     with client.stream("LeaseKeepAlive") as stream:
         for lease, _ in asked:
             stream.send(ID=lease)

@@ -88,7 +88,9 @@ def test_each_route_and_metric_is_described(http: Http) -> None:
         for route in ROUTES
         if route.path != "/v1/openapi.json"
     }
-    assert served == {path: {*each} for path, each in http("GET /v1/openapi.json")["paths"].items()}
+    assert served == {
+        path: set(each) for path, each in http("GET /v1/openapi.json")["paths"].items()
+    }
     metrics = re.findall(r"# TYPE (raftudp_\w+)", http("GET /metrics").body.decode())
     page = (DOCS / "reference/gateways.md").read_text()
     assert not [name for name in metrics if name not in page and not name.endswith("_created")]

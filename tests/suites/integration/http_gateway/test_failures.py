@@ -110,7 +110,7 @@ def test_a_full_store(tmp_path: Path) -> None:
         gateway_process(cluster) as (other, _),
     ):
         keys = takewhile(lambda key: http(f"PUT /v1/keys/{key}").status == 200, count())
-        assert http(f"PUT /v1/keys/{len([*keys])}").status == 507
+        assert http(f"PUT /v1/keys/{len(list(keys))}").status == 507
         until(lambda: http("GET /v1/why")["cause"] == "store-full")
         cleaner = Http(http.port, add_token(client, "cleaner", rights_from([""], [""], [])))
         code = {"code": cleaner("POST /v1/codes")["code"]}

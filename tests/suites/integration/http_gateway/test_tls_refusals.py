@@ -95,7 +95,7 @@ def test_each_refusal_has_its_reason(
 
     with log_file.open("wb") as file:
         run(serve(GatewayLog("json", "info", file.fileno())))
-    lines = [*map(json.loads, log_file.read_text().splitlines())]
+    lines = list(map(json.loads, log_file.read_text().splitlines()))
     assert sorted(line["reason"] for line in lines) == sorted(cases)
     assert {line["address"] for line in lines} == {"127.0.0.1"}
     assert not certificate.context.keylog_filename

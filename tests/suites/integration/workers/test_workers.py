@@ -68,7 +68,7 @@ def web_server(line: str, folder: Path, environment: dict[str, str]) -> Iterator
         running(line.format(fd=(fd := listener.fileno())), folder, env=environment, pass_fds=[fd]),
         ThreadPoolExecutor(60) as pool,
     ):
-        yield lambda names: [*pool.map(request, names)]
+        yield lambda names: list(pool.map(request, names))
 
 
 @contextmanager
@@ -139,11 +139,11 @@ def test_every_worker_is_right(cluster: RealCluster, server: str, tmp_path: Path
             assert all_see("red")
             client.put("settings/colour", "blue")
             wait_until(lambda: all_see("blue") and len(processes()) > WORKERS)
-        assert [answer["read"] for answer in answers.values()] == [*answers]
-        assert {item.value.decode() for item in client.list("written/")} == {*answers}
+        assert [answer["read"] for answer in answers.values()] == list(answers)
+        assert {item.value.decode() for item in client.list("written/")} == set(answers)
         assert len(client.get("count").value) == len(answers)
-    used = [*map(key_and_nonce, datagrams)]
-    assert len({*used}) == len(used)
+    used = list(map(key_and_nonce, datagrams))
+    assert len(set(used)) == len(used)
     assert len({key for key, _ in used}) > len(processes())  # the capture has all of them
 
 
@@ -163,7 +163,7 @@ def test_no_thread_runs_where_uwsgi_forks(
         web_server(line, tmp_path, clean_environment() | variables) as work,
     ):
         (answer,) = work(["first"])
-        assert "--lazy-apps" in options or {*answer["threads"].values()} == {1}, answer
+        assert "--lazy-apps" in options or set(answer["threads"].values()) == {1}, answer
         client.put("unread/a", options)
         wait_until(lambda: work(["next"])[0]["unread"] == options)
         client.put("read/a", options)
@@ -181,4 +181,4 @@ def test_the_manuals_lock_in_fastapi_serves_more_requests_than_threads(
     with web_server(
         "uvicorn --fd {fd} service:app", tmp_path, clean_environment() | variables
     ) as work:
-        assert len({*work(["report"] * 60)}) == 60
+        assert len(set(work(["report"] * 60))) == 60

@@ -306,7 +306,7 @@ async def first_answer(addresses: Sequence[str], request: Proto) -> Proto:
                 return await connection.ask("KV/Range", request)
             await asyncio.sleep(POLL_S)
 
-    return await next(asyncio.as_completed([*map(ask, addresses)], timeout=TIMEOUT_S))
+    return await next(asyncio.as_completed(list(map(ask, addresses)), timeout=TIMEOUT_S))
 
 
 def one_round(kind: type[Ours | Theirs], data: Data, snapshot: Path) -> Values:

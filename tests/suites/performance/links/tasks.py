@@ -105,7 +105,7 @@ def one_caller(system: str, place: Place, operation: str, times: int) -> Task:
         one, other = (CALLERS[system](place, f"key-{os.getpid()}", stack) for _ in range(2))
         one.put()
         times_s = OPERATIONS[operation](one, other)
-        yield len([*islice(times_s, WARM_UP)])
+        yield len(list(islice(times_s, WARM_UP)))
         os.read(sys.stdin.fileno(), 1)
         yield sorted(islice(times_s, times))
 

@@ -52,7 +52,7 @@ def rate_per_s(turns: Iterable[Turn], start_s: float, end_s: float) -> float:
 
 
 def _locks(options: Namespace) -> dict[str, float]:
-    turns = [*chain(*_in_processes(options, [_take_locks] * options.count))]
+    turns = list(chain(*_in_processes(options, [_take_locks] * options.count)))
     if options.load == "one-name" and not tokens_rise(turns):
         sys.exit("a holder's token was not above that of the holder before it")
     start_s = shared.start_s.value
@@ -114,7 +114,7 @@ def _in_processes(options: Namespace, tasks: Sequence[Callable[..., Any]]) -> li
     with closing(CLIENTS[options.client](options)) as client, client.lock(f"{options.name}-first"):
         pass
     with ProcessPoolExecutor(len(tasks), FORK) as pool:
-        return [*pool.map(_run, tasks, [options] * len(tasks), range(len(tasks)))]
+        return list(pool.map(_run, tasks, [options] * len(tasks), range(len(tasks))))
 
 
 def _run(task: Callable[..., Any], options: Namespace, place: int) -> Any:

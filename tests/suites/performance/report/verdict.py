@@ -68,5 +68,5 @@ def student_t(degrees: int) -> float:
     """
     steps = 10_000
     angles = [(step + 0.5) * pi / 2 / steps for step in range(steps)]
-    sums = [*accumulate(cos(angle) ** (degrees - 1) for angle in angles)]
+    sums = list(accumulate(cos(angle) ** (degrees - 1) for angle in angles))
     return sqrt(degrees) * tan(angles[bisect(sums, CONFIDENCE * sums[-1])])

@@ -228,7 +228,7 @@ def described(kind: type) -> Iterator[str]:
 
 def page() -> str:
     """The whole text."""
-    left = {*raftudp.__all__} - {"__version__", "DELETE", *NOT_DESCRIBED}
+    left = set(raftudp.__all__) - {"__version__", "DELETE", *NOT_DESCRIBED}
     contents = (f"- [{title}](#{title.lower().replace(' ', '-')})" for title in SECTIONS)
     types = (f"- {as_code(names.split())}: `{kind}`" for kind, names in USUAL_TYPES.items())
     parts = [markdown(HEAD), "\n".join(types), "The sections are:", "\n".join(contents)]

@@ -34,7 +34,7 @@ class Decoder:
     """
 
     def __init__(self) -> None:
-        self._table = [*_STATIC]
+        self._table = list(_STATIC)
         """The header table: the static entries, and then the client's own, the newest first."""
         self._table_bytes = 0
         self._table_bytes_maximum = TABLE_BYTES

@@ -151,7 +151,7 @@ class Http2Connection:
         """Return the streams that, since the last call, were opened, received more of their
         request, sent all their queued data, or were reset.
         """
-        changed = [*self.changed]
+        changed = list(self.changed)
         self.changed.clear()
         return changed
 
@@ -233,7 +233,7 @@ class Http2Connection:
         """
         if self.is_closed:
             return
-        for stream in [*self.streams.values()]:
+        for stream in list(self.streams.values()):
             self._forget(stream)
             self.changed[stream] = None
         payload = self._last_stream_id.to_bytes(4) + reason.to_bytes(4) + text.encode()
