@@ -30,8 +30,9 @@ def default_source(command: str, if_none: str) -> str:
         return "-"
     if directory := directory_of_up():
         return directory
-    is_failure = _is_input_readable() and command == "logs"
-    raise (click.ClickException if is_failure else click.UsageError)(if_none)
+    if _is_input_readable() and command == "logs":
+        raise click.ClickException(if_none)
+    raise click.UsageError(if_none)
 
 
 def hints_for_up(command: str) -> list[str]:

@@ -195,7 +195,8 @@ def _print(
     has_lines = False
     while not (problems and stops_early):
         with suppress(Empty):
-            match arrived := sources.arrivals.get(timeout=POLL_S):
+            arrived = sources.arrivals.get(timeout=POLL_S)
+            match arrived:
                 case MergedLine():
                     merger.add(arrived, time.monotonic())
                     has_lines = True

@@ -223,8 +223,9 @@ def _report(done: Restored, result: str, output: Output, *, dry_run: bool, to_st
         output.note(notice)
     click.echo(result, err=to_stderr)
     # The next steps come last, because the last advice is the one that gets followed.
-    for step in () if dry_run else done.next_steps:
-        output.note(step)
+    if not dry_run:
+        for step in done.next_steps:
+            output.note(step)
 
 
 def _as_json(done: Restored, file: Path) -> str:
@@ -256,7 +257,10 @@ def _result_line(done: Restored, name: str) -> str:
     rest = f"; left out {counted(missing)}" if missing else ""
     if not done.is_changed:
         return f"Nothing was changed in the cluster {cluster_id}{rest}"
-    size = done.facts.size_text if keys == done.facts.keys else f"{keys} key{'s' * (keys != 1)}"
+    if keys == done.facts.keys:
+        size = done.facts.size_text
+    else:
+        size = "1 key" if keys == 1 else f"{keys} keys"
     return f"Restored {size} into the cluster {cluster_id} from {name}{rest}"
 
 

@@ -454,7 +454,8 @@ def _plant(name: str, first_seed: int, jobs: int, timeline: Path | None, as_json
     with _progress("bugs", as_json) as progress:
         task = progress.add_task("", total=len(chosen))
         for plant, outcome in run_planted_bugs(chosen, first_seed, jobs):
-            missed += isinstance(outcome, Missed)
+            if isinstance(outcome, Missed):
+                missed += 1
             progress.update(task, advance=1)
             _print_plant(plant, outcome, as_json)
     return 1 if missed else 0

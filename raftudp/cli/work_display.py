@@ -43,14 +43,17 @@ class WorkDisplay:
         """
         if work != self._work:
             self.close()
-            self._work, self._told_share, self._told_s = work, 0.0, self._clock()
+            self._told_s = self._clock()
+            self._told_share = 0.0
+            self._work = work
         with suppress(OSError):
             if self._is_terminal:
                 bar = self._bar = self._bar or _start_bar(work)
                 if share is not None:
                     bar.update(bar.task_ids[0], completed=share, total=1)
             elif share is not None and self._is_line_due(share):
-                self._told_share, self._told_s = share, self._clock()
+                self._told_s = self._clock()
+                self._told_share = share
                 self._output.note(f"{work}: {share:.0%}")
 
     def _is_line_due(self, share: float) -> bool:

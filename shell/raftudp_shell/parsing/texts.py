@@ -112,7 +112,9 @@ def visible_lines(text: str) -> str:
 
 def counted(number: int) -> str:
     """Format a number of keys, such as "1 key" or "no keys"."""
-    return "1 key" if number == 1 else f"{number:,} keys" if number else "no keys"
+    if not number:
+        return "no keys"
+    return "1 key" if number == 1 else f"{number:,} keys"
 
 
 def revision_note(revision: int) -> str:

@@ -202,7 +202,8 @@ class Output:
         if result.error is not None:
             self.error(result.error, place=place)
         elif not self._as_json and result.text is not None:
-            for part in result.text if isinstance(result.text, list) else [result.text]:
+            parts = result.text if isinstance(result.text, list) else [result.text]
+            for part in parts:
                 self._print(part)
         if result.hint is not None and not self._as_json:
             self.note(result.hint)

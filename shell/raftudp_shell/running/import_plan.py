@@ -180,5 +180,6 @@ class _PresentItems:
             self._last = max(self._items, default=self._last)
             self._has_more = page.more
         item = self._items.get(key)
-        self._wanted_count += item is not None
+        if item is not None:
+            self._wanted_count += 1
         return item

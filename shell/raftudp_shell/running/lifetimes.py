@@ -35,7 +35,12 @@ It is short because it delays the write; after a timeout, no warning is shown.
 
 def time_left_text(seconds: float) -> str:
     """Format a duration, rounded up to at most two units, as `--ttl` reads it: `45s`, `1h12m`."""
-    smallest_s = 3_600 if seconds > 86_400 else 60 if seconds > 3_600 else 1
+    if seconds > 86_400:
+        smallest_s = 3_600
+    elif seconds > 3_600:
+        smallest_s = 60
+    else:
+        smallest_s = 1
     rest = ceil(seconds / smallest_s) * smallest_s
     text = ""
     for unit, unit_s in _UNITS_S:

@@ -133,7 +133,8 @@ class Runner:
     def follow_client(self) -> None:
         """Switch to the current `Shell.client` if a program has replaced that attribute."""
         if (client := self.wanted_client()) is not None and client is not self.context.client:
-            self.context, self._epoch = self.context.with_client(client), None
+            self.context = self.context.with_client(client)
+            self._epoch = None
 
     def refuse(self, line: str) -> None:
         """Report a usage error that says why `line` can't be run."""
@@ -152,7 +153,8 @@ class Runner:
         self.status = max(self.status, ExitStatus.FAILED)
 
     def _finish(self, parsed: CommandCall | HelpWanted | FailedCommand, code: CommandCode) -> bool:
-        self._has_begun, place = True, self.line.place
+        place = self.line.place
+        self._has_begun = True
         with self.output.as_json(parsed.as_json):
             if isinstance(parsed, CommandCall):
                 if (ended := self._follow_restart(parsed)) is not None:
@@ -187,7 +189,8 @@ class Runner:
         except NotDone as error:
             return self._failed(call, str(error), ExitStatus.FAILED)
         if places != self.context.places:
-            self.context, self._epoch = self.context._replace(places=places), None
+            self.context = self.context._replace(places=places)
+            self._epoch = None
         return None
 
     def _error(self, failed: FailedCommand, code: CommandCode) -> CommandResult:

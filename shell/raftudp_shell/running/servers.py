@@ -22,9 +22,13 @@ if TYPE_CHECKING:
     from raftudp.operations.local.controls import Controls
     from raftudp.operations.local.process_manager import ProcessManager
 
-_STOPPED, _OUTSIDE = "stopped", "no-member"
-"""The causes that the shell itself assigns to a silent server: it is stopped, or it is not a
-member. Their error messages already begin with the server's name.
+_STOPPED = "stopped"
+"""The cause that the shell itself assigns to a silent server that is stopped. Its error message
+already begins with the server's name.
+"""
+_OUTSIDE = "no-member"
+"""The cause that the shell itself assigns to a silent server that is not a member. Its error
+message also begins with the server's name.
 """
 NO_LEADER = "there is no leader now; 'why' shows the reason"
 POLL_INTERVAL_S = 0.05

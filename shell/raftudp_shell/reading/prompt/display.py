@@ -109,7 +109,8 @@ class PromptDisplay:
                 out += "\n".join(["", *self._menu_rows(view, None), line])
             out += "\b" * get_cwidth(after)
         elif self._fits(line):
-            end = row, column = self._position(line)
+            end = self._position(line)
+            row, column = end
             if column == 0:
                 out += " \b"  # a terminal wraps only at the next character
             menu = self._menu_rows(view, min(_MENU_ROWS, terminal.size.lines - row - 2))
@@ -124,7 +125,9 @@ class PromptDisplay:
                     place = end
             out += _move(place, self._position(before)) + self._selection(view, before, after)
             self._is_decorated = bool(hint or menu or view.document.selection or column == 0)
-        self._shown, self._cursor, self._menu = line, len(before), view.menu
+        self._cursor = len(before)
+        self._shown = line
+        self._menu = view.menu
         terminal.write(out)  # last, because a script may answer it with a signal
 
     def _selection(self, view: PromptView, before: str, after: str) -> str:

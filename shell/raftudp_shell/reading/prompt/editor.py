@@ -104,7 +104,9 @@ class LineEditor:
         """Show `prompt`, and read a command. Raises `LineCancelled` for Ctrl-C, `EOFError` for
         Ctrl-D, and `Ended` if the terminal is closed or a signal ends the shell.
         """
-        self._prompt, self._is_accepted, self._shows_hints = prompt, False, False
+        self._prompt = prompt
+        self._is_accepted = False
+        self._shows_hints = False
         try:
             self._in_application(self._reset)
             self._keyboard.begin_command()

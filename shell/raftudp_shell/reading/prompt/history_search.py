@@ -52,7 +52,8 @@ class HistorySearch:
         """
         state = self._state
         if key.key in (Keys.ControlR, Keys.ControlS):
-            state.text, state.direction = state.text or self._previous_text, _direction(key.key)
+            state.direction = _direction(key.key)
+            state.text = state.text or self._previous_text
             self._find_next(state)
         elif key.key == Keys.Backspace:
             state.text = state.text[:-1]

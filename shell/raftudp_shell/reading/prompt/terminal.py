@@ -90,7 +90,8 @@ class PromptTerminal:
         settings = [*self._original[: tty.CC], list(self._original[tty.CC])]
         settings[tty.LFLAG] &= ~(termios.ECHO | termios.ICANON | termios.IEXTEN)
         settings[tty.IFLAG] &= ~(termios.ICRNL | termios.INLCR | termios.IGNCR)
-        settings[tty.CC][termios.VMIN], settings[tty.CC][termios.VTIME] = 1, 0
+        settings[tty.CC][termios.VMIN] = 1
+        settings[tty.CC][termios.VTIME] = 0
         if not has_signals:
             settings[tty.LFLAG] &= ~termios.ISIG
             settings[tty.IFLAG] &= ~termios.IXON

@@ -77,7 +77,8 @@ def run(
         total.size_bytes - sum(usage.size_bytes for _, usage in largest),
     )
     rows = [(visible(text_of(name)), usage) for name, usage in largest]
-    rows += [("(others)", others)] if others.keys else []
+    if others.keys:
+        rows.append(("(others)", others))
     fields = {
         "prefix": text_or_base64(start),
         **total.fields(),

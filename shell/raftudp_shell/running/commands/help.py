@@ -90,10 +90,9 @@ def at(context: CommandContext, wanted: HelpWanted) -> CommandResult:
     """Return the help that lists what can be typed in place of a `?`. Raises `WrongUsage` if
     nothing fits.
     """
-    names = context.lookups.names
     width = context.width()
-    node = wanted.position.node
     position = wanted.position
+    node = position.node
     if not node.path and not wanted.letters:
         return _overview(node, width)
     rows: list[tuple[str, str]] = []
@@ -102,7 +101,8 @@ def at(context: CommandContext, wanted: HelpWanted) -> CommandResult:
             rows += [(command.usage, command.description) for command in child.commands()]
     argument = position.argument
     if argument is not None and argument.kind is ArgumentKind.SERVER:
-        known = [(name, "a server") for name in names() if name.startswith(wanted.letters)]
+        names = context.lookups.names()
+        known = [(name, "a server") for name in names if name.startswith(wanted.letters)]
         if (
             LEADER.startswith(wanted.letters)
             and LEADER not in dict(known)

@@ -101,7 +101,8 @@ def _list_queues(context: CommandContext) -> CommandResult:
 
     table = new_table(*map(str.upper, _COUNTS), "QUEUE")
     for column in table.columns[:-1]:
-        column.justify, column.no_wrap = "right", True
+        column.justify = "right"
+        column.no_wrap = True
     objects: list[JsonObject] = []
     for prefix in dict.fromkeys(_queue_prefixes(context)):
         try:
@@ -214,10 +215,11 @@ def _retry(
     kept = []
     try:
         for key, is_retried in _retries(queue, folder, keys):
-            if is_retried and (retried := retried + 1) % TELL_RETRIES == 0:
-                if context.shows_routine:
+            if is_retried:
+                retried += 1
+                if retried % TELL_RETRIES == 0 and context.shows_routine:
                     context.say(f"{retried:,} of {_jobs(len(keys))}")
-            elif not is_retried and context.client.get(key) is not None:
+            elif context.client.get(key) is not None:
                 kept.append(key.removeprefix(folder))
     except ClientError as error:
         if len(keys) == 1:

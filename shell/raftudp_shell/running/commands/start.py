@@ -46,8 +46,8 @@ def run(context: CommandContext, *letters: str) -> CommandResult:
         if name in removed:
             text = (
                 f"{name} is started, but it was removed from the cluster; 'member add {name}' lets"
+                " it join again"
             )
-            text += " it join again"
         elif name in kept:
             text = f"{name} is started with the data on its disk"
         elif lost is not None:

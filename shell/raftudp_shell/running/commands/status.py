@@ -124,10 +124,13 @@ def _overview(evidence: Evidence, found: Finding, width: int) -> RenderableType:
     lags = {(a.cluster, each.name): str(each.lag_entries) for a in by_term for each in a.followers}
     is_narrow = width < OVERVIEW_WIDTH_MINIMUM
     table = new_table("NAME", "ROLE")
-    for column in () if is_narrow else ("TERM", "COMMIT", "APPLIED", "LAG"):
-        table.add_column(column, justify="right", no_wrap=True)
-    for column in ("STATE",) if is_narrow else ("LEADER", "STATE", "UP"):
-        table.add_column(column, overflow="fold")
+    if is_narrow:
+        table.add_column("STATE", overflow="fold")
+    else:
+        for column in ("TERM", "COMMIT", "APPLIED", "LAG"):
+            table.add_column(column, justify="right", no_wrap=True)
+        for column in ("LEADER", "STATE", "UP"):
+            table.add_column(column, overflow="fold")
     notes: list[RenderableType] = []
     for report in evidence.reports:
         name = visible(report.name or report.server)

@@ -139,7 +139,8 @@ def _expiry(ttl: str | None, lease: str | None, keep_lease: str) -> dict[str, An
 
     The result is empty if none is given. Raises `WrongUsage` if several are.
     """
-    if (ttl is not None) + (lease is not None) + bool(keep_lease) > 1:
+    are_given = (ttl is not None, lease is not None, bool(keep_lease))
+    if are_given.count(True) > 1:
         raise WrongUsage("give only one of --ttl, --lease and --keep-lease")
     if ttl is not None:
         return {"ttl": _seconds(ttl)}

@@ -85,7 +85,9 @@ def parse(texts: Iterable[str]) -> TransactionParts:
         key = bytes_of(values[0])
         value = bytes_of(values[-1])
         is_condition = word in ("is", "absent")
-        if key in parts.expect if is_condition else (key in parts.put or key in parts.delete):
+        has_change = key in parts.put or key in parts.delete
+        is_second = key in parts.expect if is_condition else has_change
+        if is_second:
             what = "condition" if is_condition else "change"
             raise WrongUsage(f"'{text}' is the second {what} for this key; only one is possible")
         match word:

@@ -52,8 +52,10 @@ def run(
         for some in chain([contents], ([change, *watched.take_all()] for change in watched)):
             shown = _without_hidden(some, start)[:left]
             context.show(_result(shown))
-            if left is not None and not (left := left - len(shown)):
-                break
+            if left is not None:
+                left -= len(shown)
+                if not left:
+                    break
     return CommandResult()
 
 

@@ -73,7 +73,12 @@ def _written(text: str) -> tuple[str, str]:
         return _escaped(text), _ESCAPED_BYTES
     # For python-dotenv and Compose, \' does not end the value: they would read on in the next keys.
     if "'" not in text and not text.endswith("\\"):
-        problem = _DOUBLE_BACKSLASH if "\\\\" in text else _VARIABLE if "${" in text else ""
+        if "\\\\" in text:
+            problem = _DOUBLE_BACKSLASH
+        elif "${" in text:
+            problem = _VARIABLE
+        else:
+            problem = ""
         return f"'{text}'", problem
     inner, escapes = _SPECIAL.subn(r"\\\g<0>", text)
     return f'"{inner}"', _ESCAPED_CHARACTERS if escapes else ""

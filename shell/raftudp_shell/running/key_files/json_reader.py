@@ -75,7 +75,8 @@ def read_json(
     value. The extra fields get a warning.
     """
     try:
-        is_guessed, name = name is None, name or _format_of(window.text)
+        is_guessed = name is None
+        name = name or _format_of(window.text)
         entries = _entries(name, window, warnings, is_guessed=is_guessed)
         for line, entry in entries:
             try:
@@ -238,9 +239,8 @@ def _pair(name: str, entry: Any) -> tuple[bytes, bytes]:
     if isinstance(entry, dict):
         if name == "jsonl" and "key" in entry and "value" in entry:
             key = entry["key"]
-            return key.encode() if isinstance(key, str) else bytes_from_json(key), _value(
-                entry["value"]
-            )
+            key_bytes = key.encode() if isinstance(key, str) else bytes_from_json(key)
+            return key_bytes, _value(entry["value"])
         if name == "etcd" and "key" in entry:
             value = entry.get("value", "")  # etcd leaves out an empty value
             return _from_base64(entry["key"], "key", name), _from_base64(value, "value", name)

@@ -18,10 +18,10 @@ class TextWindow:
         self.position = 0
         self.has_end = False
         """Whether `text` reaches to the end of the file."""
-        self._line, self._counted = 1, 0
-        """`_line` is the file's line number at the index `_counted` of `text`, up to which line
-        ends have been counted.
-        """
+        self._line = 1
+        """The file's line number at the index `_counted` of `text`."""
+        self._counted = 0
+        """The index of `text` up to which line ends have been counted."""
         self._dropped_columns = 0
         """The number of characters that precede `text` in its first line, and are no longer in
         memory. They count for the column in error messages.
@@ -54,7 +54,8 @@ class TextWindow:
         """
         if self.position < self._filled_until:
             return
-        self._line, self._dropped_columns = self.line(), self.column() - 1
+        self._line = self.line()
+        self._dropped_columns = self.column() - 1
         pieces = [self.text[self.position :]]
         characters = len(pieces[0])
         self.text = ""
