@@ -133,7 +133,9 @@ class AnswerSender:
         for report in self.reports:
             self._observer.handle_request(with_plain_number(report), now_us)
         self.reports.clear()
-        return work + self._send_failures(now_us) if self.responses.faults else work
+        if self.responses.faults:
+            work += self._send_failures(now_us)
+        return work
 
     def _send_singly(self, answers: list[AnswerTo]) -> None:
         for one in answers:

@@ -378,7 +378,6 @@ class Replica:
             self._restart_empty()
             return False
         persisted = self._barrier.write_and_send(outputs, self._now_us)
-        budget = self.budget
         snapshots = self._snapshots
         is_urgent = False
         has_snapshot = outputs.wants_snapshot or outputs.pieces_received or outputs.installed
@@ -393,7 +392,7 @@ class Replica:
         if snapshots.begin_due(self._now_us):
             self._housekeeping.note_changes(self._now_us)
         if outputs.entries or snapshots.is_log_long:
-            budget.housekeeping -= snapshots.compact(budget.share // 4 or 1, self._now_us)
+            self.budget.housekeeping -= snapshots.compact(self.budget.share // 4 or 1, self._now_us)
         if persisted is None or self.latest_status.role is not Role.LEADER:
             return is_urgent
         self._inputs.append(persisted)

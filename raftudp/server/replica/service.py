@@ -316,7 +316,8 @@ class ClientService:
         work = 0
         if status.cluster != before.cluster:
             work = self.watches.refuse_all(RefusalReason.OTHER_EPOCH)
-        if before.role is Role.LEADER and (status.role, status.term) != (before.role, before.term):
+        has_new_role_or_term = status.role != before.role or status.term != before.term
+        if before.role is Role.LEADER and has_new_role_or_term:
             self.writes.refuse_pending(now_us)
             self.administration.refuse_pending()
             self.log_work.clear()
@@ -325,7 +326,7 @@ class ClientService:
             self.lease_expiry.stop()
             self.ticks.stop()
             self.lock_queues.refuse_all(RefusalReason.NOT_LEADER)
-        if status.role is Role.LEADER and (before.role, before.term) != (status.role, status.term):
+        if status.role is Role.LEADER and has_new_role_or_term:
             if status.is_open:  # otherwise the cluster is new, or has not served for a while
                 self.lock_queues.lead(now_us)
             self.ttl_expiry.lead(status.last_log_index, self._keyspace.epoch)

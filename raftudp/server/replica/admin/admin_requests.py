@@ -135,15 +135,7 @@ class Administration:
     ) -> list[Input]:
         """Handle a request: refuse it, repeat the first answer, or pass it to the core."""
         known = self._challenges.get(admin.challenge)
-        if (
-            known is None
-            or known.process != origin.process
-            or (
-                _is_expired(known, admin, status, now_us)
-                if known.used_for is None
-                else known.used_for != admin
-            )
-        ):
+        if known is None or _is_invalid(known, origin, admin, status, now_us):
             self._responses.add_refused(origin, RefusalReason.CHALLENGE, admin.request)
             self._report(origin, admin, RefusalReason.CHALLENGE)
             return []
@@ -283,6 +275,19 @@ class Administration:
         kind = type(admin.action).__name__
         outcome = refusal.name.lower()
         self._reports.append(RequestReport(kind, origin, b"", admin.request, outcome, 0))
+
+
+def _is_invalid(
+    known: _Challenge, origin: Origin, admin: Admin, status: ServerStatus, now_us: int
+) -> bool:
+    """Whether the challenge is invalid for this request. A used challenge is valid only for
+    repetitions of the request that used it.
+    """
+    if known.process != origin.process:
+        return True
+    if known.used_for is not None:
+        return known.used_for != admin
+    return _is_expired(known, admin, status, now_us)
 
 
 def _is_expired(unused: _Challenge, admin: Admin, status: ServerStatus, now_us: int) -> bool:

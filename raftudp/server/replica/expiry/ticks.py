@@ -55,7 +55,9 @@ class Ticks:
 
     def stop(self) -> None:
         """Stop counting time for the log's clock, because this replica is no longer the leader."""
-        self._since_us, self._due_us, self._proposed = None, NOW, Tick(0)
+        self._since_us = None
+        self._due_us = NOW
+        self._proposed = Tick(0)
         self.alarm.reset()
 
     def step(self, now_us: int) -> tuple[list[Input], int]:

@@ -265,7 +265,8 @@ class TtlExpiry:
             self._enqueue(key)
         if self._unswept and self._first_end_us() > now_us:  # due times go first
             work += self._sweep()
-        return [CommandsProposed(PROPOSAL, expired)] if expired else [], work
+        proposals: list[Input] = [CommandsProposed(PROPOSAL, expired)] if expired else []
+        return proposals, work
 
     def _sweep(self) -> int:
         """Move some entries from the old expiry heaps to the new heaps. Entries that are obsolete,

@@ -30,7 +30,12 @@ class TokenAudit:
         for key, is_deleted in self._changes(operation):
             if key.startswith(TOKEN_RECORD_PREFIX):
                 exists = self._state_machine.store.records.get(key) is not None
-                kind = "remove-token" if is_deleted else "change-token" if exists else "add-token"
+                if is_deleted:
+                    kind = "remove-token"
+                elif exists:
+                    kind = "change-token"
+                else:
+                    kind = "add-token"
                 report = RequestReport(kind, origin, client_id, sequence, "", 0, key)
                 self.pending.setdefault(command, []).append(report)
 

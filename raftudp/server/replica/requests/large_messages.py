@@ -202,7 +202,8 @@ class LargeMessages:
         if self.is_answered(origin, request, now_us):
             return False
         has_room = self._has_room(self._clients.get(origin.process), MESSAGE_BYTES_MAXIMUM)
-        self._budget.dropped += not has_room
+        if not has_room:
+            self._budget.dropped += 1
         return has_room
 
     def send_pages(self, origin: Origin, request: int, pages: Series, now_us: int) -> None:

@@ -151,7 +151,8 @@ class LockQueues:
         if queue is None:
             queue = self.by_key[request.key] = _Queue()
         until_us = now_us + request.wait_ms * 1_000
-        self._count += place not in queue.waiting
+        if place not in queue.waiting:
+            self._count += 1
         queue.waiting[place] = _Waiting(origin, request, until_us)
         self._due.setdefault(request.key, False)
         self._look_at(request.key, until_us if request.wait_ms else 0)

@@ -277,14 +277,18 @@ class Reads:
                 is_urgent = one.key.startswith(RIGHTS_PREFIXES)
             else:
                 is_urgent = type(one) in (Renewal, LeaseCheck)
-            if self._pending >= room + RENEWALS_RESERVE * is_urgent:
+            reserve = RENEWALS_RESERVE if is_urgent else 0
+            if self._pending >= room + reserve:
                 self._budget.dropped += 1
                 self._refuse(origin, one, RefusalReason.OVERLOADED, 0)
                 continue
             if self._gathering is None:
                 self._gathering = _Batch(now_us)
                 self.round_alarm.set(self._next_round_us)
-            (self._gathering.urgent if is_urgent else self._gathering.wanted).append((origin, one))
+            if is_urgent:
+                self._gathering.urgent.append((origin, one))
+            else:
+                self._gathering.wanted.append((origin, one))
             self._pending += 1
 
     def refuse_all(
@@ -469,7 +473,8 @@ class Reads:
         is_searched = batch.read_index <= self._unapplied.searched
         if is_early and not is_searched and self._state_machine.level >= SERVING_LEVEL:
             return self._unapplied.search(batch.read_index, allowance)
-        origin, one = read = batch.urgent.popleft()
+        read = batch.urgent.popleft()
+        origin, one = read
         if not batch.urgent:
             self._with_urgent.popleft()
         work: int | None = REFUSAL_WORK
@@ -489,23 +494,21 @@ class Reads:
         """Answer an urgent read. Returns the units of work used, or None if it must wait like an
         ordinary read. `is_early`: its read index is not applied yet."""
         machine = self._state_machine
-        keyspace = self._keyspace
-        unapplied = self._unapplied
         if is_early and machine.level < SERVING_LEVEL:
             self._responses.add_refused(origin, RefusalReason.NOT_READY, one.request)
             return REFUSAL_WORK
-        if keyspace.epoch > FIRST_EPOCH and (reason := keyspace.refusal_of_all()):
+        if self._keyspace.epoch > FIRST_EPOCH and (reason := self._keyspace.refusal_of_all()):
             self._refuse(origin, one, reason, 0)
             return REFUSAL_WORK
         if isinstance(one, GetRequest):
             record = machine.store.records.get(one.key)
             if len(record or b"") > SMALL_VALUE_BYTES:
                 return None
-            if is_early and unapplied.may_change_token(one.key):
+            if is_early and self._unapplied.may_change_token(one.key):
                 return None
             return self._answer_get(origin, one.request, record, machine.revision)
         if isinstance(one, Renewal):
-            return self._renew(origin, one, unapplied if is_early else None, now_us)
+            return self._renew(origin, one, self._unapplied if is_early else None, now_us)
         assert isinstance(one, LeaseCheck), "no other read is urgent"
         return self._check(origin, one, now_us)
 
@@ -616,7 +619,8 @@ class Reads:
         else:
             steps = self._ask(origin, one)
         try:
-            yield (estimate := next(steps))
+            estimate = next(steps)
+            yield estimate
             is_long = estimate > SMALL_WORK
             if is_long and not self._large_messages.accepts(
                 origin, one.request, self._turns.now_us

@@ -315,7 +315,7 @@ class WriteRequests:
         commands, work = self._read_commands(write)
         rest = write.commands[len(commands) :]
         postponed = [Postponed(write._replace(commands=rest), is_long=False)] if rest else []
-        work += CHANGE_WORK * len(commands) * is_application
+        work += CHANGE_WORK * len(commands) if is_application else 0
         for (key, operation), data in zip(commands, write.commands, strict=False):
             if may_refuse and (reason := _forbidden(origin, data, operation) or refusal):
                 self._refuse(origin, key, write.attempt, reason, 0)
@@ -379,7 +379,8 @@ class WriteRequests:
         for data in write.commands:
             if work >= STEP_WORK:
                 break
-            commands.append(command := read_command(data))
+            command = read_command(data)
+            commands.append(command)
             work += CHANGE_WORK + len(data) // _BYTES_PER_WORK
             if (operation := command[1]) is not None and type(operation) not in _PUTS:
                 work += COMMAND_WORK + 2 * decoding_work(operation)  # it is checked too

@@ -123,9 +123,8 @@ class WorkQueues:
             if (queue := self._queues.get((caller, is_long)))
         ]
         most = self._size_maximum
-        if self._size >= (most if own else most + most // 2) or (
-            sum(own) >= most // WAITING_PER_CALLER_DIVISOR
-        ):
+        is_full = self._size >= (most if own else most + most // 2)
+        if is_full or sum(own) >= most // WAITING_PER_CALLER_DIVISOR:
             self._budget.dropped += 1
             return False
         job = self.jobs[name] = _Job(name, steps, size, on_drop, now_us)
@@ -142,9 +141,10 @@ class WorkQueues:
         while order and done < allowance:
             self._done, _, key = heappop(order)
             queue = self._queues[key]
+            _, is_long = key
             # A small job must end in its turn, or it waits for all other queues a second time. Its
             # estimate does not have the work to find its keys.
-            turn = min(SMALL_WORK, allowance - done) if key[1] else 2 * SMALL_WORK
+            turn = min(SMALL_WORK, allowance - done) if is_long else 2 * SMALL_WORK
             work = self._take_turn(key, queue, turn, now_us)
             done += work
             if queue.jobs:

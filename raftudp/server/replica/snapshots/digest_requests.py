@@ -62,7 +62,8 @@ class Digests:
         applied = self._state_machine.last_applied
         digest = self._digests.get(index)
         # Once the next command has begun, the store is never at `applied` again.
-        if digest is None and index >= applied + self._state_machine.is_applying:
+        earliest = applied + 1 if self._state_machine.is_applying else applied
+        if digest is None and index >= earliest:
             self._drop_forgotten(now_us)
             if len(self._digests) < DIGESTS_MAXIMUM:
                 digest = self._digests[index] = _Digest(now_us)
@@ -106,7 +107,8 @@ class Digests:
         frozen.release()
         self._current = None
         digest = self._digests[index]
-        digest.value, digest.keys_count = content.finish(index, frozen.level), content.keys_count
+        digest.value = content.finish(index, frozen.level)
+        digest.keys_count = content.keys_count
         return 1
 
     def abandon(self) -> None:

@@ -390,9 +390,10 @@ class IncomingSnapshots:
         """
         transfer = self._transfer
         message = piece_of(piece.message)[0]
-        if transfer is None or (piece.leader, message.snapshot) != (
-            transfer.leader,
-            transfer.snapshot,
+        if (
+            transfer is None
+            or piece.leader != transfer.leader
+            or message.snapshot != transfer.snapshot
         ):
             self.abandon()
             stream = None if self._files is None else self._files.begin_received()
