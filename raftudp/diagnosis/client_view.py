@@ -140,6 +140,11 @@ class ClientView(NamedTuple):
             checks += [_KEY.format(other="cluster"), "Firewalls must admit UDP to the replicas."]
         if resolved:
             checks.append("The replicas must run, at these addresses and ports.")
-        cause = "no-answer" if silent else "not-running" if resolved else "name-not-resolved"
+        if silent:
+            cause = "no-answer"
+        elif resolved:
+            cause = "not-running"
+        else:
+            cause = "name-not-resolved"
         text = "\n- ".join(["Check these causes:", *checks]) if checks[1:] else checks[0]
         return Finding(cause, text, remedy=_SERVICES if self.is_in_pod else None)

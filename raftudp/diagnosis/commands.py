@@ -279,7 +279,8 @@ def kubectl_command(
 
 def _line(words: Sequence[str], redirect: str = "") -> CommandLine:
     command = CommandLine(shlex.join(words) + redirect)
-    command.program, command.arguments = words[0], shlex.join(words[1:]) + redirect
+    command.program = words[0]
+    command.arguments = shlex.join(words[1:]) + redirect
     return command
 
 

@@ -323,9 +323,10 @@ class Evidence:
 
     def refused_votes(self, address: str) -> list[str]:
         """Describe each vote that the server at `address` recently refused, with the reason."""
+        events = self.histories[address].events if address in self.histories else ()
         return [
             f"refused to vote for {event.other} {event.ago_us / 1e6:.0f} s ago: {event.detail}"
-            for event in (self.histories[address].events if address in self.histories else ())
+            for event in events
             if event.action == Action.REFUSE_VOTE and event.ago_us < RECENT_REFUSAL_US
         ]
 

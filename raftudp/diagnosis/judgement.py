@@ -391,7 +391,9 @@ def _blocking_recovery(evidence: Evidence) -> list[str]:
     marker = evidence.marker
     voters = Voters(evidence)
     if marker is not None:
-        latest_served = marker.cluster.epoch - (marker.state is MarkerState.RECOVERING)
+        latest_served = marker.cluster.epoch
+        if marker.state is MarkerState.RECOVERING:
+            latest_served -= 1
         if log_position(evidence.newest[0])[0] < latest_served:
             return evidence.may_have_data  # the members of the later epoch are not known
     return [] if voters.is_quorum_lost() else voters.silent
@@ -422,11 +424,9 @@ def _no_majority(evidence: Evidence, voters: Voters) -> Finding:
     )
     if voters.is_quorum_lost():  # starting the silent members is not enough
         return found._replace(is_urgent=False)
-    return (
-        found
-        if evidence.processes or evidence.is_beside_up or not voters.answering
-        else _or_recover(found, evidence)
-    )
+    if evidence.processes or evidence.is_beside_up or not voters.answering:
+        return found
+    return _or_recover(found, evidence)
 
 
 def _no_leader(evidence: Evidence, voters: Voters) -> Finding:
@@ -489,9 +489,8 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
             yield advice.REMOVED.found(servers=[name])._replace(footnote=str(undo))
         if answer.state == replica_states.CATCHING_UP or answer.cluster is None:
             is_new = evidence.is_on_kubernetes and answer.uptime_s < JUST_STARTED_S
-            yield (advice.STARTED_CATCHING_UP if is_new else advice.CATCHING_UP).found(
-                servers=[name]
-            )
+            case = advice.STARTED_CATCHING_UP if is_new else advice.CATCHING_UP
+            yield case.found(servers=[name])
     yield _frequent_elections(evidence, leader.name)
     yield _delay(evidence)
     yield _long_round_trip(evidence)
@@ -930,7 +929,8 @@ def _all_empty(evidence: Evidence) -> Finding:
         found = _total_loss(site, evidence.marker, evidence.used_cluster)
         is_recorded = evidence.marker or "total-loss" in states
         return found if is_recorded else found.then(advice.USED_BEFORE.found())
-    return (advice.DATA_NOT_FOUND if evidence.has_waited else advice.DATA_SEARCH).found(site)
+    case = advice.DATA_NOT_FOUND if evidence.has_waited else advice.DATA_SEARCH
+    return case.found(site)
 
 
 def _is_new(evidence: Evidence) -> bool:
@@ -1443,9 +1443,8 @@ def _not_ready(own: OwnState) -> Finding:
     if own.state == replica_states.NOT_INITIALISED:
         if status.is_everyone_empty and own.is_marker_known:
             unused = own.unused_marker if own.marker is None else ""
-            return (advice.MARKER_UNUSED if unused else advice.NOT_CREATED).found(
-                own.site, file=unused
-            )
+            case = advice.MARKER_UNUSED if unused else advice.NOT_CREATED
+            return case.found(own.site, file=unused)
         case = advice.OWN_WAIT
     elif status.membership.is_filled_by(status.identity):
         return advice.OWN_APPLYING.found()
@@ -1458,7 +1457,9 @@ def _not_ready(own: OwnState) -> Finding:
             if is_joining
             else advice.OWN_CATCHING_UP.found()
         )
-    return (advice.OWN_SEARCH if own.is_new else case).found(servers=silent or ["all of them"])
+    if own.is_new:
+        case = advice.OWN_SEARCH
+    return case.found(servers=silent or ["all of them"])
 
 
 # -- why a request of a client failed --------------------------------------------------------------
@@ -1486,9 +1487,12 @@ def _request(failed: FailedRequest) -> Finding:
     elif condition is Condition.SILENT and failed.places.is_found_up:
         case = advice.ERROR_ONE_OF_UP_SILENT if failed.is_directed else advice.ERROR_UP_SILENT
     elif condition is Condition.SILENT:
-        case = advice.ERROR_SILENT_IN_POD if failed.is_in_pod else case
-        case = advice.ERROR_ONE_SILENT if failed.is_directed else case
-        case = case if failed.has_key else case._replace(cause="wrong-key")
+        if failed.is_in_pod:
+            case = advice.ERROR_SILENT_IN_POD
+        if failed.is_directed:
+            case = advice.ERROR_ONE_SILENT
+        if not failed.has_key:
+            case = case._replace(cause="wrong-key")
     elif condition is Condition.EMPTY and failed.answered == asked and failed.cluster is None:
         case = advice.ERROR_ALL_EMPTY
     elif condition is Condition.QUORUM_LOST and not holding and failed.answered == asked:

@@ -43,8 +43,13 @@ class RestoreReport(NamedTuple):
         file = "".join(each if each.isprintable() else "?" for each in self.file)
         if len(file.encode()) > (room := STATUS_TEXT_BYTES_MAXIMUM - len(_FILE)):
             file = "..." + file.encode()[len("...") - room :].decode(errors="ignore")
-        flags = _INTERRUPTED * self.is_interrupted | _CLOSED * self.is_closed
-        flags |= _PLACEHOLDER * self.is_placeholder
+        flags = 0
+        if self.is_interrupted:
+            flags |= _INTERRUPTED
+        if self.is_closed:
+            flags |= _CLOSED
+        if self.is_placeholder:
+            flags |= _PLACEHOLDER
         return {_FLAGS: flags, _FILE + file: self.percent}
 
     @property

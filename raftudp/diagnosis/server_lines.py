@@ -52,7 +52,7 @@ def hint_of(answer: StatusAnswer, found: Finding, *, has_leader: bool = True) ->
 
 def _line(evidence: Evidence, report: ServerReport) -> str:
     address = report.server
-    name = evidence.names[report.server]
+    name = evidence.names[address]
     if evidence.processes and name in evidence.processes.failures:
         return evidence.processes.failures[name]
     if evidence.processes and name in evidence.processes.paused:
@@ -66,7 +66,8 @@ def _line(evidence: Evidence, report: ServerReport) -> str:
     if address in evidence.diagnoses and not report.answer.leader.name:
         heard = [other for other in evidence.diagnoses[address].heard if other.name != name]
         unheard = [f"{o.name} for {o.ago_us / 1e6:.0f} s" for o in heard if o.ago_us > UNHEARD_US]
-        parts += [f"has not heard {listed(unheard)}"] if unheard else []
+        if unheard:
+            parts.append(f"has not heard {listed(unheard)}")
     return "; ".join(parts + evidence.refused_votes(address))
 
 

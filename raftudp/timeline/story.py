@@ -286,7 +286,9 @@ class _Leadership:
         if not is_handover:
             self._end_gap(event.at_us, "")
         self._found.sentences.append(Sentence(event.at_us, event.at_us, "good", text))
-        self._leader, self._term, self._gap = leader, event.term, None
+        self._leader = leader
+        self._term = event.term
+        self._gap = None
         self._successor = self._reason = self._loss = ""
 
     def _end_gap(self, to_us: int, suffix: str) -> None:

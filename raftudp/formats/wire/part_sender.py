@@ -98,7 +98,12 @@ class OutgoingParts(PieceProgress):
 
         The receiver accepts each datagram only once, and never joins parts of different transfers.
         """
-        return self._earlier_copies + (not self.has_new) + (self.repeated.count == self.count)
+        copies = self._earlier_copies
+        if not self.has_new:
+            copies += 1
+        if self.repeated.count == self.count:
+            copies += 1
+        return copies
 
     def part(self, number: int, count: int = 1) -> Part:
         """Build a `Part` with the data of `count` consecutive parts, starting at part `number`. A
@@ -182,7 +187,8 @@ class PartSender:
         transfers. Returns a mapping from their old transfer numbers to the new numbers.
         """
         self.body_bytes = body_bytes
-        self.path.resize(part_bytes := self._part_bytes)
+        part_bytes = self._part_bytes
+        self.path.resize(part_bytes)
         renumbered = {}
         for message in list(self._messages.values()):
             if not message.sent_below:
@@ -295,7 +301,10 @@ class PartSender:
             if room <= 0:
                 break
             is_repeated = bool(self._with_lost)
-            message, numbers = (self._take_lost if is_repeated else self._take_new)(room, now_us)
+            if is_repeated:
+                message, numbers = self._take_lost(room, now_us)
+            else:
+                message, numbers = self._take_new(room, now_us)
             if numbers:
                 part = message.part(numbers.start, len(numbers))
                 self._flight.sent(message.keys(numbers), len(part.data), now_us, is_repeated)

@@ -167,7 +167,8 @@ class Loop:
         if self._ended:
             sleep(SHUTDOWN_CHECK_US / 1_000_000)  # the process ends when the sync has returned
             return
-        own_cpu_ns, self._cpu_ns = self._cpu_ns, thread_time_ns()  # each thread has its own time
+        own_cpu_ns = self._cpu_ns
+        self._cpu_ns = thread_time_ns()  # each thread has its own time
         self._run_once()
         self._cpu_ns = own_cpu_ns
 

@@ -79,7 +79,9 @@ class _FollowedFile(io.RawIOBase):
             return data
         if is_rotated:
             with suppress(FileNotFoundError):
-                old, self._file, self._last = self._file, io.FileIO(self._name), b""
+                old = self._file
+                self._file = io.FileIO(self._name)
+                self._last = b""
                 old.close()
                 return b"\n"
         return b""

@@ -171,7 +171,8 @@ class PodLogs:
             if failure and not said and pod is before and not pod.deleted_at:
                 said = f"The log is not shown until this works again: {failure}"
                 self._note(pod.name, None, said, "warning")
-            said = said if failure else ""
+            if not failure:
+                said = ""
         if end := pod.containers.get(container):
             at = max(end.at or last, last)
             self._note(pod.name, at, end.text, "warning" if end.exit_code else "info")
@@ -202,8 +203,10 @@ class PodLogs:
                 if any(one is not own and one.first <= place <= one.last for one in spans):
                     continue
                 if own is None:
-                    spans.append(own := _Span(place, place))
-                own.first, own.last = min(own.first, place), max(own.last, place)
+                    own = _Span(place, place)
+                    spans.append(own)
+                own.first = min(own.first, place)
+                own.last = max(own.last, place)
             yield f"[pod/{pod.name}/{CONTAINER}] {line}"
 
     def _note(self, name: str, at: datetime | None, text: str, level: str = "info") -> None:

@@ -43,8 +43,10 @@ class PartsReceived(PartsArrived):
         """Build the acknowledgement from the three fields that are sent."""
         end = received_below
         if missing:
+            end = max(missing) + 1
             # The part after the last gap has arrived, unless the list of gaps was cut off.
-            end = max(missing) + 1 + (len(missing) < PARTS_MISSING_MAXIMUM)
+            if len(missing) < PARTS_MISSING_MAXIMUM:
+                end += 1
         arrived = ((1 << end) - 1) & ~sum(1 << number for number in dict.fromkeys(missing))
         bits = arrived.to_bytes(-(-end // 8), "little")
         self = super().__new__(cls, (ArrivedParts(transfer, bits),))

@@ -73,11 +73,9 @@ class RestoreLog:
             self._log(logging.WARNING, "restore_cancelled", message=message)
         if pending != self._pending and (report := report_of(state)):
             self._log_pending(report, cluster_id)
-        self._pending, self._switched_at, self._before_advance = (
-            pending,
-            state.switched_at,
-            before_advance,
-        )
+        self._pending = pending
+        self._switched_at = state.switched_at
+        self._before_advance = before_advance
 
     def _log_pending(self, report: RestoreReport, cluster_id: bytes | None) -> None:
         found = pending_restore(report._replace(file=repr(report.file)), self._site, cluster_id)

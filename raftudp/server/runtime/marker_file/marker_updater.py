@@ -66,7 +66,8 @@ class MarkerUpdater:
         # The term is compared too, because another leader may have written the file in between.
         known = (status.cluster, status.term, status.membership, seen)
         if known != self._tried or (self._retry_us is not None and self._clock() >= self._retry_us):
-            self._tried, self._is_busy = known, True
+            self._tried = known
+            self._is_busy = True
             self._start(lambda: self._write(marker, status))
         if self.problem and self.problem != self._logged:
             telemetry.log_event(
@@ -87,7 +88,8 @@ class MarkerUpdater:
                 is_done = marker.replace(content, wanted) if content else marker.create(wanted)
             self.problem = ""
         except FoundingError as error:
-            is_done, self.problem = False, str(error)
+            is_done = False
+            self.problem = str(error)
         self._retry_us = None if is_done else self._clock() + RETRY_US
         self._is_busy = False
 

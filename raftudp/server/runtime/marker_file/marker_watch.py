@@ -102,9 +102,11 @@ class MarkerWatch:
         try:
             content = marker.read()
         except FoundingError as error:
-            self._unreadable, self.content = str(error), None
+            self._unreadable = str(error)
+            self.content = None
         else:
-            self._unreadable, self.content = "", content
+            self._unreadable = ""
+            self.content = content
         self.is_known = True
 
     def _mismatch(self, marker: Marker, cluster: Cluster | None, now_us: int) -> str:

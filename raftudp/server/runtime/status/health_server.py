@@ -140,7 +140,8 @@ class _Server(ThreadingHTTPServer):
         self.address_family = self.socket.family
         self.server_address = self.socket.getsockname()
         # `HTTPServer.server_bind` would ask DNS for this machine's name, which nothing here needs.
-        self.server_name, self.server_port = where.host, self.server_address[1]
+        self.server_name = where.host
+        self.server_port = self.server_address[1]
         self.server_activate()
 
     def process_request(self, request: Any, client_address: Any) -> None:

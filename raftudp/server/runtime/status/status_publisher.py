@@ -102,8 +102,10 @@ class StatusPublisher:
         self._history_age = HistoryAge()
         self._leader_waits = LeaderWaits()
         self._throttling = CpuThrottling(telemetry)
-        self._dropped, self._dropped_us = 0, now_us - DROPS_TOLD_US
-        """The number of requests that were dropped so far, and when that number last rose."""
+        self._dropped = 0
+        """The number of requests that were dropped so far."""
+        self._dropped_us = now_us - DROPS_TOLD_US
+        """When the number of dropped requests last rose."""
         self._report_event = report_event
         self._refused_logged: Counter[str] = Counter()
         self._refusals_logged_us = now_us - REFUSALS_INTERVAL_US
@@ -124,7 +126,7 @@ class StatusPublisher:
     def publish(self, shutdown: GracefulShutdown | None, now_us: int) -> None:
         """Publish a snapshot for the HTTP threads, and log what has changed since the last one."""
         replica = self._replica
-        service = self._replica.service
+        service = replica.service
         status = replica.status(now_us)
         state = replica.state(now_us)
         self._telemetry.handle_membership(status, now_us)
@@ -212,7 +214,7 @@ class StatusPublisher:
     def _figures(self, status: ServerStatus, now_us: int) -> dict[str, int]:
         """Collect the measured values, by name, for clients that ask for a diagnosis."""
         replica = self._replica
-        service = self._replica.service
+        service = replica.service
         self._longest_delay.note(self.delay_us, now_us)
         self._longest_iteration.note(self.iteration_us, now_us)
         self._longest_cpu.note(self.cpu_us, now_us)
@@ -279,8 +281,8 @@ class StatusPublisher:
     def _gauges(self, status: ServerStatus) -> dict[str, float]:
         """The current values of the gauges, by the metric's name."""
         replica = self._replica
-        service = self._replica.service
-        load = self._replica.load
+        service = replica.service
+        load = replica.load
         store = replica.state_machine
         restore = report_of(store)
         return {
@@ -391,7 +393,8 @@ class StatusPublisher:
         refused = refused - Counter(misaddressed=self._transport.for_earlier_instances)
         news = refused - self._refused_logged
         if news and now_us - self._refusals_logged_us >= REFUSALS_INTERVAL_US:
-            self._refused_logged, self._refusals_logged_us = refused, now_us
+            self._refused_logged = refused
+            self._refusals_logged_us = now_us
             self._telemetry.handle_refusals(news, now_us)
 
 

@@ -141,7 +141,10 @@ class StatefulSetWatch:
             self.latest = ApiAnswer(None)
             self.is_removed = self.is_removed or not self.keeps_pods
         else:
-            self.latest, self.keeps_pods = ApiAnswer(content), _keeps_pods(content)
+            answer = ApiAnswer(content)
+            keeps_pods = _keeps_pods(content)
+            self.latest = answer
+            self.keeps_pods = keeps_pods
 
     def follow_forever(self) -> None:
         """Restart the watch each time it ends, after a pause that grows with each consecutive
@@ -250,7 +253,8 @@ class StopIntent:
             self._began_us = self._due_us = now_us
         self._take_answers(now_us)
         if not self._is_asking and now_us >= self._due_us:
-            self._is_asking, self._due_us = True, now_us
+            self._is_asking = True
+            self._due_us = now_us
 
             def work() -> None:
                 try:
@@ -271,7 +275,8 @@ class StopIntent:
             answer = self._answers.popleft()
             self._is_asking = False
             if isinstance(answer, Intent):
-                self._intent, self._failures = answer, 0
+                self._intent = answer
+                self._failures = 0
                 self._due_us += ASK_INTERVAL_US
             else:
                 self._problem = str(answer)

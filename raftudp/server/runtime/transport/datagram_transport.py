@@ -197,7 +197,8 @@ class DatagramTransport:
         me = self._identity
         if receiver not in (me, (me.name, ANY_INSTANCE)):
             self.refused["misaddressed"] += count
-            self.for_earlier_instances += count * (receiver.name == me.name)
+            if receiver.name == me.name:
+                self.for_earlier_instances += count
             return None
         if message is None:
             self.refused["malformed"] += 1

@@ -119,7 +119,8 @@ class PeerVersions:
             return []
         held = list(known.held)
         known.held.clear()
-        known.heard_us, known.is_too_old = now_us, releases.is_too_old(answer.version)
+        known.is_too_old = releases.is_too_old(answer.version)
+        known.heard_us = now_us
         if not known.is_too_old:
             self.accepted.add(process)
         for earlier, other in list(self._processes.items()):
