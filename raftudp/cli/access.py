@@ -60,6 +60,7 @@ def _expiry(text: str) -> int:
         raise click.BadParameter(
             f"{text!r} is not a duration such as 90d, or a date such as 2040-01-31"
         ) from None
+
     if not 0 < end_s - now_s <= _YEARS_MAXIMUM * 366 * 86_400:
         raise click.BadParameter(f"{text!r} is not within the next {_YEARS_MAXIMUM} years")
     return math.ceil(end_s)
@@ -312,6 +313,7 @@ def _gateway_of_up(url: str | None) -> tuple[str, Path]:
     """
     wanted = url and url.rstrip("/").replace("//localhost:", "//127.0.0.1:")
     found = [up for up in running_gateways() if wanted in (None, up.gateway_url)]
+
     if not found:
         raise ConfigurationError(
             "--token-file is missing, and the gateway is not that of a running `raftudp up`. Name"
@@ -324,6 +326,7 @@ def _gateway_of_up(url: str | None) -> tuple[str, Path]:
             f"no --url given, and `raftudp up` runs {len(found)} times. Choose one:"
             + "".join(choices)
         )
+
     return found[0].gateway_url, Path(found[0].token_file)
 
 

@@ -155,6 +155,7 @@ def confirming(yes: str | None, output: Output) -> Confirm:
     def confirm(cluster_id: bytes, lines: Sequence[str]) -> None:
         for line in lines:
             output.note(line)
+
         wanted = cluster_id.hex()
         if yes is not None:
             if parse_cluster_id("--yes", yes) != cluster_id:
@@ -162,11 +163,13 @@ def confirming(yes: str | None, output: Output) -> Confirm:
                     f"nothing was changed: --yes {yes} is not the ID of this cluster, {wanted}"
                 )
             return
+
         if not is_typed_at():
             raise WrongSettings(
                 "nothing was changed: this needs your confirmation, and there is no terminal. To"
                 f" confirm, add this to the same command:\n--yes {wanted}"
             )
+
         output.note(f"To confirm, copy this cluster ID: {wanted}")
         question = cluster_id_question(cluster_id)
         typed = output.ask(sys.stdin, question)

@@ -142,6 +142,7 @@ def benchmark(
     )
     is_chosen = context.get_parameter_source("outstanding") is not ParameterSource.DEFAULT
     levels = _levels(parse_outstanding(outstanding), clients, is_chosen=is_chosen)
+
     try:
         workload.check()
         load = LoadGenerator(
@@ -152,6 +153,7 @@ def benchmark(
         )
     except (ConfigurationError, ClientError) as error:
         raise WrongSettings(str(error)) from error
+
     run = _Run(load, workload, levels, seconds, as_json=as_json)
     try:
         with ending_by_signals():
@@ -209,6 +211,7 @@ class _Run:
         clients = self._levels[0].clients
         with self._progress("opening sessions", None, None) as tick:
             self._error = self._load.open(cycle(puts), tick)
+
         if self._error is None and self._workload.read_share:
             filling = Level(clients, max(clients, FILLING_OUTSTANDING))
             with self._progress("writing keys", filling, None) as tick:
@@ -216,6 +219,7 @@ class _Run:
             self._error = filling.writes.error
         if self._error is not None:
             return
+
         operations = self._workload.operations(puts)
         gc.freeze()  # else the garbage collector scans a million keys during the measurement
         for level in self._levels:

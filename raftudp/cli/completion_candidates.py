@@ -39,6 +39,7 @@ def candidates_of(main: click.Command | None, before: list[str], letters: str) -
     name, equals, value = letters.partition("=")
     if equals and name.startswith("--"):
         return [f"{name}={each}" for each in candidates_of(main, [*before, name], value)]
+
     given = separate(before)
     if before[-1:] == ["--servers"]:
         with suppress(ConfigurationError):
@@ -47,11 +48,13 @@ def candidates_of(main: click.Command | None, before: list[str], letters: str) -
         return paths_beginning(letters)
     if given.lacks_value:
         return []
+
     if main is not None and given.words[:1] == ["shell"]:
         main = None
         given = given._replace(words=separate(given.words[1:]).words)
     if main is not None and given.words and not is_for_shell(given.words[0]):
         return _by_click(main, before, letters)
+
     found = _of_shell(given, letters)
     if not given.words:
         found += _by_click(main or shell_program.main, [], letters)

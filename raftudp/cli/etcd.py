@@ -111,6 +111,7 @@ def etcd(
         )
     if client_cert_allowed_hostname and not client_cert_auth:
         raise WrongSettings("--client-cert-allowed-hostname needs --client-cert-auth")
+
     given = click.get_current_context().params
     variables = {f"RAFTUDP_{name.upper()}": value for name, value in given.items()}
     try:

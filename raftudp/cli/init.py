@@ -73,11 +73,13 @@ def init(
             raise WrongSettings("--yes is only for --after-total-loss: leave it out")
         if gone and lost is None:
             raise WrongSettings("--gone is only for --after-total-loss: leave it out")
+
         create_now: Callable[..., Any] = create_cluster
         if lost is not None:
             cluster_id = parse_cluster_id("--after-total-loss", lost)
             confirm = confirming(yes, output)
             create_now = partial(replace_lost_cluster, lost=cluster_id, gone=gone, confirm=confirm)
+
         expected = parse_named_servers(servers)
         with client_of(expected, key_file, marker) as client:
             settings = CommandSettings(
@@ -90,4 +92,5 @@ def init(
             if isinstance(place, ConfigMapMarker):
                 place.keep_with_data()
             created = create_now(expected, place, AdminSteps(client), settings)
+
     tell(output, created, {"is_new": created.is_new}, as_json=as_json)

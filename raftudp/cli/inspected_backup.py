@@ -70,6 +70,7 @@ def inspect_backup(path: Path, *, with_keys: bool, as_json: bool) -> None:
                     json.dumps({"kind": "backup", **dict.fromkeys(_FACTS), "error": str(error)})
                 )
             refuse(str(error), FAILED)
+
         if (etcd := backup.facts.etcd) is None:
             assert isinstance(backup, OwnBackup)
             try:
@@ -80,8 +81,10 @@ def inspect_backup(path: Path, *, with_keys: bool, as_json: bool) -> None:
             click.echo(json.dumps(_etcd_object(backup.facts, etcd)))
         else:
             click.echo("\n".join(_etcd_lines(backup.facts, etcd)))
+
         if with_keys:
             show_keys(partial(items_of, backup), as_json=as_json)
+
     if etcd is not None and etcd.refusal:
         refuse(etcd.refusal, FAILED)
 
@@ -121,6 +124,7 @@ def _etcd_lines(facts: BackupFacts, etcd: EtcdFacts) -> list[str]:
     if facts.leases:
         leases = f"{facts.leases:,} with {counted(etcd.keys_with_lease)}"
         lines.append(f"leases       {leases}; a restore starts their time again")
+
     left_out = {
         "earlier values and deletions": etcd.earlier_changes,
         "members": etcd.members,
@@ -164,6 +168,7 @@ def _show_facts(backup: CheckedBackup, *, as_json: bool) -> None:
         changes = RestorePlanner(backup, RestoreOptions(), facts.age_ms).plan(b"", None).changes
     except BackupError as error:  # the file is intact, and options can make it restorable
         warnings.append(str(error))
+
     left_out = changes.left_out if changes else []
     cluster_id = facts.cluster.cluster_id.hex()
     dropped = facts.dropped_keys
@@ -184,9 +189,11 @@ def _show_facts(backup: CheckedBackup, *, as_json: bool) -> None:
         facts.from_member or None,
         [one.fields() for one in left_out] if changes else None,
     )
+
     if as_json:
         click.echo(json.dumps({"kind": "backup", **dict(zip(_FACTS, values, strict=True))}))
         return
+
     click.echo(f"backup       complete; {facts.size_text}")
     click.echo(f"made         {facts.made_at}, by raftudp {facts.made_by}")
     click.echo(f"cluster      {cluster_id}, recovery epoch {facts.cluster.epoch}")

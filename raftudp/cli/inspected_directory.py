@@ -36,6 +36,7 @@ def inspect_directory(directory: Path, *, with_keys: bool, as_json: bool) -> Non
             f"{directory} can't be read ({error.strerror}). Give a data directory or a backup.",
             WRONG_SETTINGS,
         )
+
     if as_json:
         for line in _objects(found):
             click.echo(json.dumps(line))
@@ -44,6 +45,7 @@ def inspect_directory(directory: Path, *, with_keys: bool, as_json: bool) -> Non
             click.echo(text)
     if with_keys:
         show_keys(lambda: read_items(files, found), as_json=as_json)
+
     if found.damage or any(each.damage for each in found.segments + found.snapshots):
         sys.exit(FAILED)
 
@@ -54,6 +56,7 @@ def _objects(found: Inspection) -> list[dict[str, Any]]:
     hard_state = found.hard_state
     cluster = None if log is None else log.log_state.cluster
     voted_for = None if hard_state is None else hard_state.voted_for
+
     directory = {
         "kind": "directory",
         "server": found.server,
@@ -69,6 +72,7 @@ def _objects(found: Inspection) -> list[dict[str, Any]]:
         "damage": found.damage,
         "set_aside": found.set_aside,
     }
+
     segments = [
         {
             "kind": "segment",
@@ -84,6 +88,7 @@ def _objects(found: Inspection) -> list[dict[str, Any]]:
         }
         for each in found.segments
     ]
+
     snapshots = [{"kind": "snapshot", **each._asdict()} for each in found.snapshots]
     return [directory, *segments, *snapshots]
 
@@ -104,6 +109,7 @@ def _lines(found: Inspection, set_aside: Path | None) -> list[str]:
             f"snapshot     up to {facts['snapshot_index']}",
             f"log          up to {facts['last_log_index']}, feature level {found.level}",
         ]
+
     at_start = {
         "blank": "starts empty, and gets the data from the other replicas",
         "resumes": "continues with this data",
@@ -115,6 +121,7 @@ def _lines(found: Inspection, set_aside: Path | None) -> list[str]:
     if found.damage is not None:
         lines.append(f"damage       {found.damage}")
     lines += [f"set aside    {folder}" for folder in found.set_aside]
+
     if found.segments:
         lines += ["", "SEGMENT             RECORDS      FIRST       LAST   TERM  STATE"]
         lines += [_segment_line(each) for each in found.segments]

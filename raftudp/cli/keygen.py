@@ -44,9 +44,11 @@ def keygen(file: str | None, application: bool, key_file: str | None) -> None:
     source = click.get_current_context().get_parameter_source("key_file")
     if not application and source is click.core.ParameterSource.COMMANDLINE:
         raise click.UsageError("--key-file needs --application; for a new key: raftudp keygen FILE")
+
     if file is None:
         click.echo(text, nl=False)
         return
+
     try:
         if file.startswith(SECRET):
             servers = os.environ.get("RAFTUDP_SERVERS")

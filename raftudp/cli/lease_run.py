@@ -93,6 +93,7 @@ def lease_run(
             "this command needs Linux to stop all processes of COMMAND in time. Run it in a"
             " container, or use `client.lease` in Python"
         )
+
     if marker and not marker.startswith(CONFIG_MAP):
         marker = str(Path(marker).absolute())  # the command may change its directory
     cluster = _typed(servers=servers, key_file=key_file and key_file.absolute(), marker=marker)
@@ -106,6 +107,7 @@ def lease_run(
         waits_for_background=False,
     )
     job.check()
+
     try:
         addresses = list(client_addresses(servers))
         supervisor = Supervisor(job)
@@ -125,6 +127,7 @@ def lease_run(
             click.echo(json.dumps({"operation": "lease run", "error": str(error)}))
         click.echo(f"{_NAME}: {error}", err=True)
         sys.exit(FAILED)
+
     sys.exit(status)
 
 

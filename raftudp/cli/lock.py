@@ -102,6 +102,7 @@ def lock_command(
         )
     if forever and wait:
         raise click.UsageError("--forever waits without a time limit; leave out --wait")
+
     job = SupervisedCommand(
         command,
         "raftudp lock",
@@ -111,12 +112,14 @@ def lock_command(
         waits_for_background=True,
     )
     job.check()  # before the lock is taken: another machine may have the command
+
     try:
         key_of(name)
         addresses = list(client_addresses(servers))
         connect = partial(Client, addresses, key_file=key_file, marker=marker)
         if forever:
             sys.exit(_run_forever(connect, name, job, hold, quiet=quiet))
+
         supervisor = Supervisor(job)
         with (
             connect() as client,
@@ -134,6 +137,7 @@ def lock_command(
             advice = "Check the addresses. If the cluster was replaced, start this command again"
             _refuse(RaftudpError(f"{error.without_advice}. {advice}"), FAILED)
         _refuse(error, FAILED)
+
     sys.exit(status)
 
 
@@ -149,10 +153,12 @@ def _run_forever(
     status = FAILED
     earlier = None
     cluster_id: bytes | None = None
+
     while True:
         supervisor = Supervisor(job)
         if earlier is not None and earlier.is_asked_to_end:  # `earlier` got all signals until now
             return status
+
         if not quiet:
             _say(f"waiting for the lock {name!r}")
         with connect() as client, ExitStack() as stack:
@@ -164,6 +170,7 @@ def _run_forever(
             if not quiet:
                 _say(f"got the lock {name!r}; starting the command")
             status = supervisor.run(held.token, partial(_until_us, held))
+
         if supervisor.is_asked_to_end or not supervisor.has_stopped_command:
             return status
         earlier = supervisor

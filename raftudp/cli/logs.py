@@ -118,6 +118,7 @@ def logs(
     kubernetes = kubernetes or (namespace, context, release) != (None, None, None)
     if kubernetes and files:
         raise click.UsageError("FILE and the options for Kubernetes can't be used together")
+
     with_routine = with_routine or level == "debug"
     selection = Selection(with_routine, level or LEVELS[0], since)
     sources = Sources()
@@ -128,6 +129,7 @@ def logs(
         columns=_terminal_columns,
         new_wait_s=pod_logs.NEW_WAIT_S if kubernetes else NEW_WAIT_S,
     )
+
     try:
         with ending_by_signals(), ExitStack() as until_end:
             if kubernetes:
@@ -148,6 +150,7 @@ def logs(
     except (KeyboardInterrupt, Ended):
         _write(merger, math.inf)
         sys.exit(130)
+
     _write(merger, math.inf)
     if any("(Forbidden)" in problem for problem in problems):
         problems.append(RIGHTS)
@@ -208,6 +211,7 @@ def _print(
                     break
                 case _:
                     assert_never(arrived)
+
         # Files end soon, so all their lines can wait, and their order is exact.
         _write(merger, time.monotonic() if is_live else -math.inf)
     return problems, has_lines

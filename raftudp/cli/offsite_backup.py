@@ -75,6 +75,7 @@ def offsite_backup(
     lost = parse_cluster_id("--replaces", replaces).hex() if replaces else None
     upload = UploadSettings(keep, lost, repository_timeout)
     settings = CommandSettings(timeout, Output(as_json=False).note)
+
     with (
         explaining("offsite-backup", (), as_json=False),
         Client(
@@ -85,4 +86,5 @@ def offsite_backup(
         recorded_run(client, settings, overdue_after, is_offsite=True),
     ):
         path, facts = back_up_offsite(AdminSteps(client), directory, upload, settings)
+
     click.echo(f"Uploaded {facts.size_text} of the cluster {facts.cluster[0].hex()}: {path}")

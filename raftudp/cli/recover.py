@@ -84,6 +84,7 @@ def recover(
                 "nothing was changed: a recovery can lose writes, acknowledged writes too. To"
                 " accept that, add this to the same command:\n--accept-data-loss"
             )
+
         expected = parse_named_servers(servers)
         with client_of(expected, key_file, marker) as client:
             recovered = recovery.recover(
@@ -95,5 +96,6 @@ def recover(
                 gone=gone,
                 confirm=confirming(yes, output),
             )
+
     told = {"survivor": recovered.survivor, "is_new": recovered.is_new}
     tell(output, recovered, told, as_json=as_json)

@@ -180,12 +180,14 @@ def restore_command(
     if file is None:
         _cancel(servers, marker, key_file, timeout, as_json=as_json)
         return
+
     mode = None if leases is None else LeaseMode(leases)
     options = RestoreOptions(keys_only, mode, _kept_prefixes(keep), resume, include)
     output = Output(as_json=as_json)
     save_current = save_current or new_name(Path("stdin") if str(file) == STANDARD_STREAM else file)
     save_to = destination(save_current, "nothing was changed")
     is_stdout = isinstance(save_to, StandardOutput)
+
     with (
         explaining("restore", _FIELDS, as_json=as_json, to_stderr=is_stdout),
         _signals_as_interrupts(),
@@ -199,6 +201,7 @@ def restore_command(
         if lost is not None:
             confirm = _ask_nothing if dry_run else display.hidden_for(confirming(yes, output))
             loss = AfterLoss(parse_cluster_id("--after-total-loss", lost), gone, confirm)
+
         with client_of(expected, key_file, marker) as client:
             done = restore(
                 backup,
@@ -211,6 +214,7 @@ def restore_command(
                 loss=loss,
                 is_dry=dry_run,
             )
+
     text = _dry_text(done) if dry_run else _result_line(done, str(backup))
     result = _as_json(done, file) if as_json else text
     _report(done, result, output, dry_run=dry_run, to_stderr=is_stdout)
@@ -287,6 +291,7 @@ def _kept_prefixes(texts: Sequence[str]) -> tuple[bytes, ...]:
     """Check the values of --keep, and return them as sorted prefixes. Raises WrongSettings."""
     prefixes = sorted(set(map(os.fsencode, texts)))
     sizes = list(map(len, prefixes))
+
     if b"" in prefixes:
         raise WrongSettings("--keep is empty, so no key would be restored: give it a prefix")
     if any(
@@ -307,6 +312,7 @@ def _kept_prefixes(texts: Sequence[str]) -> tuple[bytes, ...]:
             f" {size_text(KEY_BYTES_MAXIMUM)} each and {size_text(RESTORE_KEPT_BYTES_MAXIMUM)}"
             " together: use fewer or shorter ones"
         )
+
     return tuple(prefixes)
 
 

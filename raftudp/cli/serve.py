@@ -149,6 +149,7 @@ def serve(context: click.Context, /, insecure: bool, **options: str | None) -> N
             options,
         )
         sys.exit(WRONG_SETTINGS)
+
     from_environment = {
         name
         for name in options
@@ -159,6 +160,7 @@ def serve(context: click.Context, /, insecure: bool, **options: str | None) -> N
         from_environment.add("insecure")
     else:
         options["insecure"] = "1"
+
     try:
         configuration = configuration_from(options, from_environment)
         warnings = (*configuration.warnings, *misspelt_settings(os.environ))

@@ -133,6 +133,7 @@ def gateway_settings(options: dict[str, Any]) -> GatewaySettings:
     if needs_tls_1_3 and options["tls_certificate_file"] is None:
         raise WrongSettings("--tls-min-version needs --tls-certificate-file and --tls-key-file")
     require_cluster_key(options["key_file"])
+
     return GatewaySettings(
         tuple(client_addresses(options["servers"])),
         options["key_file"],

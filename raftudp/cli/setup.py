@@ -127,6 +127,7 @@ def setup(
         raise click.UsageError("--token-file needs --gateway or --etcd")
     if etcd_port is not None and not etcd:
         raise click.UsageError("--etcd-port needs --etcd")
+
     try:
         options = {"name": name, "servers": servers, "http": metrics}
         checked = configuration_from({**options, "listen": "[::]:6000", "insecure": "1"})
@@ -144,6 +145,7 @@ def setup(
             has_etcd=etcd,
             etcd_port=etcd_port,
         )
+
         if root is None:
             _set_up(wanted)
         else:
@@ -154,6 +156,7 @@ def setup(
         raise WrongSettings(f"nothing was changed: {error}") from None
     except (RaftudpError, OSError) as error:
         raise click.ClickException(f"the setup is not complete: {error}") from None
+
     if etcd:
         _warn_of_dropped_restrictions(root or Path("/"))
 
@@ -182,23 +185,27 @@ def _set_up(wanted: MachineSettings) -> None:
     installation.require_suitable_machine(wanted.programs)
     if wanted.restic is not None:
         installation.require_restic()
+
     root = Path("/")
     files = machine_files(root, wanted)
     etcd_settings = files[f"{SETTINGS}/{ETCD}.env"].text if wanted.has_etcd else ""
     if etcd_address := listening_address(etcd_settings):
         etcd_api(EtcdSettings())  # fails if the gateway's packages are not installed
         _require_free_port(etcd_address)
+
     if not _is_own_address(wanted.servers[wanted.name]):
         click.echo(
             f"Warning: {wanted.servers[wanted.name]} is no address of this machine. That is right"
             " only behind NAT. Otherwise correct --name or --servers.",
             err=True,
         )
+
     installation.write_files(root, files, installation.create_user())
     services = installation.start_services(wanted, files)
     is_empty = _wait_for_replica(wanted.name, files[f"{SETTINGS}/{wanted.name}.env"].text)
     if etcd_address:
         _wait_for_etcd(etcd_address)
+
     click.echo(f"Started {', '.join(services)}.")
     click.echo(
         f"The firewall must admit the other machines and all clients to UDP port {wanted.port}."
@@ -267,6 +274,7 @@ def _tell_of_etcd(address: HostPort, settings: str) -> None:
             "It has no TLS, so others in the network can read passwords and values. To add TLS,"
             f" edit /{SETTINGS}/{ETCD}.env."
         )
+
     values = dict(re.findall(r"^\s*RAFTUDP_(\w+)=[\"']?([^\"'\s]*)", settings, re.MULTILINE))
     is_required = values.get("CLIENT_CERT_AUTH", "").lower() in ("1", "true", "t", "yes", "y", "on")
     own = EtcdSettings(values.get("ANONYMOUS_TOKEN"), client_cert_auth=is_required)

@@ -208,9 +208,11 @@ def simulate(
             "--timeline shows one run; add --seed SEED, --scene NAME, or --plant with one bug"
         )
     _require_one({"--plant": plant, "--replay": replay, "--scene": scene})
+
     if scene is not None:
         _play(SCENES[scene], timeline)
         return
+
     jobs = jobs or os.cpu_count() or 1
     try:
         if plant is not None:
@@ -239,10 +241,12 @@ def _check_machine(name: str, others: Mapping[str, object]) -> None:
     for option_name, value in others.items():
         if value is not None:
             raise click.UsageError(f"--machine and {option_name} can't be used together")
+
     try:
         machine = find_tested_machine(name)
     except ConfigurationError as error:
         raise click.UsageError(f"--machine: {error}") from error
+
     try:
         problem = hash_order_problem(name)
     except OSError as error:
@@ -250,6 +254,7 @@ def _check_machine(name: str, others: Mapping[str, object]) -> None:
     if problem is not None:
         click.echo(f"deterministic: {problem}", err=True)
         sys.exit(RunFailure.VIOLATION)
+
     try:
         try_machine(machine)
     except Violation as violation:
@@ -288,6 +293,7 @@ def _simulate(
     report = Report()
     failures_shown = FAILURES_SHOWN if settings.machine is None else 1
     is_interrupted = False
+
     with _progress("seeds", as_json) as progress:
         task = progress.add_task("", total=len(seeds))
         try:
@@ -299,6 +305,7 @@ def _simulate(
                     break
         except KeyboardInterrupt:
             is_interrupted = True
+
     _print_report(report, settings, time.monotonic() - started, as_json)
     if is_interrupted and not report.status:
         raise _Interrupted(
@@ -324,6 +331,7 @@ def _print_report(report: Report, settings: Settings, real_s: float, as_json: bo
     total = report.total
     for failed in report.failed:
         _print_failure(failed, settings)
+
     if as_json:
         fields = {
             "seeds": report.seeds,
@@ -340,8 +348,10 @@ def _print_report(report: Report, settings: Settings, real_s: float, as_json: bo
         }
         click.echo(json.dumps(fields))
         return
+
     if len(report.failed) == report.seeds:
         return  # there are figures only of runs without a failure
+
     simulated_s = total.simulated_us / 1e6
     crashes = total.crashes_with_pieces
     terms = total.terms_with_pieces
@@ -386,6 +396,7 @@ def _print_report(report: Report, settings: Settings, real_s: float, as_json: bo
         ("digest", report.digest),
         ("violations", str(len(report.failed))),
     )
+
     for name, value in rows:
         click.echo(f"{name:20}{value}")
 
@@ -421,6 +432,7 @@ def _replay(
     report = Report()
     report.add(run_world(world))
     _print_report(report, settings, time.monotonic() - started, as_json)
+
     if trace is not None:
         try:
             with trace.open("w", encoding="utf-8") as file:
@@ -430,6 +442,7 @@ def _replay(
                 f"the trace can't be written to {trace} ({error.strerror}). Give another file with"
                 " --trace."
             ) from None
+
     if timeline is not None:
         faults = ", ".join(sorted(world.drawn_faults.faults)) or "none"
         failures = " ".join(f"{failed.check}: {failed.message}" for failed in report.failed)
@@ -448,8 +461,10 @@ def _plant(name: str, first_seed: int, jobs: int, timeline: Path | None, as_json
     if found is None and name != "all":
         names = ", ".join(plant.name for plant in known)
         raise click.BadParameter(f"unknown bug {name}; use all, or one of {names}")
+
     if timeline is not None:
         return _show_bug(chosen[0], first_seed, timeline, as_json)
+
     missed = 0
     with _progress("bugs", as_json) as progress:
         task = progress.add_task("", total=len(chosen))

@@ -156,11 +156,13 @@ class Supervisor:
         """The end time of the lock or lease, on the boot clock, that was last sent to the
         supervisor; 0 before the first message.
         """
+
         adopt_orphans()
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # if it is ignored, there is no exit status
         self._channel, channel = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self._report = mmap.mmap(-1, 1)
         """One byte of shared memory, in which the supervisor reports `has_stopped_command`."""
+
         blocked = {*PASSED_ON, *_OF_TERMINALS}
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, blocked)
         try:
@@ -170,9 +172,11 @@ class Supervisor:
             self._channel.close()
             channel.close()
             raise RaftudpError(f"can't run {job.command[0]!r}: {error.strerror}") from error
+
         if not self._process:
             self._channel.close()
             _supervise(partial(_Supervision, channel, job, mask), self._report)
+
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         channel.close()
         for number in PASSED_ON:
@@ -268,6 +272,7 @@ class _Supervision:
         self._is_refused = False
         self._stops = {int(number): StopSignals() for number in (signal.SIGTERM, signal.SIGINT)}
         self._merged_until_us: dict[int, int] = {}
+
         self._ended, writer = os.pipe()
         """A pipe that becomes readable when a child process has ended."""
         os.set_blocking(writer, False)
@@ -306,6 +311,7 @@ class _Supervision:
             self._channel = None
             self._until_us = min(self._until_us, boot_us() + int(self._ttl_us * TERMINATE_SHARE))
             return
+
         kind, number = _MESSAGE.unpack(data)
         match _Kind(kind):
             case _Kind.START if self._until_us - boot_us() <= self._ttl_us * TERMINATE_SHARE:
@@ -343,6 +349,7 @@ class _Supervision:
         kill_us = left_us - int(self._ttl_us * KILL_SHARE)
         if terminate_us > 0:
             return min(terminate_us / 1_000_000, CHECK_S)
+
         is_first = not self.is_stopping
         self.is_stopping = True
         refused = []
@@ -352,12 +359,15 @@ class _Supervision:
             refused = processes.kill()
         elif is_first:
             processes.send(signal.SIGTERM, signal.SIGCONT)  # it may be paused by Ctrl-Z
+
         if is_first:
             self._say(f"stopping the command: {self._job.held} ends")
+
         if kill_us > 0:
             # The search for the processes took time, on a busy machine more than a second.
             kill_us = self._until_us - boot_us() - int(self._ttl_us * KILL_SHARE)
             return min(max(kill_us, 0) / 1_000_000, CHECK_S)
+
         if refused and not self._is_refused:
             self._is_refused = True
             numbers = ", ".join(map(str, refused))
@@ -392,10 +402,12 @@ def _start(job: SupervisedCommand, held: int, mask: Iterable[int]) -> int:
         raise  # the supervisor exits with FAILED
     if process:
         return process
+
     status = FAILED
     try:
         kill_after(supervisor)
         os.environ.update(job.environment(held))
+
         # Python ignores these two, and the command would ignore them too.
         signal.signal(signal.SIGPIPE, signal.SIG_DFL)
         signal.signal(signal.SIGXFSZ, signal.SIG_DFL)
@@ -403,6 +415,7 @@ def _start(job: SupervisedCommand, held: int, mask: Iterable[int]) -> int:
             if signal.getsignal(number) is not signal.SIG_IGN:
                 signal.signal(number, signal.SIG_DFL)
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+
         _execute(job.command)
     except OSError as error:
         status = _cannot_run(job, error.errno)

@@ -48,14 +48,17 @@ def sync_secrets(cluster_key: str, application_key: tuple[str, ...], token: str 
     source = _secret(cluster_key)
     targets = [_secret(each) for each in application_key]
     token_secret = None if token is None else _secret(token)
+
     api = KubernetesApi.of_this_pod()
     if api is None:
         raise click.UsageError("Secrets can be changed only from a pod with a service account")
+
     configure_logging("json", "info")
     try:
         sync = SecretSync(api, source, targets, token_secret)
     except ConfigurationError as error:
         raise click.UsageError(str(error)) from None
+
     while True:
         sync.update()
         time.sleep(INTERVAL_S)

@@ -54,6 +54,7 @@ def timeline(*, files: tuple[str, ...], output: Path) -> None:
     names = files_in(files)
     if str(output) in names:
         raise click.UsageError(f"{output} is one of the logs; give another file with --output")
+
     found: list[Event] = []
     notes: list[str] = []
     for name in names:
@@ -63,11 +64,13 @@ def timeline(*, files: tuple[str, ...], output: Path) -> None:
     if not found:
         hints = hints_for_up("timeline") if "-" in names else []
         raise click.ClickException("\n".join([*notes, NOTHING_FOUND, *hints]))
+
     servers = sorted({event.server for event in found})
     if missing := sorted({event.other for event in found if event.other} - set(servers)):
         notes.append(f"there are no log lines of {listed(missing)}: give all logs")
     for note in notes:
         click.echo(note, err=True)
+
     found = with_crashes(sorted(found, key=lambda event: event.at_us))
     title = f"raftudp: {', '.join(servers)}"
     remark = "".join(f" {note[0].upper()}{note[1:]}." for note in notes)

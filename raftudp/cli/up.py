@@ -134,6 +134,7 @@ def up(
         raise click.UsageError("--no-shell and -c can't be used together; leave out one of them")
     if machine is not None:
         _check_machine(machine, "--machine")
+
     keeps_files = False
     directory = _directory(replicas, base_port, machine, data_directory)
     try:
@@ -173,6 +174,7 @@ def up(
             directory.leave(cluster.key_file, cluster.marker_file, directory.path / TOKEN_FILE)
         else:
             directory.remove()
+
     sys.exit(status)
 
 
@@ -198,6 +200,7 @@ def _directory(
     """The directory of this run: the user's, or a temporary one."""
     if data_directory == "":
         raise WrongSettings("--data-directory has no value: name a directory, or leave it out")
+
     if data_directory is not None:
         try:
             directory = KeptDirectory(
@@ -209,6 +212,7 @@ def _directory(
             source = f"--machine, as in the last run with {data_directory}"
             _check_machine(directory.layout.machine, source)
         return directory
+
     try:
         return TemporaryDirectory()
     except OSError as error:
@@ -252,12 +256,14 @@ def _up(
     output = Output()
     for path in remove_abandoned():
         output.note(f"removed the files of an earlier run that was killed: {path}")
+
     cluster.processes.prepare()
     before = _content_before(cluster, directory, output)
     if isinstance(directory, KeptDirectory):
         directory.settle()
     with output.progress("starting the replicas"):
         cluster.processes.start_all()
+
     with cluster.client() as client, ExitStack() as until_end:
         doing = "creating the cluster" if before is None else "waiting for the cluster"
         with output.progress(doing):
@@ -266,6 +272,7 @@ def _up(
                 _create(cluster, client, output)
             else:
                 _bring_back(cluster, client, before, output)
+
         controls = Controls(cluster)
         if not commands:
             if not cluster.processes.has_disks:
@@ -276,9 +283,11 @@ def _up(
             output.note(_second_terminal(cluster, is_recorded=is_recorded))
         if etcd_port is not None:
             _start_etcd(cluster, etcd_port, until_end, output)
+
         if no_shell:
             _watch(cluster, output)
             return ExitStatus.DONE
+
         status = run_shell(
             client,
             named=cluster.addresses,
@@ -289,6 +298,7 @@ def _up(
             controls=controls,
             places=Places(str(cluster.marker_file), str(cluster.key_file)),
         )
+
         # `run_guarded` has replaced a closed input with /dev/null too.
         if not commands and os.path.samestat(os.fstat(0), Path(os.devnull).stat()):
             output.note(_NO_INPUT)
@@ -325,6 +335,7 @@ def _create(cluster: LocalCluster, client: Client, output: Output) -> None:
             raise
         output.note(str(error))  # only the marker file is missing: the data can be saved
         return
+
     for notice in created.notices:
         output.note(notice)
     output.note(f"{created.text}: {_places(cluster)}")
@@ -366,6 +377,7 @@ def _bring_back(
     except FoundingError as error:
         output.note(str(error))
         serves = False
+
     if not serves:
         _tell_set_aside(cluster, output)
     output.note(f"key, marker file, logs and data: {cluster.directory}")

@@ -46,6 +46,7 @@ class WorkDisplay:
             self._told_s = self._clock()
             self._told_share = 0.0
             self._work = work
+
         with suppress(OSError):
             if self._is_terminal:
                 bar = self._bar = self._bar or _start_bar(work)

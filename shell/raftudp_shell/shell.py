@@ -601,18 +601,21 @@ class Shell(cmd.Cmd):
         """
         super().__init__(completekey or "", stdin, stdout)
         self.client = client
+
         if runner is None:
             output = Output(has_given_commands=False)
             runner = Runner(context_of(client, output).with_client(client), output)
         self._runner = runner
         runner.wanted_client = lambda: self.client
         runner.output.results_file = lambda: self.stdout
+
         self._tree = with_docstrings(runner.context.command_tree)
         self._session: TerminalSession | None = None
         self._has_typed_input = False
         """Whether `cmdloop` gives `run_all` lines that a user types. `cmdloop` cannot pass
         `is_typed`, because a subclass may override `run_all` without that parameter.
         """
+
         names = (name.removeprefix("do_") for name in self.get_names() if name.startswith("do_"))
         self._added = [name for name in names if self._is_added(name)]
         """The names of the commands that a subclass adds as `do_*` methods, and that are not in the
@@ -753,6 +756,7 @@ class Shell(cmd.Cmd):
                     break
             else:
                 self._run_line(END_OF_INPUT)
+
             # Ctrl-C is the normal end of an endless `watch`, but not of the lines after it.
             seems_done = self._runner.was_interrupted and self.exit_status is ExitStatus.DONE
             is_unfinished = seems_done and not is_typed and self._has_work(rest)
@@ -760,6 +764,7 @@ class Shell(cmd.Cmd):
             # A signal is the normal end of an `up` that waits for further lines of a pipe.
             may_wait = self._runner.context.processes is not None and not self.stdin.seekable()
             is_unfinished = not is_typed and (not may_wait or self._has_work(rest))
+
         if is_unfinished:
             self._runner.end_unfinished(f"{place} {number + 1}" if place else "")
 

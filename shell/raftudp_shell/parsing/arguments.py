@@ -384,9 +384,11 @@ def _child(root: Node, node: Node, letters: str, *, has_more_words: bool) -> Nod
     """
     if letters in node.children:
         return node.children[letters]
+
     found = candidates(node.children, node.synonyms.get(letters.lower(), letters.lower()))
     if letters.lower() in node.unlisted and letters.lower() not in found:
         return node.unlisted[letters.lower()]
+
     children = [node.children[word] for word in found]
     # An added command takes no abbreviation away from the others.
     children = [child for child in children if not child.is_added] or children
@@ -394,6 +396,7 @@ def _child(root: Node, node: Node, letters: str, *, has_more_words: bool) -> Nod
         child for child in children if child.command is None or not child.command.has_low_priority
     ] or [child for child in children if child.command and child.command.alias_of]  # `d` is `del`
     chosen = preferred if len(preferred) == 1 else _fitting(children, has_more_words=has_more_words)
+
     if len(chosen) != 1:
         raise WrongUsage(_no_such_word(root, node, letters, found), node.path)
     return chosen[0]
@@ -418,12 +421,14 @@ def first_word(root: Node, line: str) -> tuple[str | None, str]:
         return "shell", line[1:].strip()
     if line.startswith("?"):
         return "help", line[1:].strip()
+
     words = split(line).words
     _, texts = _without_common_options([word.text for word in words])
     try:
         node = locate(root, texts[:1], has_more_words=len(texts) > 1).node
     except WrongUsage:
         node = root
+
     arguments = ""
     if node is not root:
         at = [word.text for word in words].index(texts[0])
@@ -432,6 +437,7 @@ def first_word(root: Node, line: str) -> tuple[str | None, str]:
         )
         # An option such as --json may stand before the command.
         arguments = " ".join(filter(None, [*(word.raw for word in words[:at]), rest]))
+
     is_for_help = arguments in ("?", HELP.name) if node.is_added else _asks_for_help(root, words)
     if is_for_help:
         return "help", " ".join(node.path)
@@ -473,16 +479,20 @@ def _parsed(
     wanted = _help_wanted(root, words)
     if wanted is not None:
         return wanted
+
     if problem is not None:
         raise WrongUsage(problem, *_understood(root, texts))
+
     if HELP.name in common:
         before = [word.text for word in words]
         topic = locate(root, before[: before.index(HELP.name)]).node.path
         return _call(root, ["help", *topic])
+
     if not texts:
         if common:
             raise WrongUsage("the command is missing; 'help' lists the commands")
         return None
+
     call = _call(root, texts, has_options=bool(common))
     return _with_escapes_read(call) if ESCAPES.name in common else call
 
@@ -505,12 +515,14 @@ def _call(root: Node, texts: Sequence[str], *, has_options: bool = False) -> Com
         path = position.node.path
         following = listed(position.node.children, "or")
         raise WrongUsage(f"'{' '.join(path)}' is incomplete. Next word: {following}", path)
+
     wrong = _wrong_arguments(command, position, has_options=has_options or bool(position.options))
     if wrong is not None:
         error = WrongUsage(wrong, command.full_words, position.values)
         if takes_value(command) and position.pending is None and "file" not in position.options:
             error.surplus = max(0, len(position.values) - len(command.arguments))
         raise error
+
     values = position.values
     if values and command.arguments[0].kind in (ArgumentKind.KEY, ArgumentKind.LOCK):
         values = (text_of(bytes_of(values[0])), *values[1:])  # keys are UTF-8 in every locale
@@ -551,6 +563,7 @@ def _wrong_arguments(
     """Return the error message for a missing or unexpected argument, or None if there is none."""
     if position.pending is not None:
         return f"{position.pending.value} is missing. Usage: {command.usage}"
+
     missing = position.argument
     taken = len(position.taken_arguments)
     if missing is not None and not missing.optional and len(position.values) < taken:
@@ -563,6 +576,7 @@ def _wrong_arguments(
             else ""
         )
         return f"{missing.name} is missing. Usage: {command.usage}{looks_like_option}"
+
     if len(position.values) <= taken or (command.arguments and command.arguments[-1].repeated):
         return None
     if not takes_value(command) and (short := list(filter(_is_short_option, position.values))):

@@ -108,6 +108,7 @@ def joined_lines(lines: Iterable[str | Undecodable]) -> Iterator[str | Undecodab
                 break
             command.add(following)
             count += 1
+
         yield command.joined()
         if not command.are_complete:
             return

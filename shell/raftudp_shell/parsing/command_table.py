@@ -483,10 +483,12 @@ def command_tree(*, with_start: bool) -> Node:
     )
     more = (command._replace(has_low_priority=True, is_in_overview=False) for command in _MORE)
     root = tree_of((_STATUS, _WHY, *(_LOCAL if with_start else ()), *rest, *more, *aliases))
+
     root.synonyms = _SYNONYMS
     submit = root.children["submit"]
     submit.synonyms = {name: _ALIASES[name].words[1] for name in ("get", "put", "set", "ls")}
     root.children["lease"].synonyms = {"ls": "list", "timetolive": "show"}
+
     root.elsewhere = dict.fromkeys(("raftudp", "raftudp-shell", "kubectl"), _FOR_TERMINAL)
     root.unlisted = tree_of([_CLEAR]).children
     for name in _OF_PROGRAM.split():
@@ -494,6 +496,7 @@ def command_tree(*, with_start: bool) -> Node:
             f"is not a command of this shell: keep the shell open, and run 'raftudp {name} ...' in"
             " another terminal"
         )
+
     if with_start:
         del root.elsewhere["init"]
     else:

@@ -21,16 +21,19 @@ def about_operator(root: Node, line: str, program: str) -> str | None:
     number, operator = next((each for each in operators if each[1]), (0, None))
     if operator is None or problem is not None:
         return None
+
     before = line[: words[number].start + operator.start()]
     try:
         position = locate(root, [word.text for word in split(before).words])
     except WrongUsage:  # the fault is before the operator
         return None
+
     command = position.node.command
     # Inside a value, such as `a|b` or `<p>`, the operator is more likely a part of the value.
     is_inside = operator.start() and operator.end() < len(words[number].raw)
     if command is None or (takes_value(command) and is_inside):
         return None
+
     if operator[0] in ("&&", "||", "&", ";"):
         advice = "Type each command on a line of its own"
     elif command.words == ("export",) and ">" in operator[0]:
@@ -43,6 +46,7 @@ def about_operator(root: Node, line: str, program: str) -> str | None:
         rest = re.sub(rf"^(?:\s*[^\s|>]+){{{len(command.words)}}}", "", line)
         typed = f"{' '.join(command.words)}{rest.rstrip()}"
         advice = f"It works in a terminal:\n{program} {typed}"
+
     quoting = "If it belongs to the value, put the value in quotes" if takes_value(command) else ""
     problem = f"'{operator[0]}' does not work here: this shell has no pipes or redirections"
     return ". ".join(filter(None, (problem, quoting, advice)))

@@ -88,6 +88,7 @@ def about_other_tool(texts: Sequence[str], known: Container[str]) -> str | None:
     typed = list(dropwhile(_PROGRAMS.__contains__, texts))
     # The options of Consul have one hyphen.
     words = [re.sub("^-+", "--", text.partition("=")[0].lower()) for text in typed]
+
     for ours, theirs in _OURS.items():
         for first, *others in map(str.split, theirs.split(",")):
             if words[:1] == [first] and set(others) <= set(words[1:]):
@@ -98,6 +99,7 @@ def about_other_tool(texts: Sequence[str], known: Container[str]) -> str | None:
                 if first in known:
                     problem = f"'{found[-1]}' is unknown after '{' '.join(found[:-1])}'"
                 return f"{problem}. Did you mean {listed(meant, 'or')}?"
+
     if typed and len(typed) < len(texts):
         return f"'{texts[0]}' is unknown. Did you mean '{' '.join(map(quoted, typed))}'?"
     return None

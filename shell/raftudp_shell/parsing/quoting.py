@@ -42,6 +42,7 @@ def advice_for_spaces(root: Node, error: WrongUsage, line: str | None) -> str:
     """
     if not error.surplus:
         return ""
+
     command = locate(root, error.words).node.commands()[0]
     kinds = [argument.kind for argument in command.arguments]
     if line is not None and kinds.count(ArgumentKind.VALUE) == 1:
@@ -56,6 +57,7 @@ def advice_for_spaces(root: Node, error: WrongUsage, line: str | None) -> str:
                 text = line[start:end]
                 text = text[1:-1] if text[0] == text[-1] and text[0] in QUOTES else text
                 return _shown(f"{line[:start]}{quoted(text)}{line[end:]}")
+
     return """, and JSON in single quotes: '{"a": 1}'"""
 
 
@@ -77,6 +79,7 @@ def _with_quotes_kept(line: str, *, has_parts: bool) -> tuple[str, list[str]]:
             text, found = _with_quotes_kept(word.text, has_parts=False)
         else:
             continue
+
         if found:
             results += found
             line = f"{line[: word.start]}{in_quotes(text)}{line[word.start + len(word.raw) :]}"

@@ -27,6 +27,7 @@ def indented_lines(value: bytes) -> list[str] | None:
             return None
     except (ValueError, RecursionError):
         return None
+
     lines = [""]
     depth = 0
     for token in re.findall(_TOKEN, text):

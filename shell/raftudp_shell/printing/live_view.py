@@ -197,6 +197,7 @@ class LiveView:
             ("NAME", "ROLE", "TERM", "COMMIT", "LAG", "RTT ms", "OPS/s", "STATE")
         ]
         styles = [BOLD]
+
         for report in self._evidence.reports:
             name = report.name or report.server
             answer = report.answer
@@ -204,6 +205,7 @@ class LiveView:
                 rows.append((visible(name), "no answer", *"-" * 6))
                 styles.append(RED)
                 continue
+
             follower = None if answer.role == "leader" else followers.get(name)
             rtt_us = None if follower is None else follower.rtt_us
             rows.append(
@@ -219,6 +221,7 @@ class LiveView:
                 )
             )
             styles.append("")
+
         if is_narrow:
             rows = [(row[0], row[1], row[3], row[4], row[7]) for row in rows]
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]

@@ -195,6 +195,7 @@ class Output:
         if isinstance(result, LongResult):
             self._show_long(result)
             return
+
         self.end_progress()
         if self._as_json:
             for fields in result.objects:
@@ -250,6 +251,7 @@ class Output:
         texts = iter(result.json_texts if self._as_json else result.texts(layout))
         if result.is_raw and self.is_terminal:
             texts = map(visible_lines, texts)
+
         release_terminal = self._release_terminal if self.is_terminal and result.is_paged else None
         first: list[str] = []
         while release_terminal and (text := next(texts, None)) is not None:
@@ -262,6 +264,7 @@ class Output:
                     return
                 self.note(f"The pager can't be started ({problem}). Check the variable PAGER.")
                 break
+
         for text in filter(None, chain(first, texts)):
             self.end_progress()
             if result.is_raw and not self.is_terminal:

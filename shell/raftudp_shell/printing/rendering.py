@@ -87,6 +87,7 @@ def console(stream: IO[str]) -> Console:
     if is_terminal and _has_size(stream):
         for name in ("LINES", "COLUMNS"):
             environment.pop(name, None)
+
     return Console(
         file=stream,
         # With FORCE_COLOR, rich would take a file for a terminal. It only gets the colours.

@@ -27,9 +27,11 @@ def run_export(call: CommandCall, *, as_json: bool) -> ExitStatus:
     except click.BadParameter as error:
         Output().error(f"RAFTUDP_JSON: {error}")
         return ExitStatus.WRONG_USAGE
+
     output = Output(as_json=as_json)
     can_ask = sys.stdin.isatty() and sys.stdout.isatty() and not as_json
     ask = partial(output.ask, sys.stdin) if can_ask else None
+
     try:
         with (
             ending_by_signals(),
@@ -44,5 +46,6 @@ def run_export(call: CommandCall, *, as_json: bool) -> ExitStatus:
         status = ExitStatus.WRONG_USAGE if isinstance(error, WrongUsage) else ExitStatus.FAILED
         fields = export.failed_fields(FailedCommand(str(error), status))
         result = CommandResult(None, [{**fields, "error": str(error)}], status, str(error))
+
     output.show(result)
     return result.status

@@ -94,10 +94,12 @@ def run_shell(
     start_collecting()
     if processes is not None:
         places = places._replace(prompt=Prompt.SHELL_OF_UP, programs=programs_directory())
+
     can_ask = sys.stdin.isatty() and not as_json
     has_screen = can_ask and sys.stdout.isatty()
     if commands:
         can_ask = has_screen and all(isinstance(command, Words) for command in commands)  # no -c
+
     output = Output(as_json=as_json, has_given_commands=bool(commands))
     servers = Servers(client, named, processes, controls)
     context = context_of(client, output, servers, with_start=processes is not None)._replace(
@@ -111,17 +113,20 @@ def run_shell(
         program=program,
     )
     shell = Shell.with_context(context, output)
+
     if has_screen and not commands:
         with suppress(Ended):
             names = ", ".join(context.lookups.names())
             where = f" on {names}" if names else ""
             shell.cmdloop(f"raftudp shell{where}. 'help' or '?' lists the commands.")
         return shell.exit_status
+
     if isinstance(sys.stdin, io.TextIOWrapper):
         sys.stdin.reconfigure(encoding="utf-8", errors="surrogateescape")
     if commands:
         shell.run_all(commands, "command" if len(commands) > 1 else "")
         return shell.exit_status
+
     try:
         lines = read_lines(cast("Chunks", sys.stdin.buffer), encoding)
         if processes is None and not sys.stdin.isatty():  # `raftudp up` has a note of its own

@@ -56,6 +56,7 @@ def next_words(
             position = locate(root, position.values)
     except WrongUsage:
         return []
+
     if position.node.children:
         return [name for name in position.node.children if name.startswith(letters.lower())]
     if position.pending is not None:
@@ -63,6 +64,7 @@ def next_words(
             choices = FORMATS if position.pending.value == "FORMAT" else leases()
             return [name for name in choices if name.startswith(letters)]
         return paths_beginning(letters) if position.pending.value == "FILE" else []
+
     found: list[str] = []
     match position.argument and position.argument.kind:
         case ArgumentKind.SERVER:
@@ -85,6 +87,7 @@ def next_words(
             found = paths_beginning(letters)
         case _:
             pass
+
     if letters.startswith("-") or position.argument is None:
         options = (option.name for option in position.further_options)
         found += [name for name in options if name.startswith(letters)]

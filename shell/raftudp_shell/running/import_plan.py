@@ -105,10 +105,12 @@ class ImportPlan:
             if not has_system and is_protected(key, b""):
                 self.left_out += 1
                 continue
+
             if (item := present.get(key)) is not None:
                 size_bytes += len(item.value)
             batch.append((key, value, row, item))
             size_bytes += len(key) + len(value) + KEY_MEMORY_BYTES
+
             if size_bytes >= _BATCH_BYTES:
                 yield batch
                 batch = []
@@ -137,6 +139,7 @@ class ImportPlan:
                 self.changed.add(key)
                 if present and not value:
                     self.emptied.add(key)
+
             if key.startswith(LOCK_PREFIX):
                 self.locks.add(key)
             if growth > 0:
@@ -179,6 +182,7 @@ class _PresentItems:
             self._items = {item.key: item for item in page.items}
             self._last = max(self._items, default=self._last)
             self._has_more = page.more
+
         item = self._items.get(key)
         if item is not None:
             self._wanted_count += 1

@@ -102,6 +102,7 @@ class Runner:
         # `?stop` is a spelling of `cmd`, which the grammar lacks.
         is_glued = line.strip() == f"?{arguments}" and bool(arguments)
         self._typed = {} if is_glued else {(name, arguments): line}
+
         try:
             yield
         except RaftudpError as error:
@@ -165,12 +166,14 @@ class Runner:
                     outcome = self._called(parsed, code)
             else:
                 outcome = self._helped(parsed) if isinstance(parsed, HelpWanted) else parsed
+
             result = self._error(outcome, code) if isinstance(outcome, FailedCommand) else outcome
             self.status = max(self.status, result.status)
             if isinstance(parsed, CommandCall) and parsed.command.words == ("recover",):
                 self._note_own_recovery(result)
             self._tell_recovery()  # first, because the result may end with the next command
             self.output.show(result, place=place)
+
         if not self.was_interrupted:
             self._tell_replacement(outcome)
         self._tell_recovery()
@@ -284,6 +287,7 @@ class Runner:
         )
         if call.as_json:  # for a program, which answers no question
             context = context._replace(ask=None, take_screen=None)
+
         try:
             with self.output.progress(
                 f"waiting for an answer to '{words}' (Ctrl-C interrupts it)",

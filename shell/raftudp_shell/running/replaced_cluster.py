@@ -25,6 +25,7 @@ def places_after_restart(client: Client, places: Places) -> Places:
     """
     if not places.is_found_up:
         return places
+
     if (up := up_at(places.servers_option)) is not None:
         if is_unrelated_up(client, up):
             raise NotDone(
@@ -33,6 +34,7 @@ def places_after_restart(client: Client, places: Places) -> Places:
             )
         follow_up(client)
         return places._replace(servers_option=up.servers, key_file=up.key_file, marker=up.marker)
+
     if places.prompt is Prompt.SHELL:
         raise NotDone(
             "`raftudp up` has ended. Start it with the same options, and this shell continues"
@@ -79,6 +81,7 @@ def _message(reports: Iterable[ServerReport], ours: bytes) -> str | None:
     }
     if not bound or ours in bound.values():
         return None
+
     names = ", ".join(bound)
     others = " and ".join(sorted({each.hex() for each in bound.values()}))
     belong = "belongs" if len(bound) == 1 else "belong"

@@ -147,16 +147,19 @@ class Servers:
         reports = tuple(self._client.status())
         for report in reports:
             self._learn(report)
+
         names = self._given_names | {address: name for name, address in self._addresses.items()}
         members = _members(reports)
         named = [
             self._told(report, report.name or names.get(report.server, report.server), members)
             for report in reports
         ]
+
         # A name from `--servers` can show that a silent address belongs to a listed replica.
         answering = {report.name for report in named if report.answer is not None}
         silent = {report.name: report for report in named if report.name not in answering}
         named = [report for report in named if report.answer or report in silent.values()]
+
         self._unnamed = {report.server for report in named if report.name == report.server}
         for report in named:
             if report.name is not None and report.name != report.server:
@@ -252,11 +255,13 @@ class Servers:
         """
         if letters in self.known():
             return letters
+
         reports = self.ask()
         known = self.known()
         found = candidates([*known, *sorted(self._unnamed)], letters)
         if len(found) == 1:
             return found[0]
+
         if found:
             raise UnknownServer(f"'{letters}' is ambiguous: {', '.join(found)}")
         if letters == LEADER:

@@ -100,10 +100,12 @@ class PromptDisplay:
             terminal.write(prompts[len(self._shown) :])
             self._shown = prompts
             return
+
         before, after = self._visible_part(view)
         line = before + after
         out = self._change_to(view.prompt, line)
         is_new_menu = view.menu is not None and view.menu is not self._menu
+
         if terminal.is_dumb:
             if is_new_menu:
                 out += "\n".join(["", *self._menu_rows(view, None), line])
@@ -113,6 +115,7 @@ class PromptDisplay:
             row, column = end
             if column == 0:
                 out += " \b"  # a terminal wraps only at the next character
+
             menu = self._menu_rows(view, min(_MENU_ROWS, terminal.size.lines - row - 2))
             hint = _cut(view.hint, terminal.size.columns - column - 1)
             out += self._styled(hint, self._help_style) + "".join(f"\n{text}" for text in menu)
@@ -123,8 +126,10 @@ class PromptDisplay:
                 if is_new_menu:  # scripts expect the prompt after a list, as readline prints it
                     out += _move(place, (0, 0)) + line + ("" if column else " \b")
                     place = end
+
             out += _move(place, self._position(before)) + self._selection(view, before, after)
             self._is_decorated = bool(hint or menu or view.document.selection or column == 0)
+
         self._cursor = len(before)
         self._shown = line
         self._menu = view.menu
@@ -158,6 +163,7 @@ class PromptDisplay:
             line = view.prompt + _printed(text)
             if line.startswith(self._shown) or self._terminal.is_dumb:
                 return line, ""
+
         radius = self._terminal.size.columns * self._terminal.size.lines
         while True:
             start = max(0, cursor - radius)
@@ -176,16 +182,19 @@ class PromptDisplay:
         was_decorated = self._is_decorated
         self._is_decorated = False
         self._columns = self._columns or self._terminal.size.columns
+
         if line.startswith(shown) and self._cursor == len(shown) and not was_decorated:
             return line[len(shown) :]
         if not self._fits(shown):
             return f"\n{line}"  # the cursor can't go back to its beginning
+
         earlier_lines = "".join(shown.rpartition(_NEXT_LINE)[:2]) or prompt
         kept = next(
             text
             for text in (earlier_lines, prompt, "")
             if shown.startswith(text) and line.startswith(text)
         )
+
         if self._terminal.is_dumb:
             width = get_cwidth(shown[len(kept) :])
             erase = "\b" * get_cwidth(shown[len(kept) : self._cursor]) + " " * width + "\b" * width
@@ -223,12 +232,14 @@ class PromptDisplay:
         """Return the rows of one page of the menu, or all rows if `height` is None."""
         if view.menu is None or (height is not None and height < 1):
             return []
+
         choices = view.menu.completions
         selected = view.menu.complete_index
         height = height or len(choices)
         columns = self._terminal.size.columns - 1
         pages = range(0, len(choices), height)
         first = pages[view.page % len(pages) if selected is None else selected // height]
+
         names = [_cut(f"  {visible(choice.display_text)}", columns) for choice in choices]
         width = min(columns, max(map(get_cwidth, names)) + 2)
         rows = []
@@ -237,6 +248,7 @@ class PromptDisplay:
             help_text = _cut(choices[number].display_meta_text, columns - width)
             padded = name + " " * (width - get_cwidth(name))
             rows.append(self._styled(padded, style) + self._styled(help_text, self._help_style))
+
         if len(pages) > 1:
             more = f"  {first + 1}-{first + len(rows)} of {len(choices)}. Tab: more, Down: select"
             rows.append(self._styled(_cut(more, columns), self._help_style))

@@ -21,6 +21,7 @@ def editing_mode() -> EditingMode:
                 mode = "vi" if option == "-v" else "emacs"
             case _:
                 pass
+
     lines = _lines(os.environ.get("INPUTRC") or "~/.inputrc") or _lines("/etc/inputrc")
     conditions: list[bool] = []
     for line in _with_included(lines):
@@ -35,6 +36,7 @@ def editing_mode() -> EditingMode:
                 mode = chosen
             case _:
                 pass
+
     return EditingMode.VI if mode == "vi" else EditingMode.EMACS
 
 

@@ -78,6 +78,7 @@ class LineEditor:
         self._terminal = terminal
         self._keyboard = keyboard
         self._suggestions = suggestions
+
         self._display = PromptDisplay(terminal)
         self._buffer = Buffer(
             history=history or DummyHistory(), multiline=False, accept_handler=self._accept
@@ -91,6 +92,7 @@ class LineEditor:
             output=DummyOutput(),
         )
         self._runner = asyncio.Runner(loop_factory=asyncio.new_event_loop)
+
         self._prompt = ""
         self._page = 0
         self._shows_hints = False
@@ -107,6 +109,7 @@ class LineEditor:
         self._prompt = prompt
         self._is_accepted = False
         self._shows_hints = False
+
         try:
             self._in_application(self._reset)
             self._keyboard.begin_command()
@@ -126,6 +129,7 @@ class LineEditor:
         finally:
             self._terminal.set_mode(has_signals=True)
             self._display.finish(prompt, self._buffer.text, is_entered=self._is_accepted)
+
         if not self._is_accepted or self._keyboard.take_ctrl_c():
             was_used = self._buffer.text or self._search.is_active
             raise LineCancelled(was_empty=not was_used)
@@ -203,6 +207,7 @@ class LineEditor:
         is_line_empty = Condition(lambda: buffer.text[-1:] in ("", "\n"))
         is_at_end = Condition(lambda: buffer.document.is_cursor_at_the_end)
         is_recalled = Condition(lambda: buffer.text in buffer.history.get_strings())
+
         keys.add("enter")(self._enter)
         keys.add("tab")(self._tab)
         keys.add(Keys.BracketedPaste)(self._paste)
@@ -212,6 +217,7 @@ class LineEditor:
         keys.add("c-y", filter=vi_mode)(get_by_name("yank"))
         keys.add("c-z")(lambda _: self._send(signal.SIGTSTP))
         keys.add("c-\\")(lambda _: self._send(signal.SIGQUIT))
+
         for key in "wW":
             keys.add("c", key, filter=vi_navigation_mode)(self._change_word)
         for key in ("up", "down"):
@@ -298,11 +304,13 @@ class LineEditor:
         suggestions = self._suggestions
         if suggestions is None:
             return
+
         if buffer.complete_state:
             self._page += 1
             if buffer.complete_state.current_completion:
                 buffer.complete_next()
             return
+
         line = buffer.document.text_before_cursor
         rest = self._keyboard.rest_of_line()
         if self._is_quote_open(line) and (
@@ -326,8 +334,10 @@ class LineEditor:
         )
         thread.start()
         thread.join(_LOOKUP_DELAY_S)
+
         if thread.is_alive():
             self._display.draw(PromptView(self._prompt, self._buffer.document))
+
         while thread.is_alive():
             rest = self._keyboard.rest_of_line()
             if rest.strip("\t") and "\n" not in rest:

@@ -143,6 +143,7 @@ class Keyboard:
                 part = b""
             if not part:
                 raise Ended
+
             data += part
             self._command_bytes += len(part)
             if is_short and part in b"\r\n":
@@ -152,12 +153,14 @@ class Keyboard:
     def _parse(self, text: str) -> None:
         if not text:
             return
+
         if text == "\x03":  # Ctrl-C must work also if the end of a paste was lost
             self._unfinished = ""
         new = text.removeprefix("\n") if self._is_after_return else text
         self._is_after_return = text.endswith("\r")
         text = self._unfinished + re.sub("\r\n?", "\n", new)
         self._unfinished = ""
+
         for token in _TOKEN.finditer(text):
             if token.lastgroup is None:
                 # The library would insert the end of an unknown sequence into the line.

@@ -65,6 +65,7 @@ class TerminalSession:
             take_screen=self._output.whole_screen,
             release_terminal=self._terminal.released,
         )
+
         before = signal.signal(signal.SIGINT, signal.default_int_handler)
         try:
             with (
@@ -87,6 +88,7 @@ class TerminalSession:
         if self._runner.was_interrupted:
             self._runner.was_interrupted = False
             self._keyboard.discard()
+
         while True:
             try:
                 text = self._editor.read(prompt)

@@ -55,14 +55,17 @@ class Suggestions:
         """
         if len(line) > _HINTED_CHARACTERS_MAXIMUM:
             return ""
+
         words, problem = split(line)
         texts = [word.text for word in words]
         if problem or not words or (position := self._locate(texts)) is None:
             return ""
+
         node = position.node
         is_in_word = line.endswith(words[-1].raw)
         if is_in_word and len(texts) == len(node.path) and texts[-1].lower() != node.path[-1]:
             return ""  # the meaning of an abbreviation changes with each letter
+
         if node.children:
             following = "|".join(node.children)
             parts = [f"[{following}]" if node.command else following]
@@ -97,6 +100,7 @@ class Suggestions:
         else:
             start = word.start
             texts = [as_typed(text, word.raw) for text in choices]
+
         position = self._locate(before)
         if position is None:
             return []
@@ -104,14 +108,17 @@ class Suggestions:
             position = self._locate(list(position.values)) or position
         if position.node is self._root:
             texts.sort()
+
         labels = {name: (name, _help(node)) for name, node in position.node.children.items()}
         for option in (*position.further_options, *COMMON_OPTIONS):
             labels[option.name] = option.usage, option.help
+
         # As in a command, an abbreviation means the command's own option first.
         is_for_option = word.raw == OPTIONS_END or (word.raw.startswith("--") and not texts)
         if is_for_option and not position.node.is_added:
             unused = [option.name for option in COMMON_OPTIONS if option.name not in before]
             texts += [f"{name} " for name in unused if name.startswith(word.raw)]
+
         return [
             Completion(word.raw, start - len(line), "...", "more keys; type further letters")
             if split(text).words[0].text == f"{word.text}…"

@@ -40,6 +40,7 @@ def _text(comparison: Comparison, remedy: str | None) -> str:
         lines = [f"All servers hold the same data at index {index}."]
     else:
         lines = [f"Not all servers could be compared. The others are equal at index {index}."]
+
     for server in servers:
         text = server.error
         if server.digest is not None:

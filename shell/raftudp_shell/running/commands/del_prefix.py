@@ -30,9 +30,11 @@ def delete_prefix(context: CommandContext, prefix: bytes, *, is_confirmed: bool)
         _require_same_data(context, pages.revision)
         context.confirm(preview, None, is_given=False)
         _require_same_data(context, pages.revision)
+
     deleted: int | None = 0
     if has_keys:
         deleted = context.client.delete_prefix(prefix, timeout=context.timeout_s).deleted
+
     fields = submit_fields("delete", prefix, None, None, DONE)
     fields |= {"found": deleted != 0, "deleted": deleted}
     keys = "the keys were" if deleted is None else counted(deleted)

@@ -70,12 +70,14 @@ def run(
     total = Usage()
     shown = typed_number("--count", count) or GROUPS_SHOWN
     pattern = _group_pattern(start, separators, typed_number("--length", length))
+
     groups = _groups(_paced_items(context, start), pattern, total)
     largest = heapq.nlargest(shown, groups, key=lambda group: group[1].memory_bytes)
     others = Usage(
         total.keys - sum(usage.keys for _, usage in largest),
         total.size_bytes - sum(usage.size_bytes for _, usage in largest),
     )
+
     rows = [(visible(text_of(name)), usage) for name, usage in largest]
     if others.keys:
         rows.append(("(others)", others))
@@ -85,6 +87,7 @@ def run(
         "prefixes": [{"prefix": text_or_base64(name), **usage.fields()} for name, usage in largest],
         "others": others.fields(),
     }
+
     is_flat = 2 * others.memory_bytes > total.memory_bytes
     hint = _FLAT_HINT if is_flat else star_hint(context, start, "measure", "du")
     return CommandResult(_table([*rows, ("(total)", total)]), [fields], hint=hint)

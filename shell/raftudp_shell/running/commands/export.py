@@ -69,6 +69,7 @@ class Export:
         self._warnings = FileWarnings()
         self._count = 0
         self._without_lease: list[bytes] = []
+
         check_format(self._format)
         if self._strips_prefix and not prefix:
             raise WrongUsage(
@@ -76,6 +77,7 @@ class Export:
             )
         if "from" in options and self._revision:
             raise WrongUsage("a backup has only one revision; leave out --revision")
+
         self._path: Path | None = None
         if self._file == STANDARD_INPUT:
             check_printable(self._prefix)
@@ -134,6 +136,7 @@ class Export:
                 )
             if path == backup.resolve():
                 raise WrongUsage(f"{file} is the backup itself; give --file another name")
+
         if not is_confirmed:
             warning = f"{file} exists, and will be replaced."
             require_confirmation(warning, self._streams.say, self._streams.ask)
@@ -143,6 +146,7 @@ class Export:
         prefix = self._prefix
         strips = self._strips_prefix
         warnings = self._warnings
+
         for item in items:
             if is_protected(item.key, prefix):
                 continue
@@ -150,12 +154,14 @@ class Export:
                 reason = "left out, because its name is empty without the prefix."
                 warnings.add(reason, text_of(prefix))
                 continue
+
             if strips and item.key.startswith(prefix + b"/") and not prefix.endswith(b"/"):
                 warnings.add("the names begin with /. To remove it too, end the prefix with /.")
             if item.lease:
                 warnings.add(f"the key has a lease. {_KEYS_STAY}", text_of(item.key))
             elif len(self._without_lease) <= CHECKED_KEYS_MAXIMUM:
                 self._without_lease.append(item.key)
+
             self._count += 1
             yield item._replace(key=item.key.removeprefix(prefix)) if strips else item
 

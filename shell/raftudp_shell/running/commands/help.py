@@ -46,11 +46,13 @@ def about(node: Node, width: int) -> CommandResult:
     """
     if not node.path:
         return _overview(node, width)
+
     commands = node.commands()
     rows = [(command.usage, command.description) for command in commands]
     if len(commands) == 1:
         rows += [(argument.name, argument.help) for argument in commands[0].arguments]
         rows += [(option.usage, option.help) for option in commands[0].options]
+
     lines: list[str] = []
     for paragraph in filter(None, node.docstring.split("\n\n")):
         text = " ".join(paragraph.split())
@@ -95,10 +97,12 @@ def at(context: CommandContext, wanted: HelpWanted) -> CommandResult:
     node = position.node
     if not node.path and not wanted.letters:
         return _overview(node, width)
+
     rows: list[tuple[str, str]] = []
     for word, child in node.children.items():
         if word.startswith(wanted.letters.lower()):
             rows += [(command.usage, command.description) for command in child.commands()]
+
     argument = position.argument
     if argument is not None and argument.kind is ArgumentKind.SERVER:
         names = context.lookups.names()
@@ -112,6 +116,7 @@ def at(context: CommandContext, wanted: HelpWanted) -> CommandResult:
         rows += known or [(argument.name, argument.help)]
     elif argument is not None and not wanted.letters:
         rows.append((argument.name, argument.help))
+
     if position.pending is not None and position.pending.value is not None:
         rows.append((position.pending.value, position.pending.help))
     if not wanted.letters:
@@ -119,6 +124,7 @@ def at(context: CommandContext, wanted: HelpWanted) -> CommandResult:
     if node.command is not None and not wanted.letters and _is_enough(position):
         enough = "run the command" if position.values or position.options else node.command.help
         rows.append((_ENTER, enough))
+
     if not rows:
         raise WrongUsage(f"nothing here begins with '{wanted.letters}'")
     notes = ("", f"Usage: {node.command.usage}") if node.command is not None else ()

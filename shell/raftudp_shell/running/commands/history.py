@@ -92,6 +92,7 @@ def revert(context: CommandContext, key: str, revision: str) -> CommandResult:
     """
     if not re.fullmatch("[0-9]{1,19}", revision):
         raise WrongUsage(f"REVISION is a number that 'history' shows, not '{revision}'")
+
     name = bytes_of(key)
     history = _read(context.client, name)
     values = {change.revision: change.value for change in history.changes}
@@ -102,6 +103,7 @@ def revert(context: CommandContext, key: str, revision: str) -> CommandResult:
             f"not done: no change of {visible(key)} at revision {revision} is known.{reach}"
             f" {to_see}"
         )
+
     value = values[int(revision)]
     latest = history.changes[-1]
     expect = {name: None if latest.value is None else latest.revision}
@@ -110,6 +112,7 @@ def revert(context: CommandContext, key: str, revision: str) -> CommandResult:
     transacted = context.client.transact(expect, put, [] if put else [name])
     if not transacted.done:
         raise NotDone(f"not done: another client has just changed {visible(key)}. {to_see}")
+
     if put and any(one.lease for one in history.changes if one.revision == int(revision)):
         hint = hint or "The key had a lease at that revision. Now it has none, and never expires."
     state = "is deleted" if value is None else f"= {beginning_of(value)}"
@@ -124,6 +127,7 @@ def _read(client: Client, key: bytes) -> KeyHistory:
     """
     check_printable(key)
     page = client.read_page(key, limit=1)
+
     after = 0
     margin = 0
     changes = []
@@ -136,6 +140,7 @@ def _read(client: Client, key: bytes) -> KeyHistory:
                 raise
             after = min(error.begins_after + margin, page.revision)
             margin = 2 * margin + MARGIN_REVISIONS
+
     present = [item for item in page.items[:1] if item.key == key]
     return KeyHistory(changes or present, after)
 

@@ -112,9 +112,11 @@ def _import(
     objects = [
         {"operation": "import", "file": file, **counts, "outcome": NOT_DONE if dry_run else DONE}
     ]
+
     if not added + changed:
         known = ", which the cluster has already" if keys else ""
         return CommandResult(f"nothing to import: {source} has {counted(keys)}{known}", objects)
+
     head = f"Importing {source} {'would' if dry_run else 'will'} change this cluster:"
     preview = summary_of_counts(head, plan.added, plan.changed)
     if plan.expiring.count:
@@ -126,6 +128,7 @@ def _import(
         preview += f"\n  Imported locks never expire: {plan.locks}. 'unlock NAME' frees one."
     if dry_run:
         return CommandResult(preview, objects)
+
     if yes:
         if context.shows_routine or plan.locks.count:  # the preview warns about locks
             context.say(preview)
@@ -133,6 +136,7 @@ def _import(
     for is_growing in steps:
         count = staged.count(is_growing=is_growing)
         make_changes(context, staged.changes(is_growing=is_growing), count)
+
     text = ", ".join(f"{count:,} {name}" for name, count in counts.items())
     return CommandResult(f"done: {text}", objects)
 
@@ -227,6 +231,7 @@ def _steps_that_fit(context: CommandContext, source: str, plan: ImportPlan) -> l
         # The figures may be from before the user's previous command. Small imports don't wait.
         time.sleep(FIGURES_AGE_S)
         use = _data_use(context)
+
     if use is None or added_bytes <= (room := _room(use)):
         return [None]
     if needed > room:

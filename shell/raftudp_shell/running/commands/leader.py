@@ -44,9 +44,11 @@ def transfer(context: CommandContext, letters: str) -> CommandResult:
         return server_action(
             "leader transfer", name, f"{name} is the leader already, in term {before.term}"
         )
+
     for report in reports:
         if report.name == name and report.error is not None:
             raise NotDone(f"{name} can't become the leader: {report.error}")
+
     context.client.transfer(name)
     deadline = time.monotonic() + TRANSFER_TIMEOUT_S
     # The request was accepted, so a failure from here on means that the outcome is unknown.

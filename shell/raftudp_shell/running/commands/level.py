@@ -44,6 +44,7 @@ def raise_level(context: CommandContext, *, yes: str = "") -> CommandResult:
     fields = [{"operation": "level raise", "level": level, "outcome": DONE}]
     if found.level == level:
         return CommandResult(f"the cluster has the feature level {level} already", fields)
+
     # Only the leader knows which of the servers are members, so it has the last word.
     warning = (
         f"This raises the feature level to {level}, and can't be undone. Afterwards no replica can"
@@ -52,6 +53,7 @@ def raise_level(context: CommandContext, *, yes: str = "") -> CommandResult:
     if (found.level or 0) < LASTING_TIMES <= level:
         warning += f"\n{_COUNTERS_CHANGE}"
     context.confirm("\n".join((warning, *_obstacles(found))), "level raise", is_given=bool(yes))
+
     context.client.raise_feature_level()
     return CommandResult(f"done: the cluster has the feature level {level}", fields)
 

@@ -88,14 +88,17 @@ def unlock(context: CommandContext, name: str, *, yes: str = "") -> CommandResul
     if item is None or holder is None:
         text = f"nobody holds the lock {name}. {to_see}"
         return CommandResult(Unwrapped(text), [_unlock_fields(bytes_of(name), None, False, DONE)])
+
     if not yes:
         (lock,) = _with_times(context, iter([(item.key, holder)]))
         context.confirm(_warning(lock), f"unlock {typed_key(lock.name)}", is_given=False)
+
     # The value has the fencing token. So the lock of a later holder is not deleted.
     if not context.client.transact({item.key: item.value}, {}, [item.key]).done:
         raise NotDone(
             f"not done: {visible(holder.owner)} no longer holds the lock {visible(name)}. {to_see}"
         )
+
     text = f"done: the lock {name} of {holder.owner} is released"
     return CommandResult(Unwrapped(text), [_unlock_fields(bytes_of(name), holder, True, DONE)])
 

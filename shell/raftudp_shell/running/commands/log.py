@@ -62,11 +62,13 @@ def run(
     if not (count.isascii() and count.isdecimal() and 0 < int(count) <= LOG_ENTRIES_MAXIMUM):
         raise WrongUsage(f"--count needs a whole number from 1 to {LOG_ENTRIES_MAXIMUM}")
     wanted = int(count)
+
     name = _leader(context) if letters is None else context.servers.resolve(letters)
     reports = sorted(context.servers.ask(), key=lambda report: report.name != name)
     status = reports[0].answer
     if status is None:
         raise NotDone(named_error(reports[0]))
+
     ends = [report.answer.last_log_index for report in reports if report.answer is not None]
     # Other logs may be longer, as in figure 7 of the Raft paper. At most half of the rows lie
     # beyond the end of this server's log.
@@ -77,6 +79,7 @@ def run(
     )
     if reports[0].server not in answers:
         raise NotDone(f"{name} {NOT_TOLD}")
+
     logs = [(r.name or r.server, answers[r.server]) for r in reports if r.server in answers]
     errors = [
         named_error(report) if report.answer is None else f"{report.name}: {NOT_TOLD}"
@@ -84,6 +87,7 @@ def run(
         if report.server not in answers
     ]
     objects = [_fields(report, answers.get(report.server)) for report in reports]
+
     rows = _folded(_rows([log for _, log in logs], last_index - wanted + 1))
     rows = _filled(context, [server for server in servers if server in answers], rows, wanted)
     return CommandResult(_text(logs, rows, errors), objects)
@@ -105,6 +109,7 @@ def _filled(
     """
     if all(row.first == row.last for row in rows):
         return rows
+
     for _ in range(EARLIER_PAGES):
         if len(rows) >= wanted or (end := rows[0].first) == 1:
             break
@@ -114,6 +119,7 @@ def _filled(
         logs = [answers[server] for server in servers if server in answers]
         if len(logs) < len(servers) or not logs[0].entries:
             break
+
         earlier = _rows(logs, max(logs[0].first_index, end - LOG_ENTRIES_MAXIMUM))
         rows = _folded([*(row for row in earlier if row.last < end), *rows])
     return rows[-wanted:]
@@ -141,10 +147,12 @@ def _rows(known: Sequence[HistoryAnswer], first_index: int) -> Iterator[_Row]:
     for index in range(max(1, first_index), last + 1):
         cells = [_entry_at(log, index) for log in known]
         entries = [cell for cell in cells if not isinstance(cell, str)]
+
         # Entries with the same index and term are equal, but an older server tells no summary.
         same = [entry for entry in entries if entry.term == entries[0].term]
         kind = same[0].kind if same else ""
         summaries = [visible(one.summary) for one in same if isinstance(one, SummarisedEntry)]
+
         terms = [cell if isinstance(cell, str) else str(cell.term) for cell in cells]
         if not isinstance(cells[0], str):
             terms[1:] = [
@@ -168,11 +176,13 @@ def _text(
         table.add_column(visible(name), justify="right", no_wrap=True)
     if any(isinstance(one, SummarisedEntry) for log in known for one in log.entries):
         table.add_column("DOES", overflow="fold")
+
     for first, last, kind, terms, summary in rows:
         if first < last:
             table.add_row(f"{first}-{last}", kind, *terms, f"{last - first + 1:,} ticks")
         else:
             table.add_row(str(first), kind, *terms, *([Text(summary)] if summary else []))
+
     marks = {mark for row in rows for term in row.terms for mark in LOG_MARKS if mark in term}
     owner = visible(names[0])
     notes = [Text(f"{owner} knows that entries up to index {known[0].commit_index} are committed.")]

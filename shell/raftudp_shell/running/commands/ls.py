@@ -45,10 +45,12 @@ def run(
     at = typed_revision(revision)
     if not (keys or count):
         check_printable(start)
+
     items = KeyPages(context.client, start, at)
     star = star_hint(context, start, "list", "ls")
     fields = submit_fields("list", start, None, items.revision, DONE)
     outcome = {"outcome": fields.pop("outcome")}
+
     result = CommandResult()
     if count:
         number = sum(1 for _ in items)
@@ -63,6 +65,7 @@ def run(
             item_texts, start, items, revision=items.revision, has_details=bool(details)
         )
         context.show(LongResult(texts, with_items(fields, map(full_fields, items), outcome)))
+
     is_named = context.is_terminal and not (keys or values or count)
     note = revision_note(items.revision) if context.shows_routine and not is_named else None
     return result._replace(hint=star or note)

@@ -71,6 +71,7 @@ def run(context: CommandContext) -> CommandResult:
     best = _best_informed(reports)
     twice = Evidence(reports).running_twice
     members = best.membership.members
+
     shown = [
         _of_member(one, answers.get(one.name), runs_twice=one.name in twice) for one in members
     ]
@@ -78,6 +79,7 @@ def run(context: CommandContext) -> CommandResult:
         if answer is not None and _is_learner(answer, best):
             shown.append(MemberEntry(answer.name, answer.instance_id, False, server, answer.state))
     shown += _learners_of_leader(best, {member.name for member in shown})
+
     shown.sort(key=lambda member: numbers_in_order(member.name))
     return CommandResult(_text(shown, context.width()), list(map(_fields, shown)))
 
@@ -135,6 +137,7 @@ def remove(context: CommandContext, name: str, *, yes: str = "") -> CommandResul
     reports = require_answers(context.servers.ask())
     name = member_name(name, reports)
     best = _best_informed(reports)
+
     left = [member.name for member in best.membership.members if member.name != name]
     is_member = len(left) < len(best.membership.members)
     if is_member and 0 < len(left) < SAFE_MEMBERS:
@@ -144,6 +147,7 @@ def remove(context: CommandContext, name: str, *, yes: str = "") -> CommandResul
                 f"{name} can't be removed now, because there is no leader; 'why' shows the reason"
             )
         context.confirm(warning, f"member remove {name}", is_given=bool(yes))
+
     context.client.remove_member(name, **_timeout(context))
     text = f"{name} is removed, and can't join again before 'member add {name}'"
     message = f"{text}. {_tolerated(len(left))}" if is_member else text
@@ -174,6 +178,7 @@ def add(context: CommandContext, name: str) -> CommandResult:
     running = {report.answer.name for report in reports if report.answer is not None}
     runs = name in running
     start = "" if runs else _start_advice(context, best, name, running)
+
     try:
         context.client.add_member(name, **_timeout(context))
     except NotDone as error:
@@ -182,6 +187,7 @@ def add(context: CommandContext, name: str) -> CommandResult:
                 f"{name} was never removed, and joins by itself when it runs{start}"
             ) from error
         raise
+
     when = "" if runs else " when it runs"
     text = f"{name} may join again, and does so by itself{when}; 'members' shows it then"
     return server_action("member add", name, text + start)
@@ -193,11 +199,13 @@ def _start_advice(context: CommandContext, best: StatusAnswer, name: str, runnin
     if context.processes is None and name in known:
         if is_started_by_up(context.places, known.values()):
             return f". {START_BESIDE_UP.found(servers=[name], line=start_command([name]))}"
+
     is_own_process = context.processes is not None and name in known
     if not is_own_process and is_kubernetes(next(iter(known.values()), "")):
         members = {member.name for member in best.membership.members}
         followers = {follower.name for follower in best.followers}
         return _pod_advice(context.places.namespace, name, running | members | followers)
+
     command = start_command([name]) if is_own_process else _serve_command(context, best, name)
     has_directory = best.durability == "disk" and command.program == "raftudp"
     if has_directory and best.membership.member(name) is not None:
@@ -249,11 +257,13 @@ def _text(members: Sequence[MemberEntry], width: int) -> Table:
         )
         for member in members
     ]
+
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     if width < OVERVIEW_WIDTH_MINIMUM:
         rows = [row[::2] for row in rows]
     elif sum(widths) + 2 * (len(widths) - 1) > width:
         rows = [(row[0], *row[2:]) for row in rows]
+
     table = new_table(*rows[0])
     for row in rows[1:]:
         table.add_row(*row)

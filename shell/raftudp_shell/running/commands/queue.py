@@ -211,6 +211,7 @@ def _retry(
     folder = prefix + b"failed/"
     # The list is read once, so a job that fails again is not retried again.
     keys = context.client.list_names(folder) if has_all else _failed_keys(context, request, folder)
+
     retried = 0
     kept = []
     try:
@@ -226,6 +227,7 @@ def _retry(
             raise
         # Other retries were under way at the same time, so more than `retried` may be done.
         raise _incomplete(context, request, retried, len(keys), str(error)) from error
+
     if kept:
         problem = (
             f"the job {visible(text_of(kept[0]))} stays failed, because a waiting job has the same"
@@ -234,6 +236,7 @@ def _retry(
         if retried:
             raise _incomplete(context, request, retried, len(keys), problem)
         raise NotDone(f"not done: {problem}")
+
     fields = _retry_fields(prefix, retried, DONE)
     text = Unwrapped(f"done: {_jobs(retried)} of {text_of(prefix)} will run again")
     if not keys:

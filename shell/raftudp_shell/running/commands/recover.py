@@ -63,6 +63,7 @@ def recover(
     def confirm(cluster_id: bytes, lines: Sequence[str]) -> None:
         for line in lines:
             context.say(line)
+
         wanted = cluster_id.hex()
         if yes is None and context.ask is None:
             here = Site((), Places(prompt=Prompt.SHELL_OF_UP))
@@ -71,6 +72,7 @@ def recover(
                 "nothing was changed: the cluster's ID can't be typed here. To confirm with the"
                 f" command:\n{command} {YES} {wanted}"
             )
+
         if yes is None:
             context.say(f"To confirm, copy this cluster ID: {wanted}")
         question = cluster_id_question(cluster_id)

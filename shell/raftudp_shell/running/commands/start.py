@@ -23,25 +23,30 @@ def run(context: CommandContext, *letters: str) -> CommandResult:
     if not names:
         raise NotDone("no server is stopped")
     context.servers.refuse_paused(names)
+
     has_disks = context.processes.has_disks
     known = Evidence(context.servers.ask()).best_informed if has_disks else None
     before = (
         {member.name: member.instance_id for member in known.membership.members} if known else {}
     )
     earlier = {name: context.processes.failure(name) for name in names}
+
     for name in names:
         context.processes.start(name)
+
     reports = context.servers.ask()
     for name in names:
         if (failure := context.processes.failure(name)) is not None:
             raise NotDone(f"{name} was started, and {failure.text}")
         if (failure := earlier[name]) is not None:
             context.say(f"{name} had failed before: it {failure.text}")
+
     best = Evidence(reports).best_informed
     removed = best.membership.dismissed if best else ()
     kept = [name for name in names if has_disks and _has_its_data(name, reports, before.get(name))]
     empty = tuple(name for name in names if name not in {*removed, *kept})
     lost = urgent_advice(context, empty)
+
     for name in names:
         if name in removed:
             text = (
@@ -57,6 +62,7 @@ def run(context: CommandContext, *letters: str) -> CommandResult:
             text = f"{name} is started, and gets its data from the others{why}"
         if name != names[-1]:
             context.show(server_action("start", name, text))
+
     after = f".\n{lost}" if lost else "; 'status' shows when it is ready"
     return server_action("start", names[-1], text if names[-1] in removed else text + after)
 

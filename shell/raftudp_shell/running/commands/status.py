@@ -48,16 +48,19 @@ def run(context: CommandContext, letters: str | None = None, *, live: str = "") 
         raise WrongUsage("--live shows all servers: leave out the name")
     if live:
         return show_live(context)
+
     name = None if letters is None else context.servers.resolve(letters)
     evidence = evidence_of(context)
     found = judge(evidence)
     reports = [_with_known_state(report, evidence, found) for report in evidence.reports]
     holding = [report.server for report in reports if report.answer and report.answer.cluster]
     diagnoses = {server: evidence.diagnoses.get(server) for server in holding}
+
     wanted = [report for report in reports if name in (None, report.name)]
     if not wanted:
         raise NotDone(f"{name} was not found; 'servers' lists the known servers")
     objects = [status_fields(report, diagnoses.get(report.server)) for report in wanted]
+
     first = wanted[0]
     text: list[TextPart]
     if name is None:
@@ -71,16 +74,19 @@ def run(context: CommandContext, letters: str | None = None, *, live: str = "") 
         text = _detail(first.server, first.answer, diagnoses.get(first.server), found)
     else:
         return CommandResult(None, objects, ExitStatus.FAILED, named_error(first))
+
     for backup in with_reports(context.client, evidence).backups:
         if backup.has_failed or backup.is_overdue:
             text += ["", f"{backup.text} Backups have failed or stopped: see 'why'."]
         elif context.is_terminal or name is not None:
             text += ["", backup.text]
+
     if found.is_urgent:
         text += ["", str(found)]
     else:
         for note in side_notes(evidence):
             text += ["", note.text]
+
     status = ExitStatus.failed_if(all(report.answer is None for report in wanted))
     return CommandResult(text, objects, status, reports=wanted)
 
@@ -122,6 +128,7 @@ def _overview(evidence: Evidence, found: Finding, width: int) -> RenderableType:
     leader = evidence.leader
     by_term = sorted(evidence.answers.values(), key=lambda answer: answer.term)
     lags = {(a.cluster, each.name): str(each.lag_entries) for a in by_term for each in a.followers}
+
     is_narrow = width < OVERVIEW_WIDTH_MINIMUM
     table = new_table("NAME", "ROLE")
     if is_narrow:
@@ -131,6 +138,7 @@ def _overview(evidence: Evidence, found: Finding, width: int) -> RenderableType:
             table.add_column(column, justify="right", no_wrap=True)
         for column in ("LEADER", "STATE", "UP"):
             table.add_column(column, overflow="fold")
+
     notes: list[RenderableType] = []
     for report in evidence.reports:
         name = visible(report.name or report.server)
@@ -139,6 +147,7 @@ def _overview(evidence: Evidence, found: Finding, width: int) -> RenderableType:
             table.add_row(name, Text("no answer", style="red"))
             notes.append(Text(visible(named_error(report))))
             continue
+
         figures = (
             str(answer.term),
             *_commit_and_applied(answer),
@@ -152,6 +161,7 @@ def _overview(evidence: Evidence, found: Finding, width: int) -> RenderableType:
             answer.state,
             *(() if is_narrow else (duration_text(answer.uptime_s),)),
         )
+
         hint = hint_of(answer, found, has_leader=leader is not None)
         if evidence.processes and answer.name in evidence.processes.cut_off:
             hint = advice.HINT_CUT_OFF.format(name=name)
@@ -159,6 +169,7 @@ def _overview(evidence: Evidence, found: Finding, width: int) -> RenderableType:
             hint = advice.HINT_TWICE.format(member=member, other=report.server)
         if hint is not None:
             notes.append(Text(f"{name} {hint}"))
+
     return Group(table, *([Text(""), *notes] if notes else []))
 
 
@@ -182,6 +193,7 @@ def _detail(
         grid.add_row("data", _data_use(use))
     if (size_bytes := datagram_bytes(diagnosis)) is not None:
         grid.add_row("datagrams", f"up to {size_bytes:,} bytes")
+
     parts: list[TextPart] = [grid]
     if answer.membership.members:
         parts += ["", _membership(answer)]
@@ -230,6 +242,7 @@ def _followers(answer: StatusAnswer, diagnosis: DiagnosisAnswer | None) -> Table
     table = new_table("FOLLOWER")
     for column in ("MATCH", "LAG", "RTT", "HEARD", "LOSS"):
         table.add_column(column, justify="right", no_wrap=True)
+
     losses = follower_losses(diagnosis, len(answer.followers))
     for follower, loss in zip(answer.followers, losses, strict=True):
         table.add_row(

@@ -30,6 +30,7 @@ def show_live(context: CommandContext) -> CommandResult:
         raise WrongUsage(NO_TERMINAL)
     if os.environ.get("TERM") in ("dumb", "unknown"):
         raise WrongUsage(DUMB_TERMINAL)
+
     view = LiveView()
     try:
         with context.take_screen() as screen:
@@ -39,8 +40,10 @@ def show_live(context: CommandContext) -> CommandResult:
                 answering = [report.server for report in reports if report.answer is not None]
                 diagnoses = context.client.ask_diagnosis(answering)
                 histories = context.client.ask_history(answering)
+
                 view.update(reports, diagnoses, histories, time.time())
                 screen.show(view.lines(*screen.size))
+
                 keys = screen.read_keys(max(0.0, next_s - time.monotonic()))
                 if keys is None or _QUIT & set(keys):
                     return CommandResult()

@@ -33,6 +33,7 @@ def run(context: CommandContext, *letters: str, yes: str = "") -> CommandResult:
         and not _is_restarted_by_kubernetes(context, name)  # a pod waits until others have its data
     ]
     confirm_stop(context, names, in_memory, is_given=bool(yes))
+
     *others, last = names
     for name in others:
         context.show(server_action("stop", name, _stop(context, name)))
@@ -73,6 +74,7 @@ def _stop(context: CommandContext, name: str) -> str:
             else "If a service manager runs it, it starts again, and 'status' shows it"
         )
         return f"{name} is stopping. {after}"
+
     if not context.processes.wait_until_ended(name, END_TIMEOUT_S):
         raise OutcomeUnknown(
             f"{name} accepted 'stop', but still runs after {END_TIMEOUT_S:.0f} s; 'status'"

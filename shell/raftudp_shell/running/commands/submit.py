@@ -49,10 +49,12 @@ def read(
     if at and ttl:
         raise WrongUsage("give only one of --ttl and --revision: earlier times are not known")
     check_printable(bytes_of(key))
+
     item = context.client.get(bytes_of(key), revision=at)
     _, value, changed_at = item or (None, None, None)
     fields = submit_fields("read", bytes_of(key), value, changed_at, DONE)
     fields |= {**number_fields(item), "found": item is not None}
+
     if item is None:
         text = f"{visible(key)} {f'was absent at revision {at}' if at else 'is absent'}"
         is_folder = looks_like_folder(bytes_of(key))
@@ -60,6 +62,7 @@ def read(
         if raw:
             return CommandResult(None, [fields], ExitStatus.FAILED, error=text, hint=hint)
         return CommandResult(Unwrapped(text), [fields], hint=hint)
+
     numbers = f"revision {item.revision}"
     if details:
         lease = f"lease {fields['lease']}" if item.lease else "no lease"
@@ -68,6 +71,7 @@ def read(
     if ttl and (left_s := context.client.lifetime(item.key)) is not None:
         fields["left_s"] = round(left_s, 3)
         notes += f"  ({expiry_text(context, item, left_s)})"
+
     if raw:
         return CommandResult(item.value, [fields])
     lines = _value_lines(context, key, item.value)
@@ -108,11 +112,13 @@ def write(
     expiry = _expiry(ttl, lease, keep_lease)
     if new and must_exist:
         raise WrongUsage("give only one of --new and --must-exist")
+
     name = bytes_of(key)
     data = given_value(context, value, file, exact)
     hint = None if expiry or new else expiry_hint(context, name)
     # --keep-lease creates a key in a step of its own, to know that it has.
     condition: dict[str, Any] = {"must_exist": True} if must_exist or keep_lease else {}
+
     with naming_lease(context, lease):
         while True:
             if not new:
@@ -125,6 +131,7 @@ def write(
                 break
             if new:
                 return _not_written(context, "write", key, data, "exists already. To see its value")
+
     if keep_lease:
         advice = "Use --lease or --ttl" if new else "To fail instead, add --must-exist"
         context.say(

@@ -82,6 +82,7 @@ def parse(texts: Iterable[str]) -> TransactionParts:
             raise WrongUsage(
                 f"'{text}' is not a part of a transaction. A part is {_FORMS}, in quotes"
             )
+
         key = bytes_of(values[0])
         value = bytes_of(values[-1])
         is_condition = word in ("is", "absent")
@@ -90,6 +91,7 @@ def parse(texts: Iterable[str]) -> TransactionParts:
         if is_second:
             what = "condition" if is_condition else "change"
             raise WrongUsage(f"'{text}' is the second {what} for this key; only one is possible")
+
         match word:
             case "is":
                 parts.expect[key] = value

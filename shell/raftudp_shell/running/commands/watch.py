@@ -28,6 +28,7 @@ def run(
     """
     if count is not None and not (count.isascii() and count.isdecimal() and int(count)):
         raise WrongUsage(f"--count needs an integer of at least 1, not '{count}'")
+
     left = None if count is None else int(count)
     start = bytes_of(prefix)
     after = None
@@ -36,18 +37,21 @@ def run(
     if changes:
         page = context.client.read_page(start, limit=1)
         after = watch_position(page, page.revision)
+
     with _advice_for_the_shell(), context.client.watch(start, after=after) as watched:
         while watched.is_starting:
             watched.read()
         contents = watched.take_all()
         revision = watched.revision
         assert revision is not None, "the contents were taken"
+
         context.show(CommandResult())  # the wait for an answer is over
         if context.shows_routine:
             waiting = f"waiting for changes after revision {revision}"
             context.say(waiting if changes else revision_note(revision))
         if hint:
             context.say(hint)
+
         # Printing each of many changes alone would be slower than writing them.
         for some in chain([contents], ([change, *watched.take_all()] for change in watched)):
             shown = _without_hidden(some, start)[:left]

@@ -45,6 +45,7 @@ def run(context: CommandContext, *, check: str = "") -> CommandResult:
         if not has_application_key(context.client):
             raise
         return _for_application(context)
+
     explanation = explanation_of(evidence, found)
     servers = [f"  {each.name}: {each.text}" for each in explanation.servers]
     steps = []
@@ -54,10 +55,12 @@ def run(context: CommandContext, *, check: str = "") -> CommandResult:
         where = f" {ANOTHER_TERMINAL}" if remedy.needs_terminal else ""
         steps += [f"Next, run{where}:", remedy.command, remedy.note]
     steps.append(found.footnote)
+
     # People look for the command first. Scripts take it from the end.
     is_command_first = context.is_terminal and remedy is not None and servers
     details = [*steps, "\nServers:", *servers] if is_command_first else [*servers, *steps]
     lines = [explanation.text, *details]
+
     status = ExitStatus.failed_if(bool(check) and found.cause != "none")
     return CommandResult("\n".join(filter(None, lines)), [why_fields(explanation)], status)
 

@@ -86,6 +86,7 @@ def read_env(
     has_keys = False
     alone: dict[str, int] = {}
     """Maps each name that has appeared only without `=` and a value to its first line number."""
+
     while _has_entry(window):
         text = window.text
         start = window.position
@@ -94,11 +95,13 @@ def read_env(
                 alone.setdefault(bare[1], window.line())
             _end_entry(window, bare.end())
             continue
+
         found = _NAME.match(text, start)
         if found is None:
             # The error does not quote the line, which may be a part of a secret.
             reason = other_format(_rest_of_line(text, start)) or _NO_ENTRY
             raise ValueError(f"line {window.line()}: {reason}")
+
         name = found[1]
         try:
             name = _name_of(name)
@@ -106,11 +109,13 @@ def read_env(
             add(bytes_of(name), bytes_of(value))
         except ValueError as error:
             raise ValueError(f"line {window.line()}, key {shown_name(name)}: {error}") from None
+
         _end_entry(window, end)
         has_keys = True
         alone.pop(name, None)
         if problem:
             warnings.add(problem, name)
+
     if alone and not has_keys:  # a list of words is no .env file
         raise ValueError(f"line {min(alone.values())}: {_NO_ENTRY}")
     for name in alone:
@@ -191,12 +196,14 @@ def _plain_value_at(text: str, start: int) -> tuple[str, int, str]:
         following = _rest_of_line(text, end + 1) if line.endswith("\\") and part == line else ""
         if not following.strip() or following.lstrip().startswith("#"):
             break
+
         is_indented = following[0] in " \t"
         if _NAME.match(following) and not is_indented and not line.endswith((" \\", "\t\\")):
             problem = _LAST_BACKSLASH
             break
         parts.append(line[:-1])
         start = end + 1
+
     value = "".join([*parts, part]).strip(" \t")
     if value.startswith("$'") and value.endswith("'"):
         problem = _BASH_QUOTES

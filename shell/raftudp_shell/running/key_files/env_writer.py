@@ -71,6 +71,7 @@ def _written(text: str) -> tuple[str, str]:
         return text, ""
     if _NOT_TEXT.search(text):
         return _escaped(text), _ESCAPED_BYTES
+
     # For python-dotenv and Compose, \' does not end the value: they would read on in the next keys.
     if "'" not in text and not text.endswith("\\"):
         if "\\\\" in text:
@@ -80,6 +81,7 @@ def _written(text: str) -> tuple[str, str]:
         else:
             problem = ""
         return f"'{text}'", problem
+
     inner, escapes = _SPECIAL.subn(r"\\\g<0>", text)
     return f'"{inner}"', _ESCAPED_CHARACTERS if escapes else ""
 

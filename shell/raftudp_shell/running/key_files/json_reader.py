@@ -74,6 +74,7 @@ def read_json(
     """An ordered set of the field names of those jsonl entries that have more fields than key and
     value. The extra fields get a warning.
     """
+
     try:
         is_guessed = name is None
         name = name or _format_of(window.text)
@@ -85,6 +86,7 @@ def read_json(
                 # A missing bracket makes an entry look wrong. The syntax after it shows the cause.
                 deque(islice(entries, _MEMBERS_READ_AHEAD), maxlen=0)
                 raise ValueError(f"{_place(line, name, entry)}: {_reason(error)}") from None
+
             count = count + 1
             has_values = has_values or name != "etcd" or "value" in entry
             if name == "jsonl":
@@ -94,6 +96,7 @@ def read_json(
                 _warn_of_unused(name, entry, warnings)
     except RecursionError:
         raise ValueError("the JSON is nested too deeply") from None
+
     for field in fields:
         if field not in _ENTRY_FIELDS:
             warnings.add(_OTHER_FIELDS + (_AS_KEYS if count == 1 else ""), field)
@@ -155,6 +158,7 @@ def _format_of(text: str) -> str:
             return "etcd"
         case _:
             pass
+
     match first:
         case [{"key": _, "value": _}, *_]:
             # Consul's values are base64, and those of another list may only look like it.
@@ -221,6 +225,7 @@ def _etcd_entries(
             yield from _listed_entries(window)
         else:
             fields[field if field in _KNOWN_FIELDS else ""] = read_value(window)
+
     if fields.get("more"):
         warnings.add(_INCOMPLETE)
     if has_list and needs_header and "header" not in fields:

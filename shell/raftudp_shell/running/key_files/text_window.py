@@ -31,6 +31,7 @@ class TextWindow:
         short for an entry of the maximum length. Once the whole file is read, it lies beyond the
         end of `text`.
         """
+
         self.fill()
 
     @classmethod
@@ -54,6 +55,7 @@ class TextWindow:
         """
         if self.position < self._filled_until:
             return
+
         self._line = self.line()
         self._dropped_columns = self.column() - 1
         pieces = [self.text[self.position :]]
@@ -61,6 +63,7 @@ class TextWindow:
         self.text = ""
         self.position = 0
         self._counted = 0
+
         # Read more than needed, so that the text is not copied again for the next entry.
         while characters <= IMPORT_ENTRY_CHARACTERS_MAXIMUM * 5 // 4:
             if (piece := next(self._pieces, None)) is None:
@@ -68,6 +71,7 @@ class TextWindow:
                 break
             pieces.append(piece)
             characters += len(piece)
+
         self.text = "".join(pieces)
         self._filled_until = characters + (1 if self.has_end else -IMPORT_ENTRY_CHARACTERS_MAXIMUM)
 
