@@ -143,7 +143,8 @@ class AsyncClient(ClientBase):
         if self._link.is_forked:
             link = self._open_link(self._wake, inherited=self._link)
             self._end_after_fork()
-            self._link, self._raftudp_receivers = link, {}
+            self._raftudp_receivers = {}
+            self._link = link
         if loop is None:
             return
         if self._raftudp_has_loop:
@@ -154,7 +155,8 @@ class AsyncClient(ClientBase):
             for handle in (*self._outcomes, *self._raftudp_receivers):
                 self._link.session.cancel(handle)
             self._raftudp_leave_loop()
-        self._loop, self._raftudp_has_loop = loop, True
+        self._loop = loop
+        self._raftudp_has_loop = True
         loop.add_reader(self._link.socket.fileno(), self._turn)
         self._next_turn = loop.call_soon(self._turn)
 
@@ -164,7 +166,8 @@ class AsyncClient(ClientBase):
         """
         handles = [*self._outcomes, *self._raftudp_receivers]
         self._raftudp_receivers = dict.fromkeys(handles, lambda _outcome: None)
-        self._outcomes, self._own_locks = {}, OwnLocks()
+        self._own_locks = OwnLocks()
+        self._outcomes = {}
         self._next_turn = self._timer = self._raftudp_keeper = None
         self._raftudp_has_loop = False
         vars(self).pop("_raftudp_keys", None)  # its slots may be taken

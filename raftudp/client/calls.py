@@ -139,7 +139,9 @@ def check_one_lifetime(
     ttl: float | timedelta | None, lease: LeaseOrId | None, keep_lease: bool
 ) -> None:
     """Raise InvalidRequest if more than one of `ttl`, `lease` and `keep_lease` is given."""
-    if (lease is not None) + bool(keep_lease) + (ttl is not None) > 1:
+    has_ttl = ttl is not None
+    has_lease = lease is not None
+    if (keep_lease and (has_ttl or has_lease)) or (has_ttl and has_lease):
         raise InvalidRequest("use only one of `ttl`, `lease` and `keep_lease`")
 
 

@@ -127,7 +127,9 @@ class CallLines:
         lock, lines = self._own()
         with lock:
             calls = lines[call.key].calls if call.key in lines else ()
-            for other in calls if next(iter(calls), None) is call else ():
+            if next(iter(calls), None) is not call:
+                return
+            for other in calls:
                 if other.turn is not None and not other.had_early_attempt:
                     other.had_early_attempt = True
                     other.turn.set()

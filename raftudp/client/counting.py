@@ -69,7 +69,8 @@ async def increment(
         raise InvalidRequest(f"`by` is an integer, not {by!r}")
     ttl_ms = 0
     if ttl is not None:
-        check_ttl(ttl_ms := calls.in_ms(ttl))
+        ttl_ms = calls.in_ms(ttl)
+        check_ttl(ttl_ms)
     began_s = client._raftudp_now_s()
     timeout_s = calls.call_timeout(timeout, client._timeout_s)
     if (

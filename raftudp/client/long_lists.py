@@ -41,7 +41,8 @@ class ListCursor:
         if self._is_one_moment:
             if self._cluster not in (None, page.cluster):
                 raise Compacted("not done: the cluster was recovered or replaced meanwhile")
-            self._cluster, self.revision = page.cluster, page.revision
+            self._cluster = page.cluster
+            self.revision = page.revision
         self.more = bool(page.items) and (page.more or len(page.items) == limit)
         if self.more:
             self.after = page.items[-1].key
@@ -49,7 +50,8 @@ class ListCursor:
     def next_prefix(self) -> None:
         """Continue with another prefix, at the same revision."""
         # With a key to start after, a read continues a list, so a compaction does not refuse it.
-        self.after, self.more = self._start or b"", True
+        self.after = self._start or b""
+        self.more = True
 
 
 async def read_with_restarts(read: Callable[[], Awaitable[T]]) -> T:

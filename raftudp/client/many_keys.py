@@ -41,9 +41,11 @@ def keys_with_ttl(
     """
     remaining = sorted(keys)
     timeout_s = calls.call_timeout(timeout, client._timeout_s)
-    found, at, count = set(), 0, 1  # the first answer is often enough
+    found = set()
+    at = 0
+    count = 1  # the first answer is often enough
     while some := remaining[at : at + count]:
-        at = at + len(some)
+        at += len(some)
         count = LIFETIMES_AT_A_TIME
         answers = run_blocking(client._results_of, list(map(calls.lifetime, some)), timeout_s)
         for key, answer in zip(some, answers, strict=True):
@@ -65,7 +67,8 @@ def change_all(
     between the two is deleted too.
     """
     under_way: deque[tuple[ConditionalChange, ClientOperation, ResultQueue]] = deque()
-    under_way_bytes, backlog = 0, Backlog(*CHANGES_BYTES_AT_A_TIME)
+    under_way_bytes = 0
+    backlog = Backlog(*CHANGES_BYTES_AT_A_TIME)
     has_transactions: bool | None = None
     """Whether all members support transactions. None before the first deletion."""
     thread = client._thread

@@ -438,8 +438,8 @@ def _measure_parts(branches: Txn, depth: int) -> tuple[int, int]:
         count += 1
         if isinstance(part, Txn):
             nested_count, nested_bytes = _measure_parts(part, depth + 1)
-            count = count + nested_count - 1
-            size_bytes = size_bytes + nested_bytes
+            count += nested_count - 1
+            size_bytes += nested_bytes
         elif isinstance(part, PutKey):
             _check_key(part.key)
             _check_value("value", part.value)

@@ -71,6 +71,7 @@ class FollowedUp:
                     switch(found)
                 finally:
                     self._is_switching = False
+                # One statement, because after Ctrl-C both must still describe the same cluster.
                 self.connection, self._created_ns = found, _created_ns(found)
                 _warn()
             self._next_check_s = now_s + CHECK_S

@@ -387,7 +387,8 @@ class Link:
             if address is not None:
                 _, body, cluster, request = message
                 size_bytes = len(request.message.data if type(request) is Run else body)
-                if (size_bytes := size_bytes + self._overhead_bytes) > LARGE_DATAGRAM_BYTES:
+                size_bytes += self._overhead_bytes
+                if size_bytes > LARGE_DATAGRAM_BYTES:
                     self._note_large(address, size_bytes)
                 requests.append(((address, cluster), request if type(request) is Run else body))
             else:

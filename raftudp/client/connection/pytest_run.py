@@ -96,4 +96,5 @@ class FollowedRun:
                     switch(shared)
                 finally:
                     self._is_switching = False
-            self._connection, self._seen = shared, now
+            self._connection = shared
+            self._seen = now

@@ -345,7 +345,8 @@ class ServerAddresses:
         if place.addresses and place.addresses[0] != found.addresses[0]:
             self.moved.add(found.server)
         if found.is_reported != place.is_reported:
-            place.from_other_source, place.is_reported = list(place.addresses), found.is_reported
+            place.from_other_source = list(place.addresses)
+            place.is_reported = found.is_reported
         self._use(found.server, place, found.addresses)
 
     def _use(self, server: str, place: _ServerAddress, addresses: list[SocketAddress]) -> None:

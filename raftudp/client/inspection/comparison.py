@@ -174,7 +174,11 @@ class ComparisonProgress:
         servers = tuple(self._digest_of(report) for report in self._reports)
         different = _different(servers)
         is_complete = all(server.error is None for server in servers)
-        equal = False if different else True if is_complete else None
+        equal: bool | None = None
+        if different:
+            equal = False
+        elif is_complete:
+            equal = True
         return Comparison(equal, self._index, different, servers)
 
     def _digest_of(self, report: ServerReport) -> ServerDigest:

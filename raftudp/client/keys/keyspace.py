@@ -286,7 +286,8 @@ class Keyspace:
         ) -> TxnResult:
             steps = list(result.steps)
             for (at, read), first in zip(reads.items(), pages, strict=True):
-                total = await self.read_rest(sink := ranges.Pages(), read, first, timeout)
+                sink = ranges.Pages()
+                total = await self.read_rest(sink, read, first, timeout)
                 steps[at] = StepResult(steps[at].revision, sink.items(), total)
             return result._replace(steps=tuple(steps))
 

@@ -289,7 +289,8 @@ def new_lease(
     """
     chosen = calls.lease_id(lease_id)
     lease = kind(calls.lease_seconds(ttl), chosen or new_lease_id())
-    return (_ChosenLeaseJob if chosen else _LeaseJob)(lease, timeout_s, own_locks), lease
+    job_class = _ChosenLeaseJob if chosen else _LeaseJob
+    return job_class(lease, timeout_s, own_locks), lease
 
 
 def existing_lease(

@@ -170,7 +170,8 @@ class WatchProgress:
         """Advance the watch's read position past `answer`, without queuing its changes. A caller
         that delivers the changes itself uses this in place of `receive`.
         """
-        self._read, self.is_current = max(self._read, answer.revision), not answer.more
+        self._read = max(self._read, answer.revision)
+        self.is_current = not answer.more
         self._wait_ms = BUSY_WAIT_MS if answer.changes else min(2 * self._wait_ms, WAIT_MS)
         if isinstance(self._watched, WatchedRange) and self._watched.is_new:
             self._watched = self._watched._replace(is_new=False)

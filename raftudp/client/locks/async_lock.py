@@ -73,7 +73,8 @@ def _has_ended(coroutine: Callable[[], Any]) -> bool:
     """Whether a weakly referenced coroutine has ended. Also true after a cancellation before its
     start, which runs none of its code.
     """
-    return (alive := coroutine()) is None or inspect.getcoroutinestate(alive) == inspect.CORO_CLOSED
+    alive = coroutine()
+    return alive is None or inspect.getcoroutinestate(alive) == inspect.CORO_CLOSED
 
 
 def _current_task() -> object:

@@ -371,7 +371,10 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
     ) -> bool:
         if not blocking and timeout not in (None, -1):
             raise InvalidRequest("use only one of `blocking=False` and `timeout`")
-        timeout = (inf if timeout == -1 else timeout) if blocking else 0
+        if not blocking:
+            timeout = 0
+        elif timeout == -1:
+            timeout = inf
         # Other callers don't look at the result, and would go on without the lock.
         may_fail = timeout not in (None, inf)
         if timeout == 0 and self.locked():

@@ -218,8 +218,10 @@ class LockProgress:
         # Without an answer before its timeout, the caller could not say that the lock is taken.
         if timeout_us >= 2 * WAIT_MS * 1_000:
             self._first_wait_us = WAIT_MS * 1_000
-        self._phase, self._pause_us = _Phase.WAITING, pause_us
-        self._cluster, self._read_up_to = earlier._cluster, earlier.revision
+        self._phase = _Phase.WAITING
+        self._pause_us = pause_us
+        self._cluster = earlier._cluster
+        self._read_up_to = earlier.revision
 
     def next_request(self, now_us: int, cluster: Cluster | None) -> LockRequest:
         """Return the next request to get or renew the lock. `cluster` is the cluster that answered
@@ -307,7 +309,8 @@ class LockProgress:
         """Schedule a retry after `RETRY_US`, because the latest request has failed."""
         self.due_us = now_us + RETRY_US
         if isinstance(error, ChangesLost):
-            self._phase, self._read_up_to = _Phase.TRYING, 0
+            self._phase = _Phase.TRYING
+            self._read_up_to = 0
 
     def _receive_attempt(self, revision: int, now_us: int, *, swapped: bool) -> None:
         if swapped:
@@ -315,12 +318,15 @@ class LockProgress:
             # The time to live counts from the sending, not from the answer. If the answer took 3 s,
             # the leader has counted for up to 3 s already.
             self.until_us = self._sent_us + self._asked_us
-            self._phase, self._is_read_stale = _Phase.READING, True
+            self._phase = _Phase.READING
+            self._is_read_stale = True
             return
         if self._waiting_since_us is None:
             self._waiting_since_us = now_us
-        self.releases_missed += self._is_free
-        self._phase, self._is_free = _Phase.WAITING, False
+        if self._is_free:
+            self.releases_missed += 1
+        self._phase = _Phase.WAITING
+        self._is_free = False
         self._read_up_to = self._read_up_to or revision
 
     def _receive_token(self, item: Item | None, now_us: int) -> None:
@@ -333,7 +339,8 @@ class LockProgress:
             else:
                 self._try_again()
             return
-        self.token, self.value = int(token), item.value
+        self.token = int(token)
+        self.value = item.value
         if now_us < self.until_us and not self._hold_ms:
             self._phase = _Phase.HELD
             self._plan_renewal()
@@ -342,7 +349,9 @@ class LockProgress:
 
     def _try_again(self) -> None:
         """Start acquiring the lock again, because it ended before this client could use it."""
-        self._phase, self.revision, self.value = _Phase.TRYING, 0, b""
+        self._phase = _Phase.TRYING
+        self.revision = 0
+        self.value = b""
 
     def _plan_renewal(self) -> None:
         sent_us = self.until_us - self._asked_us
@@ -361,7 +370,8 @@ class LockProgress:
 
     def _receive_changes(self, changes: Changes, now_us: int) -> None:
         if changes.is_turn:
-            self._is_free, self._try_us = True, now_us
+            self._is_free = True
+            self._try_us = now_us
             return
         if changes.changes:  # otherwise the client keeps its place
             self._read_up_to = changes.revision

@@ -97,13 +97,16 @@ class Presence:
             if warning not in self._warned:
                 self._warned.add(warning)
                 self.warn(warning, self._renew.key, answer)
-            self.request, self.pause_s = self._renew, min(self._interval_s, RETRY_S)
+            self.request = self._renew
+            self.pause_s = min(self._interval_s, RETRY_S)
             return
         self._warned.clear()
         if self.request is self._renew and not answer:
-            self.request, self.pause_s = self._create, 0.0
+            self.request = self._create
+            self.pause_s = 0.0
         else:
-            self.request, self.pause_s = self._renew, self._interval_s
+            self.request = self._renew
+            self.pause_s = self._interval_s
 
 
 class PresenceJob(KeeperJob):

@@ -130,7 +130,8 @@ class ReleaseGuard:
         return call if call and call.lacks_lock and call.has_ended() else None
 
     def _is_holder(self) -> bool:
-        return (job := self._running_job()) is not None and job.caller is current_caller()
+        job = self._running_job()
+        return job is not None and job.caller is current_caller()
 
     def has_lost_to(self, job: HolderJob | None) -> bool:
         """Whether the caller's `acquire` has failed while another caller's `job` had the lock."""
@@ -200,7 +201,9 @@ class ReleaseGuard:
         """
         own = self._own_call()
         _, holder = self._user() or (0, None)
-        for one in (error, error.__cause__) if error else ():
+        if not error:
+            return False
+        for one in (error, error.__cause__):
             if (order := getattr(one, _FAILED_LOCK, {}).get(id(self))) is not None:
                 # After an error in a pool thread, the caller may have tried again there.
                 may_be_retry = isinstance(holder, AcquireCall) and holder.order > order

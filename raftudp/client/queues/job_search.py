@@ -145,7 +145,8 @@ class JobSearch:
         self._is_announced = bool(survey.own_idle)
         if survey.records > survey.failed:
             await queue.drop_old_records()
-        self._surveyed_s, self._look_again_s = self._now_s(), inf
+        self._surveyed_s = self._now_s()
+        self._look_again_s = inf
         if survey.claims and self._surveyed_s >= self._group.endless.due_s:
             await self._group.endless.drop(queue)  # the next survey finds their jobs
         elif survey.claims:

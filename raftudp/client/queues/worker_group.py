@@ -78,7 +78,12 @@ class WorkerGroup:
         with self._lock:
             self._searching.discard(worker)
             # If each worker wakes two others, a thousand workers are awake after ten steps.
-            wanted = 2 if knows_more else 0 if self._searching else 1
+            if knows_more:
+                wanted = 2
+            elif self._searching:
+                wanted = 0
+            else:
+                wanted = 1
             for _ in range(min(wanted, self._resting)):
                 self._resting -= 1
                 self._wake()

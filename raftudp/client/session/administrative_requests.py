@@ -132,9 +132,11 @@ class PendingAction(PendingRequest):
                 repeat = partial(self._repeat, attempt)
                 tries = attempt.times_sent
                 attempt.response_timer = expect(attempt.server, delivery, tries, repeat, now_us)
-                attempt.is_due, attempt.times_sent = False, tries + 1
+                attempt.is_due = False
+                attempt.times_sent = tries + 1
         if self._is_challenge_due and (server := self.choose_server(self.requests.search.leader)):
-            self._is_challenge_due, self._challenger = False, server
+            self._is_challenge_due = False
+            self._challenger = server
             delivery = transport.send(server.address, ChallengeRequest(self.number), now_us)
             self.response_timer = expect(server, delivery, self.tries, self._want_challenge, now_us)
             self.tries += 1

@@ -161,7 +161,8 @@ class WatchedServers:
         if not window.has_work:
             return
         if now_us >= self._burst_end_us:
-            self._burst_end_us, self._burst_left = now_us + BURST_INTERVAL_US, REQUESTS_PER_BURST
+            self._burst_end_us = now_us + BURST_INTERVAL_US
+            self._burst_left = REQUESTS_PER_BURST
         repeated = window.take_repetitions(now_us)
         new = window.take_new(now_us, self._burst_left)
         self._burst_left -= len(new)
@@ -351,7 +352,8 @@ class PendingChanges(PendingRequest):
         equals = self._equals
         self._equals = []
         for equal in equals:
-            equal._first, equal.wanted = None, equal.wanted._replace(wait_ms=0)
+            equal._first = None
+            equal.wanted = equal.wanted._replace(wait_ms=0)
             equal.enqueue()
 
     def send(self, now_us: int) -> None:
@@ -422,7 +424,8 @@ class PendingChanges(PendingRequest):
         assert self.response_timer is not None
         theirs = server.told_cluster
         if probed_us is None:
-            self._late_at, self._late_count = server, self._late_count + 1
+            self._late_at = server
+            self._late_count += 1
         elif (server.answered_us or -1) < probed_us:
             self._watched.note_silence(server, self.response_timer.checked_us)
             self._avoid(server)
@@ -431,7 +434,8 @@ class PendingChanges(PendingRequest):
             self.without_changes.add(server.address)
             self._avoid(server)
         else:
-            self._late_at, self._late_count = server, self._late_count + 1
+            self._late_at = server
+            self._late_count += 1
             self._watched.current = self._watched.current or server
         self.stop_waiting()
         self.repeat()
@@ -495,7 +499,8 @@ class PendingChanges(PendingRequest):
             self._watched.failed_leader = server
         self.avoided.add(server.address)
         self._watched.searching.pop(self, None)
-        self._late_at, self._late_count = None, 0
+        self._late_at = None
+        self._late_count = 0
         self.stop_waiting()
         if self._held:  # only the same replica can continue within a revision
             self._begin_again()
@@ -509,8 +514,11 @@ class PendingChanges(PendingRequest):
         that late answers for the previous position are ignored.
         """
         self.renumber()
-        self._place, self._held_from = place, server
-        self._late_at, self._late_count, self._due_us = None, 0, 0
+        self._place = place
+        self._held_from = server
+        self._late_at = None
+        self._late_count = 0
+        self._due_us = 0
 
     def _is_asking(self, server: KnownServer) -> bool:
         """Whether `server` is the server that this request currently waits for or will be resent

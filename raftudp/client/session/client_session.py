@@ -339,11 +339,11 @@ class Session:
     ) -> None:
         """Record what an answer shows about the servers, also if no request waits for it."""
         if server is not None and isinstance(answer, HelloAnswer | StatusAnswer):
-            if (
-                answer.protocol >= RECENT_PROTOCOL
-                if isinstance(answer, HelloAnswer)
-                else not is_too_old(answer.version)
-            ):
+            if isinstance(answer, HelloAnswer):
+                is_recent = answer.protocol >= RECENT_PROTOCOL
+            else:
+                is_recent = not is_too_old(answer.version)
+            if is_recent:
                 server.checked_process = source.process
         if isinstance(answer, HelloAnswer):
             self._receive_hello(server, source, answer, now_us)

@@ -220,7 +220,9 @@ class FastPathSession(Session):
             request.number = next(self._numbers)
             get = GetRequest(request.number, operation.key)
             message = Read(stale=False, gets=(get,))
-        request.asked_us, request.message, timers = now_us, message, self._response_timers
+        request.asked_us = now_us
+        request.message = message
+        timers = self._response_timers
         early_us = now_us + timers.early.calls.wait_us(type(message), now_us)
         request.due_us = min(early_us, now_us + timers.soonest_us, request.deadline_us)
         return path.leader.address, cluster, message
@@ -265,7 +267,8 @@ class FastPathSession(Session):
         seen = self._requests.seen_keys
         leader = path.leader
         seen.highest = max(seen.highest, revision)
-        leader.answered_us, leader.unanswered_count = now_us, 0
+        leader.answered_us = now_us
+        leader.unanswered_count = 0
         self._response_timers.answered(leader, request.asked_us)
         calls = self._response_timers.early.calls
         calls.note_answer(type(request.message), request.asked_us, now_us)

@@ -150,7 +150,8 @@ class LeaderSearch:
     def verify(self, now_us: int) -> None:
         """Search even if a leader is known. Requests go to that leader until another is found."""
         if self.leader is not None and (not self._is_doubted or self._is_busy):
-            self._is_doubted, self._is_busy = True, False
+            self._is_doubted = True
+            self._is_busy = False
             self._rounds = 0
         self.want(now_us)
 
@@ -232,7 +233,8 @@ class LeaderSearch:
     def _restart_after(self, pause_us: int, now_us: int) -> None:
         if self._round_timer is not None:
             self._round_timer.cancel()
-        self._rounds, self._is_round_unanswered = 0, False
+        self._rounds = 0
+        self._is_round_unanswered = False
         spread_us = retry_us(0, self._random, pause_us)
         self._round_timer = self._timers.schedule(now_us + spread_us, self._ask_round)
 
@@ -266,7 +268,8 @@ class LeaderSearch:
                 # A leader that is not open gets no requests, so only an unanswered Hello shows that
                 # it is gone.
                 if server is self.leader:
-                    self._is_doubted, self._is_busy = True, False
+                    self._is_doubted = True
+                    self._is_busy = False
             self._ask(server, now_us)
         soonest_us = self._round_trips.timeout_us
         slow_us = min(self._rounds * SLOWER_US_PER_ROUND, SLOW_ROUND_US_MAXIMUM)

@@ -61,7 +61,8 @@ class HighWaterMark:
         """Reset the mark for a new recovery epoch. The old mark is kept in `before_recovery`,
         unless the cluster was replaced by another.
         """
-        self.highest, self.before_recovery = 0, self.minimum if is_same_cluster else 0
+        self.before_recovery = self.minimum if is_same_cluster else 0
+        self.highest = 0
 
 
 class StaleRead:

@@ -83,9 +83,10 @@ class OldReplicas:
         requests = self._requests
         text = f"not done: {too_old_text(server.name or server.address, version)}"
         leads = server is requests.search.leader
-        for write in list(requests.by_handle.values()) if leads else ():
-            if isinstance(write, PendingWrite) and not write.may_have_arrived:
-                write.writes.finish(write, NotDone(text))
+        if leads:
+            for write in list(requests.by_handle.values()):
+                if isinstance(write, PendingWrite) and not write.may_have_arrived:
+                    write.writes.finish(write, NotDone(text))
         for request in requests:
             timer = request.response_timer
             is_there = leads if request.is_for_leader else timer and timer.server is server

@@ -138,7 +138,8 @@ class PendingRequests:
                 taken = window.take_repetitions(now_us) + window.take_new(now_us)
                 self.queue |= dict.fromkeys(taken)
         if self.leaderless and self.search.leader is not None:
-            self.queue, self.leaderless = self.leaderless | self.queue, {}
+            self.queue = self.leaderless | self.queue
+            self.leaderless = {}
         if self.queue:
             queue = self.queue
             self.queue = {}
@@ -341,7 +342,8 @@ class PendingRequest(PendingOperation):
         """
         self.stop_waiting()
         self.requests.by_number.pop(self.number, None)
-        self.number, self.tries = next(self.requests.numbers), 0
+        self.number = next(self.requests.numbers)
+        self.tries = 0
         self.requests.by_number[self.number] = self
 
     def stop_waiting(self) -> None:

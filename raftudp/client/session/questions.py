@@ -289,7 +289,8 @@ def expect_answers(
         if question.response_timer is None or question.response_timer.server is not server:
             question.asked_us = now_us
         question.tries += 1
-        question.response_timer, question.is_pausing = timer, False
+        question.response_timer = timer
+        question.is_pausing = False
 
 
 class PendingGet(PendingQuestion):

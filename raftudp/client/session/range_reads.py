@@ -196,7 +196,8 @@ class PendingRange(PendingQuestion):
         else:
             # A repeated request can start a second series, with other ends of the pages. So a page
             # is used only if it begins exactly where the keys end so far.
-            self._early[answer.start], self._server = answer, server
+            self._early[answer.start] = answer
+            self._server = server
             while not self.is_ended and (page := self._early.pop(self._start, None)):
                 if self._fits(page):
                     self._add(page, now_us)
@@ -234,7 +235,8 @@ class PendingRange(PendingQuestion):
         is_first = self._first is None
         self._first = self._first or page
         total, keys, _ = page.page
-        self._revision, self._more = page.revision, 0 < len(keys) < total
+        self._revision = page.revision
+        self._more = 0 < len(keys) < total
         if keys:
             self._keep(page)
         if not self._needs_more:
@@ -299,7 +301,8 @@ class PendingRange(PendingQuestion):
         self.requests.queue.pop(self, None)
         self.requests.leaderless.pop(self, None)
         self.window.remove(self, is_answered=True)
-        self.window, self._turn_us = window, None
+        self.window = window
+        self._turn_us = None
         window.add(self, self.submitted_us)
 
     def _set_deadline(self, now_us: int) -> None:

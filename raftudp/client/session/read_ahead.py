@@ -144,7 +144,8 @@ class ReadAhead:
             self._timer = self._timers.schedule(now_us + CHECK_US, self._check)
 
     def _check(self, _now_us: int) -> None:
-        self._timer, self._size_bytes = None, 0
+        self._timer = None
+        self._size_bytes = 0
         for reference, paused in list(self._paused.items()):
             watch = reference()
             if watch is None or watch.is_closed:

@@ -257,7 +257,8 @@ class Roster:
             return False
         is_new_epoch = self.cluster is not None
         self.cluster = cluster
-        self._is_lost, self._replacement = False, None
+        self._is_lost = False
+        self._replacement = None
         if is_new_epoch:
             for server in self.servers.values():
                 server.is_open = False
@@ -277,7 +278,8 @@ class Roster:
             self.forget_process(server)
             server.process = source.process
             self._by_process[source.process] = server
-        server.is_open, server.told_leader = answer.is_open, answer.leader
+        server.is_open = answer.is_open
+        server.told_leader = answer.leader
         if source.cluster is None:
             self._note(server, Condition.EMPTY)
         elif not answer.leader.name:  # after a restart it does not know yet whether it is open
@@ -361,7 +363,8 @@ class Roster:
                     server.member_address = member.address
                     return server
         server = self.server_at(member.address)
-        server.name, server.member_name = server.name or member.name, member.name
+        server.name = server.name or member.name
+        server.member_name = member.name
         return server
 
     def _reaches(self, server: KnownServer, member: Member | LeaderHint) -> bool:
@@ -400,7 +403,8 @@ class Roster:
             for member in membership.members:
                 if self.is_address_of(server.address, member):
                     server.member_address = member.address
-                    server.name, server.member_name = server.name or member.name, member.name
+                    server.name = server.name or member.name
+                    server.member_name = member.name
 
     def server_at(self, address: str) -> KnownServer:
         """Return the server at an address. It is added if it is unknown."""
@@ -510,7 +514,8 @@ class Roster:
     def explain_silence(self, address: str) -> NoAnswer:
         """Why this one server did not answer, as far as is known."""
         error = self._error([KnownServer(address, configured=False)], [], is_directed=True)
-        error._send_error, error._aliases = self.send_error(address), self.aliases_of(address)
+        error._send_error = self.send_error(address)
+        error._aliases = self.aliases_of(address)
         return error
 
     def _error(

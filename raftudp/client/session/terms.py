@@ -67,7 +67,8 @@ class Terms:
         term = rising_term(status.cluster, led)
         cluster_id = status.cluster.cluster_id
         if term >= self.latest.get(cluster_id, 0):
-            self.latest[cluster_id], self._latest_us = term, now_us
+            self.latest[cluster_id] = term
+            self._latest_us = now_us
         if server is not None:
             self._told[server.address] = term
 

@@ -169,7 +169,8 @@ class RequestWindow(Generic[T]):
         if submitted_us is not None and is_oldest:
             waited_us = self._now_us - submitted_us
             if waited_us >= GIVEN_UP_US_MINIMUM:
-                self._given_up_us, self._wait_us_maximum = self._now_us, waited_us // 2
+                self._given_up_us = self._now_us
+                self._wait_us_maximum = waited_us // 2
 
     def take_repetitions(self, now_us: int) -> list[T]:
         """The requests to send again now."""

@@ -63,11 +63,9 @@ def differences(value: Any, copy: Any, *, as_base_class: bool = False) -> list[V
         return _in_dicts(value, copy)
     if isinstance(copy, SEQUENCES + SETS) and isinstance(value, SEQUENCES + SETS):
         return _in_collections(value, copy)
-    return (
-        []
-        if is_equal(value, copy) or _is_alike(value, copy)
-        else [ValueDifference((), value, copy)]
-    )
+    if is_equal(value, copy) or _is_alike(value, copy):
+        return []
+    return [ValueDifference((), value, copy)]
 
 
 def has_complete_equality(described: inspect.Type, outer: tuple[type, ...] = ()) -> bool:

@@ -120,7 +120,8 @@ class UnknownFields:
         old = self._by_identity[id(value)] = _OldPart(value, parsed, {}, {}, has_unknown=False)
         places: dict[Any, Any] = {}
         if isinstance(parsed, list) and _is_collection(value):
-            old.items, old.written = list(map(contents_of, value)), _written(value)
+            old.items = list(map(contents_of, value))
+            old.written = _written(value)
             if any(isinstance(one, _NESTED) for one in parsed):
                 places = places_read(self._form.kind, path, value, parsed)
         else:
@@ -149,7 +150,8 @@ class UnknownFields:
         by their stored JSON.
         """
         while is_root_model(value):
-            value, path = value.root, (*path, PathStep(value, "root"))
+            path = (*path, PathStep(value, "root"))
+            value = value.root
         if (nested := _nested_parts(value, parsed)) is None:
             return
         old = self._by_identity.get(id(value), old)  # an object keeps its fields if it moves
@@ -169,11 +171,11 @@ class UnknownFields:
                 inner = old.inner
                 is_array = isinstance(parsed, list)
                 for key, unknown in old.unknown.items():
-                    if (
-                        isinstance(key, int) and key >= len(parsed)
-                        if is_array
-                        else key not in parsed
-                    ):
+                    if is_array:
+                        is_missing = isinstance(key, int) and key >= len(parsed)
+                    else:
+                        is_missing = key not in parsed
+                    if is_missing:
                         self._additions[type(value), key].append((parsed, unknown))
         for name, part in nested:
             if name in places:
@@ -187,10 +189,13 @@ class UnknownFields:
             return False
         if isinstance(value, SETS):
             return Counter(items) == Counter(old.items)
-        return items == old.items and all(
-            (same := self._by_identity.get(id(item))) is None or same is old.inner.get(index)
-            for index, item in enumerate(value)
-        )
+        if items != old.items:
+            return False
+        for index, item in enumerate(value):
+            same = self._by_identity.get(id(item))
+            if same is not None and same is not old.inner.get(index):
+                return False
+        return True
 
     def _equal_items(
         self, old: _OldPart, nested: list[tuple[int, Any]], items: list[object]

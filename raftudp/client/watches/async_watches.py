@@ -109,7 +109,8 @@ class TaskMirror(MirrorState[AsyncWatch, K, V]):
             raise ClientError(RESTARTING)
 
     def _restart(self) -> None:
-        self._is_restarting, self._failure = True, None
+        self._is_restarting = True
+        self._failure = None
         self._reset()
         self._task = asyncio.create_task(self._follow())
         self._task.add_done_callback(lambda _: self._has_tried.set())

@@ -128,7 +128,8 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
 
     def _close_copy(self) -> None:
         """Close the mirror in a forked process. The parent's watch goes on."""
-        self._is_closed, self._lock = threading.Event(), threading.Lock()
+        self._lock = threading.Lock()
+        self._is_closed = threading.Event()
         self._is_closed.set()
         self._fork_count = fork_count()
 
@@ -155,7 +156,8 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
     def get(self, key: str | K, default: object = None) -> object:
         """The value of `key`, or `default` if it is absent."""
         self._require_current()
-        value = self._items.get(wanted := self._form.key(key), NO_VALUE)
+        wanted = self._form.key(key)
+        value = self._items.get(wanted, NO_VALUE)
         if value is not NO_VALUE:
             return value
         meant = self._form.likely_meant(wanted, self._watch._progress.prefix)
@@ -309,7 +311,8 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
                     items.pop(key, None)
                 else:
                     items[key] = value
-            self._items, self._source = items, watch
+            self._items = items
+            self._source = watch
             if is_new or watch.is_current:
                 self._current_us = boot_us()
         return is_new or bool(changes)
@@ -425,7 +428,8 @@ class ThreadMirror(MirrorState[Watch, K, V]):
                 return
             else:
                 if self._is_forked or self._source is None:
-                    self._is_restarting, self._failure = True, None
+                    self._is_restarting = True
+                    self._failure = None
                     self._reset()
                 self._thread.start()
             self._is_deferred = False
