@@ -62,10 +62,12 @@ class SeenServer(NamedTuple):
             return f"{address} can't be resolved: {self.unresolved}"
         if send_errors := send_errors_of([self.report]):
             return HINT_CANT_SEND.format(unsent=with_errors(send_errors))
+
         if answer is None:
             return f"{at} {'refuses UDP' if self.is_closed else 'does not answer over UDP'}"
         if answer.cluster is None:
             return f"{at} answers, and is empty"
+
         leader = f"follows {answer.leader.name}" if answer.leader.name else "hears no leader"
         role = "leads" if answer.role == "leader" else leader
         return f"{at} answers, and {role} in the cluster {answer.cluster.cluster_id.hex()}"
@@ -94,6 +96,7 @@ class ClientView(NamedTuple):
         silent = [one for one in self.servers if one.report.answer is None]
         error = self.read_error
         read = "A read fails" if error else "A read works"
+
         if not answers:
             return Finding("", f"{read}, and no server answers.").then(self._silence(silent))
         if len({one.cluster.cluster_id for one in answers if one.cluster}) > 1:
@@ -101,6 +104,7 @@ class ClientView(NamedTuple):
             return Finding("other-cluster", problem, "Name the servers of only one cluster.")
         if error is None and not silent:
             return Finding("none", f"{read}, and all servers answer this client.")
+
         found = Finding("", f"{read}: {error.without_advice}." if error else f"{read}.")
         # The cluster has named its members, so only the other addresses can be mistakes.
         if strangers := [one for one in silent if one.report.name is None]:
@@ -113,6 +117,7 @@ class ClientView(NamedTuple):
                 " and that the network admits UDP: a client must reach every member."
             )
             found = found.then(Finding("members-down", step))
+
         if error is None:
             return found
         return found._replace(cause=error.finding.cause if error.finding else "no-answer")
@@ -124,8 +129,10 @@ class ClientView(NamedTuple):
         send_errors = send_errors_of(one.report for one in servers)
         if len(send_errors) == len(servers):
             return CANT_SEND.found(unsent=with_errors(send_errors))
+
         resolved = [one for one in servers if not one.unresolved]
         silent = [one for one in resolved if not one.is_closed]
+
         checks = []
         if unresolved := {one.report.server: one.unresolved for one in servers if one.unresolved}:
             advice = resolve_advice(unresolved, is_in_pod=self.is_in_pod)
@@ -140,6 +147,7 @@ class ClientView(NamedTuple):
             checks += [_KEY.format(other="cluster"), "Firewalls must admit UDP to the replicas."]
         if resolved:
             checks.append("The replicas must run, at these addresses and ports.")
+
         if silent:
             cause = "no-answer"
         elif resolved:

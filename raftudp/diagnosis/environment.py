@@ -30,15 +30,18 @@ def places_of(
     """
     key = None if key_file is None else str(key_file)
     places = Places(_absolute(marker), _absolute(key))
+
     parent = os.getppid() if parent_process is None else parent_process
     given = (marker, key)
     settings = (environment.get("RAFTUDP_MARKER"), environment.get("RAFTUDP_KEY_FILE"))
     if parent != 0 or marker is None or not marker.startswith(CONFIG_MAP) or given != settings:
         return places
+
     try:
         servers = parse_named_servers(environment.get("RAFTUDP_SERVERS", ""))
     except ConfigurationError:
         return places
+
     names = [name for name, _ in servers]
     this_pod = environment.get("HOSTNAME", "")
     # The pod of a Job ends with its command.

@@ -137,6 +137,7 @@ def _objection(evidence: Evidence, plan: plans.RepairPlan) -> Finding | None:
     if isinstance(plan, plans.InitAfterLoss | plans.Recover | plans.FinishRecovery):
         if found := versions.objection_to_new_epoch(evidence.answers.values()):
             return found
+
     match plan:
         case plans.Init(site):
             return _init(evidence, site)
@@ -206,6 +207,7 @@ def _with_versions(evidence: Evidence) -> Finding:
     answers = evidence.answers.values()
     if stopped := versions.stopped_rollout(answers):
         return stopped
+
     found = _cluster(evidence)
     if not found.is_loss and (names := versions.left_behind(evidence)):
         behind = advice.LEFT_BEHIND.found(servers=names)
@@ -215,6 +217,7 @@ def _with_versions(evidence: Evidence) -> Finding:
         if is_symptom or not found.is_urgent or found.cause == "members-apart":
             return behind
         return found.then(behind._replace(cause=""))
+
     if not found.is_urgent and (unusable := versions.unusable_cluster(answers)):
         return found._replace(footnote=f"{found.footnote}\n{unusable}".strip())
     return found
@@ -232,6 +235,7 @@ def _split_brain(evidence: Evidence) -> Finding | None:
     serving = [one for one in opened if any(a.leader.name for a in sides[one].values())]
     if len(sides) < 2 or not serving:
         return None
+
     names = {one: Names(answer.name for answer in side.values()) for one, side in sides.items()}
     latest = max(opened, key=lambda one: one.epoch)
     if old := [c for c in sides if c.cluster_id == latest.cluster_id and c.epoch < latest.epoch]:
@@ -243,6 +247,7 @@ def _split_brain(evidence: Evidence) -> Finding | None:
             epoch=latest.epoch,
             effect="clients can write there" if is_written else "stale reads can return it",
         )
+
     if len(serving) < 2:
         ours = serving[0]
         others = [one for one in sides if one.cluster_id != ours.cluster_id]
@@ -254,6 +259,7 @@ def _split_brain(evidence: Evidence) -> Finding | None:
             others=names[ours],
             cluster_id=ours.cluster_id,
         )
+
     texts = [f"{names[c]} (cluster {c.cluster_id.hex()}, at {Names(sides[c])})" for c in serving]
     return advice.TWO_CLUSTERS.found(sides="; ".join(texts))
 
@@ -261,12 +267,14 @@ def _split_brain(evidence: Evidence) -> Finding | None:
 def _cluster(evidence: Evidence) -> Finding:
     if split := _split_brain(evidence):
         return split
+
     if evidence.newest:
         found = _interrupted_recovery(evidence) or _with_data(evidence)
     else:
         found = _without_data(evidence)
     if evidence.without_pod and not any(pod.is_waiting for pod in evidence.pods.values()):
         found = _members_without_pods(evidence)
+
     here = evidence.processes
     if evidence.is_beside_up and found.cause in {"members-apart", "member-apart"}:
         found = found._replace(step=advice.ASK_UP)  # one machine has no firewall between them
@@ -274,17 +282,21 @@ def _cluster(evidence: Evidence) -> Finding:
         if not (here and here.stopped) and (reason := _reason_for_silence(evidence)):
             # What a server has seen comes before the general advice.
             found = found._replace(step="").then(reason._replace(step=reason.step or found.step))
+
     found = _with_pods(_with_restart(found, evidence), evidence).then(_blocked_join(evidence))
     found = _with_low_limits(found, evidence).then(_waiting_stop(evidence))
+
     if here is None:
         return found
     if names := here.misconfigured:
         return advice.WRONG_SETTINGS.found(servers=names, failure=here.failures[names[0]])
+
     if here.paused or here.cut_off:
         case = advice.PAUSED if here.paused else advice.CUT_OFF
         found = _with_fault(found, case.found(evidence.site, here.paused or here.cut_off))
     for name, failure in here.failures.items():
         found = found.then(advice.PROCESS_FAILED.found(servers=[name], failure=failure))
+
     if found.is_loss and here.set_aside:
         folders = advice.SET_ASIDE.found(folders=", ".join(here.set_aside))
         return found._replace(footnote=f"{found.footnote}\n{folders}".strip())
@@ -312,23 +324,29 @@ def _with_data(evidence: Evidence) -> Finding:
     leader = evidence.leader
     if evidence.silent_leader and evidence.silent_leader in evidence.unreached:
         return _at_addresses(advice.LEADER_UNREACHED, evidence, [evidence.silent_leader])
+
     is_reported = "quorum-lost" in evidence.states and not voters.have_majority()
     # To the replicas, a server whose data ended with its process is only unreachable.
     if is_reported or (evidence.gone and voters.is_quorum_lost()):
         return _quorum_lost(evidence)
+
     heard = [n for n in voters.silent if _is_heard(evidence, n) and evidence.runs(n) is not False]
     if len(voters.answering) + len(heard) < voters.needed:
         return _no_majority(evidence, voters)
+
     machines = {evidence.names[at]: stopped_machine(one) for at, one in evidence.diagnoses.items()}
     if stopped := next(filter(None, machines.values()), None):
         return stopped.finding(
             [name for name in machines if machines[name] == stopped], evidence.site
         )
+
     if leader is None:
         return _no_leader(evidence, voters)
+
     found = next(filter(None, _with_leader(evidence, leader)))
     if not (refused := list(_refused_files(evidence))):
         return found
+
     files = reduce(Finding.then, [*refused, advice.REPAIR_FILES.found()])
     # Another problem can last for days, and must not hide that a removed user still gets in.
     is_worse = found.cause not in (advice.WORKS.cause, advice.CERTIFICATE_EXPIRING.cause)
@@ -410,6 +428,7 @@ def _or_recover(found: Finding, evidence: Evidence) -> Finding:
 def _no_majority(evidence: Evidence, voters: Voters) -> Finding:
     if not voters.silent:  # the replicas will soon report a lost quorum
         return advice.TOO_FEW_VOTERS.found()
+
     # The silent members may be a majority that works, behind a firewall or in another site.
     hidden = [name for name in voters.silent if evidence.runs(name) is not False]
     may_work = not (evidence.processes or evidence.is_beside_up) and len(hidden) >= voters.needed
@@ -422,6 +441,7 @@ def _no_majority(evidence: Evidence, voters: Voters) -> Finding:
         members=len(evidence.members),
         needed=voters.needed,
     )
+
     if voters.is_quorum_lost():  # starting the silent members is not enough
         return found._replace(is_urgent=False)
     if evidence.processes or evidence.is_beside_up or not voters.answering:
@@ -434,15 +454,19 @@ def _no_leader(evidence: Evidence, voters: Voters) -> Finding:
     if cut_off and max(1, len(set(voters.answering) - set(cut_off))) < voters.needed:
         # No election can succeed, so there is no reason to wait for one.
         return advice.MEMBERS_APART.found(servers=voters.answering)._replace(is_urgent=True)
+
     if evidence.silent_leader:
         found = _at_addresses(advice.LEADER_SILENT, evidence, [evidence.silent_leader])
         return found if evidence.has_waited else found._replace(cause=advice.ELECTION.cause)
+
     # Present silence outranks an earlier pause.
     is_apart = evidence.diagnoses and all(map(evidence.is_cut_off, evidence.diagnoses))
     if not is_apart and (slow := _delay(evidence) or _long_round_trip(evidence)):
         return advice.SLOW_ELECTION.found(servers=slow.servers).then(slow)
+
     if not evidence.has_waited:
         return advice.ELECTION.found()
+
     for address, name in evidence.names.items():
         is_silence = evidence.is_cut_off(address) or _reason_for_silence(evidence)
         if (refusals := evidence.refused_votes(address)) and not is_silence:
@@ -472,16 +496,19 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
         yield _not_open(evidence, leader)
     yield reported_restore(evidence)
     yield differing_machines(evidence)
+
     newer, _ = parse_reported_version(leader.version)
     for name, answer in answers.items():
         version, _ = parse_reported_version(answer.version)
         if answer.state == replica_states.CATCHING_UP and is_later(newer, version):
             yield advice.MEMBER_OUTDATED.found(servers=[name], version=version, newer=newer)
+
     yield _full_store(evidence, leader.name)
     yield _waiting_writes(evidence, leader.name)
     yield from _absent_members(evidence, leader)
     if expired := [each for each in evidence.certificates if each.has_expired]:
         yield expiring_certificate(expired)
+
     yield from _running_twice(evidence, leader)
     for name, answer in answers.items():
         if answer.is_dismissed:
@@ -491,22 +518,26 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
             is_new = evidence.is_on_kubernetes and answer.uptime_s < JUST_STARTED_S
             case = advice.STARTED_CATCHING_UP if is_new else advice.CATCHING_UP
             yield case.found(servers=[name])
+
     yield _frequent_elections(evidence, leader.name)
     yield _delay(evidence)
     yield _long_round_trip(evidence)
     yield _all_followers_slow(leader)
+
     lacks_much = leader.name in evidence.figure(LAG_BYTES)  # a few entries can have megabytes
     most = max((follower.lag_entries for follower in leader.followers), default=0)
     for name, _index, lag, rtt_us, _heard_us in leader.followers:
         if (rtt_us or 0) > SLOW_US or lag > LAG_ENTRIES or (lacks_much and lag == most > 0):
             yield advice.SLOW_MEMBER.found(servers=[name], ms=(rtt_us or 0) / 1000, lag=lag)
     yield _followers_behind(evidence, leader.name)
+
     if evidence.certificates:
         yield expiring_certificate(evidence.certificates)
     for report in evidence.backups:
         if report.has_failed or report.is_overdue:
             case = advice.BACKUP_FAILED if report.has_failed else advice.BACKUP_OVERDUE
             yield case.found(it=report)
+
     ages = " ".join(report.text for report in evidence.backups)
     yield advice.WORKS.found(leader=leader.name)._replace(step=ages)
 
@@ -583,6 +614,7 @@ def _waiting_writes(evidence: Evidence, leader: str) -> Finding | None:
     wait_us = evidence.figure(COMMIT_WAIT).get(leader, 0)
     if not wait_us and (not lagging or len(heard - lagging) >= voters.needed):
         return None
+
     reason = (
         _disks_behind(evidence)
         or _followers_behind(evidence, leader)
@@ -592,6 +624,7 @@ def _waiting_writes(evidence: Evidence, leader: str) -> Finding | None:
     )
     problem = f"{advice.WRITES_WAIT.problem} {reason.problem}"
     found = reason._replace(problem=problem, is_urgent=True)
+
     if apart := [name for name in running if name not in heard | lagging]:
         found = found.then(advice.ALSO_APART.found(servers=apart))
     if down := [n for n in evidence.silent if n in evidence.members and n not in running]:
@@ -615,6 +648,7 @@ def _absent_members(evidence: Evidence, leader: StatusAnswer) -> Iterator[Findin
     """The findings about servers that this client or the leader does not hear."""
     answers = evidence.answers
     members = Names(evidence.members)
+
     # A member that receives nothing still asks for votes. It works only if it answers the leader.
     unreached = [n for n in members if n in evidence.unreached and _is_heard(evidence, n)]
     if missing := [name for name in evidence.silent if name in members and name not in unreached]:
@@ -627,9 +661,11 @@ def _absent_members(evidence: Evidence, leader: StatusAnswer) -> Iterator[Findin
         yield _missing(case, evidence, missing)
     if unreached:
         yield _at_addresses(advice.MEMBER_UNREACHED, evidence, unreached)
+
     outside = [name for name in evidence.silent if name not in leader.membership.dismissed]
     if outside and len(members) < SAFE_MEMBERS:
         yield _missing(advice.ONLY_COPY, evidence, outside, members=members, leader=leader.name)
+
     if apart := [n for n in evidence.heard_us if n in answers and not _is_heard(evidence, n)]:
         yield versions.ignored_members(leader, [answers[name] for name in apart])
         if evidence.figure(DISK_WAIT).keys() >= set(apart):
@@ -825,6 +861,7 @@ def _delay(evidence: Evidence) -> Finding | None:
         return throttled
     if behind := _disks_behind(evidence):
         return behind
+
     slow = {name: us for name, us in evidence.figure("disk_write_us").items() if us > SLOW_DISK_US}
     if slow:
         seconds = max(slow.values()) / 1e6
@@ -834,6 +871,7 @@ def _delay(evidence: Evidence) -> Finding | None:
             pause_s = max(pauses[name] for name in slow) / 1e6
             return advice.DISK_OR_PAUSE.found(servers=slow, seconds=seconds, pause=pause_s)
         return advice.SLOW_DISK.found(servers=slow, seconds=seconds)
+
     dropping = evidence.figure("dropped_ago_us")
     for name, wait_us in evidence.figure("request_wait_us").items():
         if wait_us > LONG_WAIT_US or name in dropping:
@@ -841,6 +879,7 @@ def _delay(evidence: Evidence) -> Finding | None:
             return advice.TOO_MANY_REQUESTS.found(
                 servers=[name], seconds=wait_us / 1e6, dropped=dropped
             )
+
     for name, pause_us in evidence.figure("pause_us").items():
         if pause_us > LONG_PAUSE_US:
             used = evidence.figure("pause_cpu_us").get(name, 0) / 1e6
@@ -853,6 +892,7 @@ def _frequent_elections(evidence: Evidence, leader: str) -> Finding | None:
     ago_us = min(evidence.figure(recent_figures.ELECTION_AGO).values(), default=0)
     if count < MANY_ELECTIONS or ago_us > CALM_US:
         return None
+
     if throttled := _throttling(evidence):
         reason = throttled
     elif pauses := evidence.figure(recent_figures.LONGEST_PAUSE):
@@ -863,6 +903,7 @@ def _frequent_elections(evidence: Evidence, leader: str) -> Finding | None:
     else:
         slow = _delay(evidence) or _long_round_trip(evidence)
         reason = slow or advice.ELECTIONS_UNEXPLAINED.found(leader=leader)
+
     minutes = recent_figures.RECENT_US // 60_000_000
     return advice.FREQUENT_ELECTIONS.found(count=count, minutes=minutes).then(reason)
 
@@ -898,8 +939,10 @@ def _without_data(evidence: Evidence) -> Finding:
         return _nobody_answers(evidence)
     if not silent:
         return _all_empty(evidence)
+
     if _is_new(evidence):
         return _missing(advice.NOT_ALL_STARTED, evidence, silent)
+
     found = _missing(advice.DATA_SILENT, evidence, silent)
     if evidence.states != {"total-loss"} or evidence.processes or evidence.still_heard(silent):
         return found
@@ -914,14 +957,17 @@ def _all_empty(evidence: Evidence) -> Finding:
         if (marker := evidence.marker) is None or evidence.processes is not None:
             return advice.NOT_CREATED.found(site)
         return _unfinished_creation(advice.CREATION_INTERRUPTED, site, marker.cluster.epoch)
+
     if states == {replica_states.NOT_INITIALISED} and evidence.earlier_cluster is None:
         if not evidence.marker_problem:
             return advice.MARKER_UNUSED.found(file=evidence.unused_marker)
         return advice.MARKER_UNREADABLE.found(why=evidence.marker_problem)
+
     elsewhere = _data_elsewhere(evidence)
     # `raftudp up` knows all servers, so its replicas will soon find out that all data is lost.
     if elsewhere and evidence.processes is None:
         return elsewhere
+
     # Replicas that wait for a server that has left never find out that all are empty.
     if not elsewhere and (
         "total-loss" in states or states == {replica_states.NOT_INITIALISED} or evidence.left
@@ -929,6 +975,7 @@ def _all_empty(evidence: Evidence) -> Finding:
         found = _total_loss(site, evidence.marker, evidence.used_cluster)
         is_recorded = evidence.marker or "total-loss" in states
         return found if is_recorded else found.then(advice.USED_BEFORE.found())
+
     case = advice.DATA_NOT_FOUND if evidence.has_waited else advice.DATA_SEARCH
     return case.found(site)
 
@@ -987,8 +1034,10 @@ def _nobody_answers(evidence: Evidence) -> Finding:
     if unresolved:
         found = advice.UNRESOLVED.found(evidence.site, map(evidence.names.__getitem__, unresolved))
         return found.then(_on_kubernetes(advice.NAMES_OF_PODS, evidence))
+
     if (send_errors := send_errors_of(evidence.reports)) and len(send_errors) == len(silent):
         return advice.CANT_SEND.found(servers=silent, unsent=with_errors(send_errors))
+
     if runs == {False}:
         case = advice.ALL_STOPPED if evidence.processes else advice.NOT_RUNNING
     else:
@@ -1012,6 +1061,7 @@ def _missing(case: Case, evidence: Evidence, silent: Sequence[str], **facts: obj
         and set(names) <= dict(evidence.site.servers).keys()
     ):
         how += f" at {Names(evidence.addresses[name] for name in names)}"  # they may run elsewhere
+
     found = case.found(
         evidence.site,
         names,
@@ -1020,6 +1070,7 @@ def _missing(case: Case, evidence: Evidence, silent: Sequence[str], **facts: obj
         silence=f"{names} {how}",
         **facts,
     )
+
     start = _start(evidence, names)
     return found.then(start._replace(problem="") if start and case is advice.ONLY_COPY else start)
 
@@ -1051,11 +1102,13 @@ def _start_by_hand(evidence: Evidence, silent: Sequence[str], stopped: list[str]
     if not names:
         heard = [name for name in silent if name in evidence.unreached]
         return _at_addresses(advice.IF_RUNNING, evidence, heard) if heard else None
+
     check = _at_addresses(advice.IF_ELSEWHERE if stopped else advice.IF_RUNNING, evidence, names)
     if not stopped:
         check = check.then(advice.PING.found(site, names))
         if not evidence.answers or _is_heard(evidence, names[0]):
             return check
+
     is_replaceable = _is_new(evidence) or (evidence.leader and Voters(evidence).have_majority())
     if any(answer.durability == "disk" for answer in evidence.answers.values()):
         case = advice.START_WITH_DISK
@@ -1100,6 +1153,7 @@ def _with_pods(found: Finding, evidence: Evidence) -> Finding:
     site = evidence.site
     if not pods:
         return found
+
     names = sorted(
         pods, key=lambda n: (n in evidence.answers, not pods[n].is_waiting, not pods[n].has_failed)
     )
@@ -1110,9 +1164,11 @@ def _with_pods(found: Finding, evidence: Evidence) -> Finding:
     if failed := [name for name in names if pods[name].has_failed]:
         logs = kubectl_command(site.places.namespace, "logs", failed[0], "--previous")
         reports.append(advice.POD_LOG.found(command=logs))
+
     case = advice.POD_NOT_CREATED if pods[names[0]].found is None else advice.POD_EVENTS
     last = case.found(site, names)
     service = _service(evidence)
+
     # Waiting pods may have data, so no advice that gives it up may remain.
     waiting = [name for name in evidence.silent if name in pods and pods[name].is_waiting]
     if not waiting and not _pods_explain(found, evidence):
@@ -1121,6 +1177,7 @@ def _with_pods(found: Finding, evidence: Evidence) -> Finding:
                 reports.insert(0, service)
         reports.append(advice.POD_DETAILS.found(command=last.command))
         return reduce(Finding.then, reports, found)
+
     absent = waiting or found.servers
     if outdated := [n for n in waiting if pods[n].is_outdated and not pods[n].lacks_node]:
         last = advice.PODS_OUTDATED.found(site, outdated)
@@ -1128,6 +1185,7 @@ def _with_pods(found: Finding, evidence: Evidence) -> Finding:
         how = "stopped, and will be started again" if waiting else "started"
         reports.insert(0, advice.PODS_STARTED.found(servers=absent, how=how))
         last = last._replace(problem="")
+
     told = reduce(Finding.then, [reports[0], service, *reports[1:], last])
     return told._replace(
         cause=found.cause, servers=tuple(absent), is_urgent=bool(waiting) or found.is_urgent
@@ -1197,6 +1255,7 @@ def _init(evidence: Evidence, site: Site) -> Finding | None:
             if answer.state != replica_states.NOT_INITIALISED
         ]
         return advice.INIT_SECOND.found(site, knowing, file=site.places.marker) if knowing else None
+
     if marker.state is MarkerState.CREATING:
         return _failed_creation(evidence, site, marker)
     if not evidence.joined and not evidence.silent:
@@ -1217,12 +1276,14 @@ def _failed_creation(evidence: Evidence, site: Site, marker: MarkerContent) -> F
     joined = evidence.joined
     if any(member.name not in answers for member in members):
         return None
+
     empty = [member for member in members if member.name not in joined]
     restarted = [
         member.name for member in empty if answers[member.name].instance_id != member.instance_id
     ]
     if not restarted or (joined and len(restarted) <= tolerated_failures(len(members))):
         return None
+
     found = advice.INIT_FAILED.found(
         site, cluster_id=marker.cluster.cluster_id, restarted=Names(restarted)
     )
@@ -1239,13 +1300,16 @@ def _init_after_loss(evidence: Evidence, site: Site) -> Finding | None:
     assert marker is not None, "the marker file names the lost cluster"
     if evidence.joined:
         return advice.INIT_NO_LOSS.found(site, evidence.joined)
+
     silent = [name for name, _ in site.servers if name not in evidence.answers]
     if not silent and (elsewhere := _data_elsewhere(evidence)):
         return _unchanged(elsewhere)
+
     if marker.state is not MarkerState.CREATING:  # otherwise it had no clients, and has no data
         silent = silent or evidence.may_have_data
     if not silent:
         return None
+
     if heard := evidence.still_heard(silent):
         return _at_addresses(advice.STILL_HEARD, evidence, heard)
     gone = sorted({*evidence.gone, *silent})
@@ -1268,6 +1332,7 @@ def _recover(evidence: Evidence, survivor: str) -> Finding | None:
     marker = evidence.marker
     gone = sorted(evidence.gone)
     assert marker is not None, "the marker file has the latest recovery epoch"
+
     if alive := [name for name in gone if name in evidence.joined]:
         return advice.NOT_GONE.found(servers=alive, options=" --gone ".join(alive))
     if not evidence.newest:
@@ -1276,6 +1341,7 @@ def _recover(evidence: Evidence, survivor: str) -> Finding | None:
                 servers=evidence.silent, names=", ".join(evidence.silent)
             )
         return _data_elsewhere(evidence) or _total_loss(site, marker)
+
     voters = Voters(evidence)
     best = evidence.newest[0]
     if not voters.is_quorum_lost() and voters.have_majority():
@@ -1285,14 +1351,17 @@ def _recover(evidence: Evidence, survivor: str) -> Finding | None:
             advice.RECOVERED_BEFORE if is_recovered and earlier != survivor else advice.HAS_QUORUM
         )
         return case.found(site, gone, survivor=earlier)
+
     newest = [answer.name for answer in evidence.newest]
     if silent := _blocking_recovery(evidence):
         return _silent_may_have_data(
             evidence, silent, survivor if survivor in newest else best.name
         )
+
     assert voters.is_quorum_lost(), "otherwise a majority answers, or silent members prevent it"
     if survivor in newest:
         return None
+
     mine = evidence.answers.get(survivor)
     what = "does not answer"
     if mine is not None:
@@ -1369,6 +1438,7 @@ def _wipe(evidence: Evidence, names: Collection[str]) -> Finding | None:
     stopped = evidence.processes.stopped if evidence.processes else ()
     holding = {name for name, answer in evidence.answers.items() if has_log(answer)}
     holding |= set(stopped) & set(evidence.may_have_data)
+
     voters = Voters(evidence)
     members = evidence.members or evidence.addresses
     voting = (
@@ -1376,14 +1446,17 @@ def _wipe(evidence: Evidence, names: Collection[str]) -> Finding | None:
     )
     needed = _majority_of(len(members))
     others = sorted(holding.difference(names))
+
     if holding.isdisjoint(names) or len(voting.difference(names)) >= needed:
         return None
     if voting.isdisjoint(names) and any(answer.name not in names for answer in evidence.newest):
         return None  # they don't vote, and another server has data that is as recent
+
     unknown = Names(sorted((members.keys() & evidence.may_have_data) - holding - set(names)))
     unless = f", unless {unknown} still {unknown:has|have} data" if unknown else ""
     case = advice.WOULD_LOSE_QUORUM if others else advice.WOULD_LOSE_ALL
     found = case.found(servers=others, unless=unless, needed=needed, members=len(members))
+
     startable = [name for name in stopped if name not in names]
     if startable and len(voting) >= needed:
         return found.then(advice.AVOID_LOSS.found(start=start_command(startable)))
@@ -1397,6 +1470,7 @@ def _replica(own: OwnState) -> Finding:
     """Diagnose a replica from its own state. The finding has no text if nothing is wrong."""
     if own.state == replica_states.NOT_INITIALISED and own.marker_problem:
         return advice.MARKER_UNREADABLE.found(why=own.marker_problem)
+
     if own.status.is_dismissed:
         found = advice.OWN_REMOVAL.found(own.site, [own.status.identity.name])
     elif own.state == "ready":
@@ -1409,6 +1483,7 @@ def _replica(own: OwnState) -> Finding:
         found = _own_copy(own)
     else:
         found = _not_ready(own)
+
     return found._replace(footnote="; ".join(filter(None, (found.footnote, own.marker_problem))))
 
 
@@ -1429,6 +1504,7 @@ def _not_ready(own: OwnState) -> Finding:
     members = [s.name for s in status.membership.members]
     heard = {status.identity.name, *own.heard}
     silent = [name for name in members or dict(own.site.servers) if name not in heard]
+
     if own.state == "no-quorum" and (own.is_new_pod or not own.has_waited):
         case = advice.OWN_NEW_POD if own.is_new_pod else advice.OWN_ELECTION
         return case.found(seconds=JUST_STARTED_S)
@@ -1440,6 +1516,7 @@ def _not_ready(own: OwnState) -> Finding:
             return advice.OWN_NO_LEADER.found(servers=members)
         which = {1: "one of them", len(silent): "them"}.get(missing, f"{missing} of them")
         return advice.OWN_MINORITY.found(servers=silent, which=which if silent[1:] else silent[0])
+
     if own.state == replica_states.NOT_INITIALISED:
         if status.is_everyone_empty and own.is_marker_known:
             unused = own.unused_marker if own.marker is None else ""
@@ -1473,11 +1550,13 @@ def _request(failed: FailedRequest) -> Finding:
     also_unsent = unsent and f". This machine can't send to {unsent}"
     if condition is Condition.NO_LEADER and (found := _too_few_answers(failed, also_unsent)):
         return found
+
     case = advice.ERRORS[condition]
     if condition is Condition.NO_LEADER and failed.leaderless_us >= LEADER_MISSED_US:
         case = advice.ERROR_MEMBERS_APART
     if leader := failed.silent_leader:
         case = advice.ERROR_LEADER_SILENT
+
     servers = [(server.name or UNKNOWN_NAME, server.address) for server in asked]
     addresses = {server.address for server in asked}
     if condition is Condition.SILENT and addresses <= failed.send_errors.keys():
@@ -1498,6 +1577,7 @@ def _request(failed: FailedRequest) -> Finding:
     elif condition is Condition.QUORUM_LOST and not holding and failed.answered == asked:
         case = advice.ERROR_DATA_ELSEWHERE
         servers.append((UNKNOWN_NAME, UNKNOWN_ADDRESS))
+
     ours = failed.cluster and failed.cluster.cluster_id.hex()
     hosts = failed.unresolved_hosts
     resolve = resolve_advice(failed.unresolved, is_in_pod=failed.is_in_pod)
@@ -1528,6 +1608,7 @@ def _too_few_answers(failed: FailedRequest, also: str) -> Finding | None:
     needed = _majority_of(len(members))
     if failed.is_directed or len(holding) >= needed:
         return None
+
     silent = Names(name for name in members if name not in answered)
     return advice.ERROR_NO_MAJORITY.found(
         servers=holding,

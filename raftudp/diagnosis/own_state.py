@@ -55,10 +55,12 @@ class OwnStateJudge:
         """Diagnose the replica's current state. The finding has no text if nothing is wrong."""
         if state != "no-quorum":
             self._leader_seen_us = self._clock()
+
         since_us = self._clock() - LEADER_MISSED_US
         has_waited = self._leader_seen_us <= since_us
         # A change of the advice is logged as a warning, so it must not fall into a normal election.
         as_of_us = self._clock() if has_waited else self._leader_seen_us
+
         own = OwnState(
             state,
             status,

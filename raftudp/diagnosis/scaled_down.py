@@ -22,6 +22,7 @@ def with_missing_pods(evidence: Evidence, without_pod: Collection[str]) -> Evide
     is_recorded = marker is not None and marker.state is not MarkerState.RECOVERING
     if not members:
         members = dict(marker.servers) if marker and is_recorded else evidence.addresses
+
     missing = [name for name in without_pod if name in members]
     left = [] if evidence.newest else [name for name in without_pod if name not in members]
     reports = [
@@ -31,6 +32,7 @@ def with_missing_pods(evidence: Evidence, without_pod: Collection[str]) -> Evide
         for report in evidence.reports
         if (name := evidence.names[report.server]) not in left
     ]
+
     # The pod's settings name servers that have left, so commands must name the servers themselves.
     is_listed = evidence.places.known_in_pod is not None and left
     places = evidence.places._replace(known_in_pod=()) if is_listed else evidence.places

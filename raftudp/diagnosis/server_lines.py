@@ -37,6 +37,7 @@ def hint_of(answer: StatusAnswer, found: Finding, *, has_leader: bool = True) ->
     is_member = answer.membership.is_filled_by(ServerId(answer.name, answer.instance_id))
     if answer.is_dismissed:
         return advice.HINT_REMOVED.format(name=answer.name)
+
     match answer.state:
         case "no-quorum" if found.is_urgent:
             return None
@@ -61,6 +62,7 @@ def _line(evidence: Evidence, report: ServerReport) -> str:
         return _silence(evidence, report)
     if name in versions.left_behind(evidence):
         return f"gets no data, because it runs version {report.answer.version}"
+
     parts = [_role(evidence, report.answer)]
     # A leader's line says already whom it hears, and its followers do not hear one another.
     if address in evidence.diagnoses and not report.answer.leader.name:
@@ -92,11 +94,13 @@ def _role(evidence: Evidence, answer: StatusAnswer) -> str:
         return "is empty"
     if index := evidence.figure("machine_stopped_at").get(answer.name):
         return f"its state machine has stopped at index {index}"
+
     if answer.role == "leader":
         stopped = [name for name in evidence.silent if evidence.runs(name) is False]
         heard = [_heard(each) for each in answer.followers if each.name not in stopped]
         alone = "hears no other server" if answer.followers else "it is alone"
         return f"leads term {answer.term}; " + ("; ".join(heard) or alone)
+
     log = f"its log ends at index {answer.last_log_index} of term {answer.last_log_term}"
     if answer.state == replica_states.CATCHING_UP:
         return f"is catching up, and can't vote yet; {log}"

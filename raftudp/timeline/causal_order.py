@@ -29,6 +29,7 @@ def in_causal_order(events: Sequence[Event], servers: int, tolerance_us: int) ->
         for event in ordered:
             candidate = event.other if event.name == "grant_vote" else event.server
             times_us[event.name, candidate, event.term].append(event.at_us)
+
         latest_us: dict[str, int] = {}
         for place, event in enumerate(ordered):
             name, candidate, needed = _cause_of(event, servers)
@@ -40,6 +41,7 @@ def in_causal_order(events: Sequence[Event], servers: int, tolerance_us: int) ->
             latest_us[event.server] = at_us
             if at_us != event.at_us:
                 ordered[place] = event._replace(at_us=at_us)
+
         ordered.sort(key=attrgetter("at_us"))
     return ordered
 

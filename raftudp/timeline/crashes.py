@@ -118,6 +118,7 @@ class _Leaders:
         """Maps each term to the last time at which its leader logged an event, or any server logged
         `follow` or `commit` in that term.
         """
+
         leading: dict[str, int] = {}
         for event in events:
             if event.name == "become_leader":
@@ -125,6 +126,7 @@ class _Leaders:
                 self.elected_us[event.term] = event.at_us
             elif event.name in ROLES or event.name in STARTING:
                 leading.pop(event.server, None)
+
             if event.name in {"follow", "commit"}:
                 self.last_seen_us[event.term] = event.at_us
             elif event.server in leading:
@@ -152,10 +154,12 @@ def _crash_us(end: _End, between: Sequence[Event], leaders: _Leaders) -> int | N
             # There was no leader. A running server would soon have followed a new one, or
             # campaigned too, and logged that.
             silent_us.append(event.at_us - ELECTION_US)
+
     if silent_us:
         return max(alive_us, min(silent_us))
     if end.start_us == _NEVER:
         return None
+
     unnoticed_us = end.start_us - SILENT_US
     if leaders.elected_us.get(end.next_term, _NEVER) < unnoticed_us:
         return max(alive_us, unnoticed_us)  # or the leader would have logged that it was silent

@@ -92,12 +92,14 @@ def _after(event: Event, before: Span | None) -> tuple[str, int]:
     """The role and the term of a server after an event."""
     role = FOLLOWER if before is None else before.role
     term = 0 if before is None else before.term
+
     if event.name == OBSERVED:
         return event.state, event.term
     if event.name in _SAME_ROLE or (event.name == "state" and event.state != "ready"):
         return role, term
     if event.name in {"started", "incarnation", "over"}:
         return JOINING, 0
+
     if role == DOWN and event.name not in ROLES:
         role = JOINING
     if event.name == "state" and role == JOINING:

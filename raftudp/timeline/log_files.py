@@ -139,6 +139,7 @@ def fields_of(text: str, depth: int = 0, *, needs_server: bool = True) -> Mappin
     # In a line of the formats `text` and `console`, an object is part of a user's key or error.
     if start > 0 and (TEXT_LINE.search(text, 0, start) or _CONSOLE_LEVEL.search(text, 0, start)):
         return None
+
     for _ in range(_OBJECTS_MAXIMUM):
         if start < 0:
             return None
@@ -161,6 +162,7 @@ def _log_fields(
     names = ("event", "timestamp", "server") if needs_server else ("event", "timestamp")
     if all(isinstance(found.get(name), str) for name in names):
         return found
+
     # The line of a gateway has no server, but a user's key in it may look like a line with one.
     if depth < _DEPTH_MAXIMUM and not _is_own_line(found):
         for value in found.values():

@@ -64,10 +64,12 @@ def page(timeline: Timeline) -> str:
     events, left_out = _most_important(timeline.events)
     details, left_out_too = _latest(timeline.details)
     remark = f"{timeline.remark} {left_out} {left_out_too}"
+
     first_us = events[0].at_us if events else 0
     end_us = timeline.end_us or (events[-1].at_us if events else 0)
     margin_us = 0 if timeline.end_us else (end_us - first_us) // 50
     servers = sorted({event.server for event in events})
+
     data = {
         **chart_data(events, servers, first_us, end_us, margin_us),
         **details_data(details, servers, first_us),
@@ -76,6 +78,7 @@ def page(timeline: Timeline) -> str:
         "remark": remark.strip(),
         "notes": [(max(0, at_us - first_us), *texts) for at_us, *texts in timeline.notes],
     }
+
     files = ("page.css", "logs.js", "steps.js", "page.js")
     title = html.escape(timeline.title)
     return bundle(__package__, files, TITLE=title, DATA=_script_data(data)).html

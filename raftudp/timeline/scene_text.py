@@ -19,12 +19,14 @@ def scene_lines(scene: Timeline) -> Iterator[str]:
         term = "" if event.term == NOTHING else f"term {event.term}"
         happened.append((event.at_us, f"  {event.server}  {term:8}{event.text}"))
     happened.sort(key=lambda each: each[0])
+
     ends_us = [*(note.at_us for note in scene.notes[1:]), scene.end_us]
     shown_logs: list[str] = []
     for note, end_us in zip(scene.notes, ends_us, strict=True):
         yield ""
         yield note.text
         yield from (line for at_us, line in happened if note.at_us < at_us <= end_us)
+
         logs = {log.server: log for log in scene.details.logs if log.at_us <= end_us}
         lines = [_log_line(logs[server]) for server in sorted(logs)]
         if lines != shown_logs:

@@ -94,6 +94,7 @@ def story(events: Sequence[Event], end_us: int) -> Story:
     found = Story([], [])
     servers = _Servers(found)
     leadership = _Leadership(found, servers, events)
+
     for event in events:
         servers.handle(event)
         leadership.handle(event)
@@ -101,8 +102,10 @@ def story(events: Sequence[Event], end_us: int) -> Story:
             severity, text = _FACTS[event.name]
             text = text.format(server=event.server, other=event.other)
             found.sentences.append(Sentence(event.at_us, event.at_us, severity, text))
+
     leadership.finish(end_us)
     servers.finish(end_us)
+
     found.sentences.sort(key=lambda sentence: sentence.from_us)
     found.outages.sort(key=lambda outage: outage.from_us)
     return found
@@ -202,6 +205,7 @@ class _Leadership:
         self._servers = servers
         self._names = {event.server for event in events}
         self._elected = {(e.server, e.term) for e in events if e.name == "become_leader"}
+
         self._votes: dict[tuple[str, int], list[Event]] = defaultdict(list)
         """The `grant_vote` events of other servers, by (candidate, term). They are collected in
         advance, because with differing clocks a vote may be dated after the election's end.
@@ -209,6 +213,7 @@ class _Leadership:
         for event in events:
             if event.name == "grant_vote" and event.other != event.server:
                 self._votes[event.other, event.term].append(event)
+
         self._leader = ""
         self._term = 0
         self._gap: _Gap | None = None
@@ -238,6 +243,7 @@ class _Leadership:
             self._successor = event.server  # a leader that has stopped may not have told it
         elif event.server == self._leader:
             self._handle_leader(event)
+
         if self._gap is not None:
             for server, failure in self._servers.failed:
                 self._gap.failures.setdefault(server, failure)
@@ -272,6 +278,7 @@ class _Leadership:
     def _new_leader(self, leader: str, event: Event) -> None:
         if self._gap is not None:
             self._begin_gap(event, is_certain=True)
+
         gap_us = 0 if self._gap is None else event.at_us - self._gap.from_us
         is_handover = leader == self._successor and gap_us < FIRST_ELECTION_US
         if is_handover:
@@ -283,9 +290,11 @@ class _Leadership:
                 text += f" by {listed([*sorted(voters), 'itself'])}"
         else:
             text = f"{leader} leads term {event.term}"
+
         if not is_handover:
             self._end_gap(event.at_us, "")
         self._found.sentences.append(Sentence(event.at_us, event.at_us, "good", text))
+
         self._leader = leader
         self._term = event.term
         self._gap = None

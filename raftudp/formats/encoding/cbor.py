@@ -101,6 +101,7 @@ def decode(data: bytes | memoryview) -> object:
         )
     except Exception as error:
         raise DecodeError(f"invalid CBOR: {error}") from error
+
     if type(end) is not bytes or end != _MARK:
         raise DecodeError("the data is not exactly one CBOR value")
     decoded: object = value

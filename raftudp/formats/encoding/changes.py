@@ -29,9 +29,11 @@ def decode_page(data: bytes, after: int, up_to: int) -> tuple[KeyChange, ...]:
     """
     if not data:
         return ()
+
     columns = cbor.decode(data)
     if type(columns) is not tuple or list(map(type, columns)) != [tuple] * 6:
         raise DecodeError("not a page of changes")
+
     keys, values, revisions, created, versions, leases = columns
     numbers = revisions + created + versions
     if not (
@@ -47,4 +49,5 @@ def decode_page(data: bytes, after: int, up_to: int) -> tuple[KeyChange, ...]:
         and sorted(revisions) == list(revisions)
     ):
         raise DecodeError("not a page of changes")
+
     return tuple(map(KeyChange, keys, values, revisions, created, versions, leases, repeat(None)))

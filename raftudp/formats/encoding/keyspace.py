@@ -222,6 +222,7 @@ def decode_operation(kind: type[Any], data: bytes) -> KeyspaceOperation:
         txn: Txn | None = decode_transaction(data, _KINDS, _TARGETS, _RELATIONS, *_LIMITS)
         if txn is not None:
             return txn
+
     fields = cbor.decode(data)
     if kind is Txn:
         elements = iter(array_up_to(fields, TRANSACTION_KEYS_MAXIMUM))
@@ -233,6 +234,7 @@ def decode_operation(kind: type[Any], data: bytes) -> KeyspaceOperation:
         operation = RevokeLease(signed(array(lease, 1)[0]), within)
     else:
         operation = _checked(kind, fields)
+
     if cbor.encode(fields) != data:
         raise DecodeError("a command with a longer encoding than necessary")
     decoded: KeyspaceOperation = operation
@@ -272,14 +274,17 @@ def _element_from(elements: Iterator[object], kinds: Sequence[type[Any]], depth_
     kind = _KINDS[integer(fields[0], len(_KINDS) - 1)]
     if kind not in kinds or (kind is Txn and not depth_left):
         raise DecodeError("an element of a transaction is in the wrong place")
+
     if kind is not Txn:
         element = _checked(kind, fields[1:])
         if kind is Compare and (element.target is Target.VALUE) != (type(element.operand) is bytes):
             raise DecodeError("the operand of a comparison has the wrong type")
         return element
+
     counts, within = _split_within(fields[1:], 3)
     if within is not None and depth_left < TRANSACTION_DEPTH_MAXIMUM:
         raise DecodeError("a nested transaction has prefixes")
+
     parts: list[tuple[Any, ...]] = []
     for allowed, count in zip(_BRANCH_KINDS, array(counts, 3), strict=True):
         places = range(integer(count))
@@ -313,10 +318,12 @@ def decode_result(data: bytes) -> tuple[Receipt, tuple[Page | None, ...]]:
         array_up_to(changes, most),
         array_up_to(numbers, most),
     )
+
     for outcome in succeeded:
         boolean(outcome)
     for number in changes + numbers:
         integer(number)
+
     pages = [None if page is None else page_from(page) for page in array_up_to(pages, most)]
     return receipt, tuple(pages)
 
@@ -328,6 +335,7 @@ def page_from(value: object) -> Page:
     keys = array_up_to(keys, most)
     records = array_up_to(records, most)
     page = Page(integer(total), keys, records)
+
     if len(keys) > 1 and set(map(type, keys + records)) == {bytes}:
         # It is enough to check the keys and records with extreme sizes.
         keys = (max(keys, key=len),)
@@ -337,6 +345,7 @@ def page_from(value: object) -> Page:
         key(one)
     for record in records:
         record_from(record)
+
     if not len(page.keys) == len(page.records) <= page.total:
         raise DecodeError("the numbers of keys and records differ")
     return page

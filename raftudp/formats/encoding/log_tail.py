@@ -56,17 +56,20 @@ class TailDecoder:
         """
         buffer = self._buffer
         buffer += data
+
         while self.base_index is None:
             end = _LENGTH_BYTES + int.from_bytes(buffer[:_LENGTH_BYTES])
             if end > DISK_RECORD_BYTES_MAXIMUM:
                 raise DecodeError("a record of the log is too long")
             if len(buffer) < end:
                 return b""
+
             value = cbor.decode(bytes(buffer[_LENGTH_BYTES:end]))
             del buffer[:end]
             if type(value) is tuple:
                 self.entries += entries_from(value)
             else:
                 self.base_index = integer(value)
+
         self._buffer = bytearray()
         return bytes(buffer)

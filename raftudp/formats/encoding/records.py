@@ -162,6 +162,7 @@ assert KEY_BYTES_MAXIMUM < 2**16 and VALUE_BYTES_MAXIMUM < 2**32 - 1
 def encode_command(command: Command) -> bytes:
     """Encode a command. The module's docstring describes the format."""
     client_id, opened_at, sequence, first_incomplete, operation = command
+
     key = b""
     rest = b""
     if isinstance(operation, Put | keyspace.PlainPut):
@@ -196,6 +197,7 @@ def encode_command(command: Command) -> bytes:
         rest = b"".join((numbers, expected, data))
     elif isinstance(operation, RESTORE_OPERATIONS):
         rest = cbor.encode(restores.fields_of(operation))
+
     assert len(client_id) == IDENTIFIER_BYTES, "struct would truncate or pad it"
     code = _OPERATION_CODES[type(operation)]
     head = (client_id, opened_at, sequence, first_incomplete, code, len(key))
@@ -251,6 +253,7 @@ def decode_command(data: bytes) -> Command:
     """Decode a command and check the limits of its key and values, or raise `DecodeError`."""
     if len(data) < _COMMAND_HEAD_BYTES:
         raise DecodeError("not a command")
+
     client_id, opened_at, sequence, first_incomplete, code, key_bytes = _unpack_command(data)
     key_end = _COMMAND_HEAD_BYTES + key_bytes
     if (
@@ -262,6 +265,7 @@ def decode_command(data: bytes) -> Command:
         or key_end > len(data)
     ):
         raise DecodeError("not a command")
+
     key = data[_COMMAND_HEAD_BYTES:key_end]
     rest = data[key_end:]
     if code == _PUT and len(rest) <= VALUE_BYTES_MAXIMUM:
@@ -360,12 +364,15 @@ def _ttl_operation_from(code: int, key: bytes, rest: bytes) -> Operation:
     fields = cbor.decode(rest)
     if cbor.encode(fields) != rest:
         raise DecodeError("a time to live with a longer encoding than necessary")
+
     if code == _EXPIRE_KEY:
         (renewed_at,) = array(fields, 1)
         return ExpireKey(key, integer(renewed_at))
+
     if code == _RENEW_TTL:
         expected, ttl_ms = array(fields, 2)
         return RenewTtl(key, _expected(expected, 1), _ttl_ms(ttl_ms))
+
     value, ttl_ms, expected, token_minimum = array(fields, 4)
     if token_minimum is not None:
         integer(token_minimum, TOKEN_MINIMUM_MAXIMUM)
@@ -404,6 +411,7 @@ def _transaction_from(data: bytes) -> Transaction:
     changed = (*put_keys, *deletes)
     revisions = [content for content in contents if type(content) is int]
     expected_values = [content for content in contents if type(content) is not int]
+
     if not (
         len(expected_keys) == len(contents)
         and len(put_keys) == len(values)
@@ -416,6 +424,7 @@ def _transaction_from(data: bytes) -> Transaction:
         raise DecodeError("not a transaction")
     if cbor.encode(columns) != data:
         raise DecodeError("a transaction with a longer encoding than necessary")
+
     return Transaction(
         tuple(zip(expected_keys, contents, strict=True)),
         tuple(zip(put_keys, values, strict=True)),
@@ -458,6 +467,7 @@ def entry_from(value: object) -> Entry:
     """Check one decoded entry, or raise `DecodeError`."""
     if type(value) is not tuple or len(value) != 3:
         raise DecodeError("not an entry")
+
     term, kind, data = value
     if not (
         type(term) is type(kind) is int
@@ -465,6 +475,7 @@ def entry_from(value: object) -> Entry:
         and 0 <= kind < len(_ENTRY_KINDS)
     ):
         raise DecodeError("not an entry")
+
     if kind in DATA_BYTES_MAXIMUM:
         if type(data) is not bytes or len(data) > DATA_BYTES_MAXIMUM[kind]:
             raise DecodeError("not the data of an entry")
@@ -478,6 +489,7 @@ def entry_from(value: object) -> Entry:
         data = Skip(integer(array(data, 1)[0], minimum=1))
     elif data != b"":
         raise DecodeError("a NOOP entry has no data")
+
     return Entry(term, _ENTRY_KINDS[kind], data)
 
 

@@ -131,6 +131,7 @@ def _any_text(value: object, bytes_maximum: int) -> str:
 
 def _slice_from(value: object) -> DataSlice:
     (kind,) = map(integer, array(array_up_to(value, 4)[:1], 1))
+
     if kind == _KINDS[RecordsSlice]:
         _, keys, records = array(value, 3)
         _check_keys(keys, 0, KEY_BYTES_MAXIMUM)
@@ -138,11 +139,13 @@ def _slice_from(value: object) -> DataSlice:
         if not are_valid(records):
             raise DecodeError("not the record of a key")
         return RecordsSlice(keys, records)
+
     if kind == _KINDS[TtlsSlice]:
         _, latest_token, keys, records = array(value, 4)
         _check_keys(keys, 0, KEY_BYTES_MAXIMUM)
         _check_times(array(records, len(keys)), TTL_MS_MAXIMUM)
         return TtlsSlice(integer(latest_token), keys, records)
+
     if kind == _KINDS[LeasesSlice]:
         _, names, records = array(value, 3)
         _check_keys(names, LEASE_ID_BYTES, LEASE_ID_BYTES)
@@ -150,6 +153,7 @@ def _slice_from(value: object) -> DataSlice:
         if bytes(LEASE_ID_BYTES) in names[:1]:
             raise DecodeError("0 is not the ID of a lease")
         return LeasesSlice(names, records)
+
     if kind == _KINDS[MachineSlice]:
         _, name, version, data = array(value, 4)
         return MachineSlice(
@@ -157,6 +161,7 @@ def _slice_from(value: object) -> DataSlice:
             integer(version, MACHINE_VERSION_MAXIMUM, minimum=1),
             octets(data, VALUE_BYTES_MAXIMUM),
         )
+
     raise DecodeError("not a slice of a backup")
 
 

@@ -187,12 +187,14 @@ class SnapshotDecoder:
         """The head of the snapshot. None until the first record has arrived."""
         self.is_complete = False
         """Whether the last record has arrived and the digest was correct."""
+
         self._format = StateFormat()
         self._buffer = bytearray()
         self._digest = hashlib.sha256()
         self._kind = _HEAD
         """The kind of the latest record."""
         self._clients: set[bytes] = set()
+
         self._results_count = 0
         self._last_key: bytes | None = None
         self._last_call = 0
@@ -203,6 +205,7 @@ class SnapshotDecoder:
         """Maps the record kinds `_TTLS` and `_LEASES` to the last decoded key or lease ID, to check
         the order across records.
         """
+
         self._restore_id = 0
         self._block_numbers: set[int] = set()
         self._revisions_end = b""
@@ -214,6 +217,7 @@ class SnapshotDecoder:
         """Add the next bytes, and return the slices that are complete now. Raises `DecodeError`."""
         buffer = self._buffer
         buffer += data
+
         slices: list[Slice] = []
         while len(buffer) >= _LENGTH_BYTES and not self.is_complete:
             length = int.from_bytes(buffer[:_LENGTH_BYTES])
@@ -221,12 +225,14 @@ class SnapshotDecoder:
                 raise DecodeError("a record of the snapshot is too long")
             if len(buffer) < _LENGTH_BYTES + length:
                 break
+
             record = memoryview(buffer[: _LENGTH_BYTES + length])
             del buffer[: _LENGTH_BYTES + length]
             decoded = self._decode_record(cbor.decode(record[_LENGTH_BYTES:]))
             if decoded is not None:
                 slices.append(decoded)
             self._digest.update(record)
+
         if self.is_complete and buffer:
             raise DecodeError("there are bytes after the end of the snapshot")
         return slices
@@ -236,6 +242,7 @@ class SnapshotDecoder:
             raise DecodeError("invalid record in the snapshot")
         kind = integer(record[0], _CLOCK)
         fields = record[1:]
+
         if self.head is None:
             if kind != _HEAD:
                 raise DecodeError("the snapshot does not begin with a head record")
@@ -243,6 +250,7 @@ class SnapshotDecoder:
             self._format = format_at(self.head.level)
             self._revisions_end = (self.head.index + 1).to_bytes(REVISION_BYTES)
             return None
+
         if (
             _PLACES[kind] < _PLACES[self._kind]
             or kind == _HEAD
@@ -257,6 +265,7 @@ class SnapshotDecoder:
             raise DecodeError("the snapshot is incomplete: it has no record of parts")
         if kind == _PARTS and self._format.has_versions and self._kind != _REVISIONS:
             raise DecodeError("the snapshot is incomplete: it has no record of revisions")
+
         self._kind = kind
         return self._slice_from(kind, fields, self.head)
 
@@ -277,6 +286,7 @@ class SnapshotDecoder:
             return _machine_from(fields)
         if kind == _CALL_RESULTS:
             return self._call_results_from(fields, head.index)
+
         (digest,) = array(fields, 1)
         if digest != self._digest.digest():
             raise DecodeError("the snapshot is damaged: its SHA-256 does not match")
@@ -290,14 +300,17 @@ class SnapshotDecoder:
             return TtlsSlice(
                 integer(latest_token), *self._ttls_from(ttls, head.index, TTL_MS_MAXIMUM)
             )
+
         if kind == _LEASES:
             names, records = self._ttls_from(array(fields, 2), head.index, LEASE_TTL_MS_MAXIMUM)
             if any(len(name) != LEASE_ID_BYTES for name in names):
                 raise DecodeError("not the ID of a lease")
             return LeasesSlice(names, records)
+
         if kind == _CLOCK:
             reading_us, recovered_us = array(fields, 2)
             return ClockSlice(integer(reading_us, minimum=1), integer(recovered_us, reading_us))
+
         revisions, changed_at = array(fields, 2)
         return RevisionsSlice(_revisions_from(revisions, head), integer(changed_at, head.index))
 
@@ -312,6 +325,7 @@ class SnapshotDecoder:
                 boolean(is_closed),
                 each(key_from, revoked, SNAPSHOT_RECORD_BYTES_MAXIMUM),
             )
+
         block = restores.block_from(fields)
         if block.restore_id != self._restore_id or block.number in self._block_numbers:
             raise DecodeError("a block is of no pending restore, or is there twice")
@@ -348,6 +362,7 @@ class SnapshotDecoder:
         array_up_to(records, len(array_up_to(keys, SNAPSHOT_RECORD_BYTES_MAXIMUM)))
         if len(keys) != len(records):
             raise DecodeError("the numbers of keys and records differ")
+
         last = self._last_key
         end = self._revisions_end
         # A record begins with its log index, so a comparison of bytes checks that.
@@ -355,6 +370,7 @@ class SnapshotDecoder:
         key_bytes_maximum = self._format.key_bytes_maximum
         short_bytes_maximum = REVISION_BYTES + self._format.value_bytes_maximum
         long_bytes_maximum = LONG_HEAD_BYTES + self._format.value_bytes_maximum
+
         for key, record in zip(keys, records, strict=True):
             if not (
                 type(key) is type(record) is bytes
@@ -370,6 +386,7 @@ class SnapshotDecoder:
             ):
                 raise DecodeError("a key or record is invalid or out of order")
             last = key
+
         self._last_key = last
         return RecordsSlice(keys, records)
 
@@ -429,6 +446,7 @@ def _some_slices(
 def _head_from(fields: tuple[object, ...]) -> SnapshotHead:
     if not fields or not 0 <= integer(fields[0]) - FORMAT_VERSION <= LEVEL_SUPPORTED:
         raise DecodeError("the snapshot's format version is unknown")
+
     version, index, term, membership, membership_index, membership_term, opened = array(fields, 7)
     head = SnapshotHead(
         integer(index, minimum=1),
@@ -439,6 +457,7 @@ def _head_from(fields: tuple[object, ...]) -> SnapshotHead:
         None if opened is None else cluster_from(opened),
         version - FORMAT_VERSION,
     )
+
     if head.membership_index > head.index or head.membership_term > head.term:
         raise DecodeError("the membership is newer than the snapshot")
     return head
@@ -462,9 +481,11 @@ def _session_from(value: object, index: int) -> FrozenSession:
         integer(first_incomplete, minimum=1),
         each(integer, results, 3 * SESSION_OUTSTANDING_MAXIMUM),
     )
+
     numbers = session.results
     if len(numbers) % 3:
         raise DecodeError("invalid results of a session")
+
     last = session.first_incomplete - 1
     end = session.first_incomplete + SESSION_OUTSTANDING_MAXIMUM
     for sequence, outcome, revision in zip(numbers[::3], numbers[1::3], numbers[2::3], strict=True):

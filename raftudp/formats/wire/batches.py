@@ -165,6 +165,7 @@ def _run_length(envelopes: Sequence[tuple[Any, ...]], start: int, at: int) -> in
     piece_bytes = len(first.data)
     if not piece_bytes:
         return 1
+
     most = min(len(envelopes) - start, RUN_PIECES_MAXIMUM, RUN_BYTES_MAXIMUM // piece_bytes)
     length = 1
     while length < most:
@@ -175,6 +176,7 @@ def _run_length(envelopes: Sequence[tuple[Any, ...]], start: int, at: int) -> in
         expected = first._replace(number=first.number + length, data=piece.data)
         if envelope != with_message(envelopes[start], at, expected):
             break
+
         length += 1
         if len(piece.data) < piece_bytes:
             break

@@ -267,6 +267,7 @@ class DatagramEncryptor:
                 "names are checked when they are configured or received"
             )
             names += bytes((len(name),)) + name.encode()
+
         cluster_id, epoch, epoch_id = cluster or (_NO_IDENTIFIER, 0, _NO_IDENTIFIER)
         fixed = _FIXED.pack(
             _VERSION,
@@ -316,6 +317,7 @@ class DatagramDecryptor:
         """
         if len(datagram) < _PREFIX_BYTES_MINIMUM:
             raise EnvelopeError("short")
+
         version = datagram[0]
         prefix_bytes = datagram[1]
         if version != _VERSION:
@@ -323,26 +325,31 @@ class DatagramDecryptor:
         header_bytes = prefix_bytes + _COUNTER_BYTES
         if len(datagram) < header_bytes:
             raise EnvelopeError("short")
+
         prefix = datagram[:prefix_bytes]
         process_id = datagram[_PROCESS]
         process = self.processes.get(process_id)
         known = None if process is None else process.prefixes.get(prefix)
         cipher = self._cipher_for(datagram) if known is None else known.cipher
+
         header = datagram[:header_bytes]
         counter = header[prefix_bytes:]
         try:
             body = cipher.decrypt(_NONCE_HEAD + counter, datagram[header_bytes:], header)
         except InvalidTag:
             raise EnvelopeError("unauthenticated") from None
+
         if known is None:
             known = _parse_prefix(prefix, cipher)
             process = self._store_sender(process_id, prefix, known)
         else:
             self.processes.move_to_end(process_id)
         assert process is not None
+
         number = int.from_bytes(counter)
         if not process.window.accept(number):
             raise EnvelopeError("replayed")
+
         kind, sender, receiver, cluster, _ = known
         key_id = datagram[KEY_ID]
         return DecryptedDatagram(
@@ -384,12 +391,14 @@ def _parse_prefix(prefix: bytes, cipher: Cipher) -> _Prefix:
     """Parse an authentic prefix. It can still be malformed, if the sender is faulty."""
     if len(prefix) < _PREFIX_BYTES_MINIMUM:
         raise EnvelopeError("malformed")
+
     fields = _FIXED.unpack_from(prefix)
     _, _, kind, _, _, cluster_id, epoch, epoch_id, sender_instance, receiver_instance = fields
     sender_name, rest = _parse_name(prefix[_FIXED.size :])
     receiver_name, rest = _parse_name(rest)
     cluster = Cluster(cluster_id, epoch, epoch_id)
     no_cluster = cluster_id == _NO_IDENTIFIER
+
     if (
         rest
         or kind not in Kind.__members__.values()
@@ -398,6 +407,7 @@ def _parse_prefix(prefix: bytes, cipher: Cipher) -> _Prefix:
         or (kind == Kind.SERVER and (not sender_name or sender_instance == ANY_INSTANCE))
     ):
         raise EnvelopeError("malformed")
+
     return _Prefix(
         Kind(kind),
         ServerId(sender_name, sender_instance),

@@ -81,6 +81,7 @@ class KeyRing:
             )
         if any(len(key) != SHARED_KEY_BYTES for key in shared_keys):
             raise KeyFileError(f"a shared key is not {SHARED_KEY_BYTES} bytes", KEY_ADVICE)
+
         self._by_id = {
             _derive(key, b"", b"raftudp key id")[:KEY_ID_BYTES]: key for key in shared_keys
         }

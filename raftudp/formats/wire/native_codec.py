@@ -93,6 +93,7 @@ def make_codec() -> _native.Codec | None:
     """
     if native.Codec is None:
         return None
+
     codes = codes_in(MESSAGES, REQUESTS, ANSWERS)
     return native.Codec(
         {

@@ -144,6 +144,7 @@ class PartSender:
         """
         self.path = Path(self._part_bytes)
         self._flight = Flight(self.path)
+
         self._messages: dict[int, OutgoingParts] = {}
         """The messages that are neither fully acknowledged nor cancelled, by transfer number."""
         self._queues: tuple[deque[OutgoingParts], deque[OutgoingParts]] = (deque(), deque())
@@ -157,6 +158,7 @@ class PartSender:
         self._with_lost: dict[OutgoingParts, None] = {}
         """An ordered set of the messages with lost parts that must be sent again."""
         self._heard_us = self._repeated_us = 0
+
         self.size_bytes = 0
         """The total size of the messages that are neither fully acknowledged nor cancelled."""
         self.unsent_bytes = 0
@@ -244,15 +246,18 @@ class PartSender:
             new = arrived & ~message.arrived_bits & ((1 << message.sent_below) - 1)
             if not new:
                 continue
+
             self._heard_us = message.progress_us = now_us
             message.arrived_bits |= new
             for numbers in ranges_in(new):
                 message.acknowledge(numbers)
                 keys.append(message.keys(numbers))
+
             if message.is_complete:
                 self.cancel(message)
             elif not message.lost:
                 self._with_lost.pop(message, None)
+
         self._flight.arrived(keys, now_us)
         if not keys and (missing := getattr(acknowledgement, "missing", None)):
             self._repeat_missing(acknowledgement.transfers[0].transfer, missing, now_us)
@@ -295,11 +300,13 @@ class PartSender:
         if now_us - self._heard_us >= TRANSFER_SILENCE_US:
             self.cancel_all()
         self._note_lost(self._flight.take_lost(now_us))
+
         taken: list[Part | Run] = []
         while len(taken) < runs_maximum and self._has_more():
             room = min(self.path.room_bytes(now_us), bytes_maximum)
             if room <= 0:
                 break
+
             is_repeated = bool(self._with_lost)
             if is_repeated:
                 message, numbers = self._take_lost(room, now_us)
@@ -356,13 +363,16 @@ class PartSender:
         is_shared = bool(short and long)
         queue = long if not short or (long and self._long_lead_bytes < 0) else short
         message = queue[0]
+
         if not message.sent_below:
             message.began_us = now_us
             self.unsent_bytes -= message.size_bytes
+
         room_bytes = min(room_bytes, self._new_bytes_maximum())
         numbers = message.take_new(_count_in(room_bytes, message.part_bytes))
         if not message.has_new:
             queue.popleft()
+
         size_bytes = min(len(numbers) * message.part_bytes, message.size_bytes)
         lead_bytes = self._long_lead_bytes + (size_bytes if queue is long else -size_bytes)
         self._long_lead_bytes = lead_bytes if is_shared else 0

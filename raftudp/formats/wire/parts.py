@@ -134,9 +134,11 @@ class PartReceiver:
             self._bytes_of[process] += part.total_bytes
         else:
             return None
+
         incoming.heard_us = now_us
         if not incoming.complete:
             return None
+
         self.drop(key)
         self._completed[key] = (part.count, now_us)
         if len(self._completed) > TRANSFERS_MAXIMUM:
@@ -190,6 +192,7 @@ class PartReceiver:
             arrived = self.arrived((process, transfer))
             if not arrived:
                 continue
+
             bits = arrived.to_bytes(-(-arrived.bit_length() // 8), "little")
             size = ARRIVED_OVERHEAD_BYTES + len(bits)
             if (
@@ -199,8 +202,10 @@ class PartReceiver:
                 messages.append(PartsArrived(tuple(group)))
                 group = []
                 group_bytes = 0
+
             group.append(ArrivedParts(transfer, bits))
             group_bytes += size
+
         if group:
             messages.append(PartsArrived(tuple(group)))
         return messages

@@ -249,6 +249,7 @@ def read_keys(path: Path) -> KeyRing:
         else:
             advice = f"{COPY_ADVICE}, or for a new cluster make one with `raftudp keygen {path}`"
         raise KeyFileError(f"key file {path} can't be read ({why})", advice) from error
+
     try:
         keys = KeyRing.parse(text)
         keys.application_keys()  # refuses an application key
@@ -284,6 +285,7 @@ class _Checker:
         data_bytes = self._size("data_bytes_maximum", default_data_bytes_maximum(memory_maximum()))
         key_file = self._key_file()
         is_local = _is_all_loopback(listen, servers)
+
         values = Configuration(
             name=self._name(servers),
             listen=listen or HostPort("", 0),
@@ -311,6 +313,7 @@ class _Checker:
             log_level=self._choice("log_level", LOG_LEVELS),
             warnings=tuple(self._warnings),
         )
+
         if key_file is None and not values.insecure and not is_local and listen and servers:
             self._problem(
                 "key_file",
@@ -373,6 +376,7 @@ class _Checker:
         own = places.get(name)
         if own is None or is_loopback(own.host):
             return
+
         hosts = {place.host for place in places.values()}
         advice = f"Use [::]:{own.port}, unless a proxy or NAT forwards {own} to it."
         if own.host in WILDCARDS and len(hosts) > 1:
@@ -399,11 +403,13 @@ class _Checker:
                 "name", f"is missing; give the name that this replica has in {servers_option}"
             )
             return ""
+
         try:
             check_name(name)
         except ConfigurationError as error:
             self._problem("name", str(error))
             return name
+
         if servers and name not in dict(servers):
             names = ", ".join(dict(servers))
             self._problem(
@@ -411,6 +417,7 @@ class _Checker:
                 f"{name} is not among {self._named('servers')} ({names}); add it there, or give its"
                 f" {self._named('address')}",
             )
+
         near = [peer for peer, address in servers if is_loopback(parse_host_port(address).host)]
         if name in near and len(near) < len(servers):
             self._problem(
@@ -512,6 +519,7 @@ class _Checker:
             bounds = (int(least), int(most))
         except ValueError:
             bounds = (0, 0)
+
         if not dash or not 0 < bounds[0] < bounds[1] <= ELECTION_TIMEOUT_MS_LIMIT:
             self._problem(
                 "election_timeout_ms",

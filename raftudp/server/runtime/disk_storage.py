@@ -46,6 +46,7 @@ class DiskStorage:
         self._identity = None if instance is None else instance.identity
         self._own: SnapshotFileStream | None = None
         self._arriving: SnapshotFileStream | None = None
+
         self._log_cost_bytes = 0 if instance is None else _cost_bytes(instance.state.entries)
         """The estimated cost of replaying the log entries that this process has recovered or
         written, in bytes: their sizes, plus `DISK_ENTRY_COST_BYTES` for each. A snapshot does not
@@ -218,6 +219,7 @@ def open_disk(
             f"{path} can't be used ({error.strerror}); its content was not"
             " changed. Repair the disk or the access rights, and start again",
         ) from error
+
     writer = DiskWriter(
         recovery.log, directory.files, str(path), wake, may_block_loop=may_block_loop
     )

@@ -82,6 +82,7 @@ class Loop:
         self._stop_settings = stop_settings
         self._stop_intent = stop_intent
         self._run_periodic_tasks = run_periodic_tasks
+
         self._shutdown: GracefulShutdown | None = None
         self._announced_end_us: int | None = None
         """The time at which the process will end. None until the replica begins to announce its end
@@ -90,6 +91,7 @@ class Loop:
         self._stops_wanted = 0
         self._do_all_stop = False
         self._periodic_tasks_wanted = self._ended = False
+
         # With a data directory, the cluster is known from the start. Without this, clients would
         # take the first answers for those of an empty server.
         transport.cluster = replica.latest_status.cluster
@@ -98,14 +100,17 @@ class Loop:
         self._membership = replica.latest_status.membership
         for member in self._membership.members:  # read from disk; the settings have priority
             addresses.add_if_unknown(member.name, member.address, clock())
+
         self._published_us = self._periodic_tasks_us = clock() - PERIODIC_TASKS_INTERVAL_US
         self._gso_retried_us = clock()
         self._disk = disk
+
         self._waker = waker or Waker()
         self._waker_descriptor = self._waker.fileno()
         self._poll = select.poll()
         for descriptor in (udp_socket.fileno(), self._waker_descriptor):
             self._poll.register(descriptor, select.POLLIN)
+
         self._ended_us = self._cpu_ns = 0
         """When the latest iteration ended, and the CPU time that the thread had used by then."""
         self._read_us = 0
@@ -186,17 +191,21 @@ class Loop:
         is_woken = self._waker_descriptor in dict(self._poll.poll(sleep_ms))
         if is_woken:
             self._waker.clear()
+
         woken_us = self._clock()
         publisher.delay_us = max(publisher.delay_us, woken_us - self._ended_us - 1_000 * sleep_ms)
+
         datagrams = self._socket.receive_segments(DATAGRAMS_PER_WAKEUP)
         now_us = self._clock()
         pause_us = now_us - self._read_us - 1_000 * sleep_ms
         self._read_us = now_us
+
         if pause_us > USUAL_DELAY_US:
             replica.note_pause(pause_us - USUAL_DELAY_US)
             self._telemetry.handle_pause(pause_us, now_us)
             # A pause during this thread's own sync is neither in an iteration nor in the sleep.
             publisher.delay_us = max(publisher.delay_us, pause_us)
+
         if self._disk is not None and (is_woken or replica.unfinished_writes):
             self._report_durable(self._disk, now_us)
         if datagrams or now_us >= replica.next_deadline():
@@ -209,6 +218,7 @@ class Loop:
                 self._update_status(now_us)
             elif publisher.state == CATCHING_UP:  # this state can end without a core event
                 publisher.log_new_state(now_us)
+
         if self._addresses.answers:
             self._addresses.refresh(now_us)
         if now_us >= transport.paths_deadline_us:
@@ -217,6 +227,7 @@ class Loop:
             self._shut_down(now_us)
         if now_us - self._published_us >= PUBLISH_INTERVAL_US or self._periodic_tasks_wanted:
             self._publish_and_maintain(now_us)
+
         self._ended_us = self._clock()
         publisher.iteration_us = max(publisher.iteration_us, self._ended_us - woken_us)
         before_ns = self._cpu_ns
@@ -229,9 +240,11 @@ class Loop:
         self._addresses.refresh(now_us)
         self._publisher.publish(None if self._ended else self._shutdown, now_us)
         self._watch_gso(now_us)
+
         if fault := self._transport.take_fault():
             self._telemetry.handle_format_fault(fault, now_us)
         self._transport.versions.watch(now_us)
+
         # Kubernetes does not update the mounted files of a pod that is stopping. The periodic tasks
         # would take them for wrong.
         is_due = (
@@ -286,6 +299,7 @@ class Loop:
         if self._announced_end_us is not None:
             self._ended = now_us >= self._announced_end_us
             return
+
         intent = (
             ALL_STOP if self._do_all_stop else self._stop_intent.update(now_us, self._waker.wake)
         )
@@ -300,9 +314,11 @@ class Loop:
             )
             self._ended = True
             return
+
         shutdown = self._shutdown
         if shutdown is None or (intent.leaves and not shutdown.leaves):
             shutdown = self._begin_shutdown(intent, now_us)
+
         status = self._replica.status(now_us)
         if shutdown.should_announce_end(status):
             self._announced_end_us = now_us + ANNOUNCEMENT_US

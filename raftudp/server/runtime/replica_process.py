@@ -106,14 +106,17 @@ def _serve(configuration: Configuration, log_worker: FileWorker, *, has_parent: 
     udp_socket = _bind(configuration)
     health = HealthState()
     _serve_http(configuration, health)
+
     addresses = AddressBook(configuration.name, look_up_for(udp_socket.family))
     addresses.learn(configuration.servers, now_us)
     keys = ReplicaKeys(configuration.key_file)
     _log_started(telemetry, configuration, udp_socket, keys)
+
     process = os.urandom(IDENTIFIER_BYTES)
     transport = DatagramTransport(
         process, keys.ring, udp_socket, addresses, configuration.datagram_bytes_maximum
     )
+
     waker = Waker()
     data = _ReplicaData(configuration, telemetry, waker)
     replica = Replica(
@@ -130,9 +133,11 @@ def _serve(configuration: Configuration, log_worker: FileWorker, *, has_parent: 
         client_body_bytes=transport.client_body_bytes,
         data_bytes_maximum=configuration.data_bytes_maximum,
     )
+
     marker, run_periodic_tasks = _periodic_tasks(configuration, replica, transport, telemetry, keys)
     run_periodic_tasks()
     data.warn_if_new(marker.content)
+
     publisher = StatusPublisher(
         replica=replica,
         udp_socket=udp_socket,
@@ -159,8 +164,10 @@ def _serve(configuration: Configuration, log_worker: FileWorker, *, has_parent: 
         waker=waker,
         disk=data.disk,
     )
+
     _handle_signals(loop, health, telemetry, log_worker, has_parent=has_parent)
     _run(loop, data, udp_socket)
+
     message = (
         f"{telemetry.subject} has stopped. It applied the log up to index {replica.last_applied}."
     )
@@ -269,6 +276,7 @@ def _handle_signals(
     watch_after_sigterm(
         StopWatchdog(lambda: health.snapshot, lambda: _end_stuck(telemetry, log_worker))
     )
+
     # A container runtime may send SIGTERM again, so a second one changes nothing. SIGINT is a
     # person's Ctrl-C: a second one stops at once.
     signal.signal(signal.SIGTERM, lambda *_: loop.request_stop(is_urgent=False))
@@ -276,6 +284,7 @@ def _handle_signals(
     for number in (signal.SIGTERM, signal.SIGINT):  # Python removes the handlers while it exits
         atexit.register(signal.signal, number, signal.SIG_IGN)
     signal.signal(signal.SIGHUP, lambda *_: loop.request_periodic_tasks())
+
     # Without a parent, `ALL_STOP_SIGNAL` has other causes. It must not end a pod that has the last
     # copy, or end a service with the exit status 0, after which systemd does not start it again.
     if has_parent:
@@ -321,6 +330,7 @@ class _ReplicaData:
         self._is_new = False
         """Whether the data directory had no data at the start, not even damaged or set-aside files.
         """
+
         path = configuration.data_directory
         if path is not None:
             began_us = monotonic_us()
@@ -333,12 +343,14 @@ class _ReplicaData:
                 waker.wake,
                 may_block_loop=may_block_loop,
             )
+
             self.disk = opened.storage
             self._directory = opened.directory  # keeps the directory locked
             self._recovered = opened.recovery.instance
             _log_recovered(telemetry, opened.recovery, monotonic_us() - began_us)
             is_empty = self._recovered is None and not set_aside_folders(opened.directory.files)
             self._is_new = is_empty and opened.recovery.damage is None
+
             if self._recovered is not None:
                 self._compare_with_marker(path, self._recovered)
 
@@ -365,6 +377,7 @@ class _ReplicaData:
                 what_to_do=f"nothing, if command_skipped follows. {stopped.finding(()).step}",
             )
             return
+
         if not method:
             self._telemetry.log_event(
                 logging.ERROR,
@@ -375,6 +388,7 @@ class _ReplicaData:
                 " raise its version",
             )
             return
+
         self._telemetry.log_event(
             logging.ERROR,
             "machine_failed",
@@ -391,11 +405,13 @@ class _ReplicaData:
             content = None if marker is None else marker.read()
         except FoundingError:
             return  # `MarkerWatch` reports it
+
         try:
             if not is_superseded(content, instance.identity, instance.state.cluster):
                 return
         except ConfigurationError as error:
             raise ConfigurationError.of_setting("data_directory", f"{path}: {error}") from None
+
         assert self.disk is not None and content is not None
         aside = path.absolute() / next_folder(self._directory.files)
         self._telemetry.log_event(
@@ -410,6 +426,7 @@ class _ReplicaData:
             what_to_do="this replica starts empty and gets the data from the others; to see the"
             f" data that was set aside: {shlex.join(['raftudp', 'inspect', str(aside), '--keys'])}",
         )
+
         self._recovered = None
         self.disk.set_aside()
 
@@ -423,6 +440,7 @@ class _ReplicaData:
             return
         if path is None or name not in dict(content.servers):
             return
+
         self._telemetry.log_event(
             logging.WARNING,
             "data_directory_is_new",
@@ -462,6 +480,7 @@ def _log_recovered(telemetry: Telemetry, recovery: Recovery, duration_us: int) -
         telemetry.log_event(
             logging.WARNING, "data_mended", message=message, what=note, set_aside=recovery.set_aside
         )
+
     if recovery.damage is not None:
         telemetry.log_event(
             logging.ERROR,
@@ -473,6 +492,7 @@ def _log_recovered(telemetry: Telemetry, recovery: Recovery, duration_us: int) -
             " starts empty and gets the data from them; to find the cause, check the disk and the"
             " files that were set aside",
         )
+
     instance = recovery.instance
     if instance is not None:
         telemetry.log_event(
@@ -568,6 +588,7 @@ def _log_started(
         segmentation_offload=udp_socket.has_gso,
         trains=udp_socket.has_gso,  # the released name of the same field
     )
+
     for warning in configuration.warnings:
         telemetry.log_event(logging.WARNING, "doubtful_setting", message=warning)
 

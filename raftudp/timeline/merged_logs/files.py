@@ -72,11 +72,13 @@ class _FollowedFile(io.RawIOBase):
             self._file.seek(0)
             self._last = b""
             return b"\n"
+
         # This comes before the read: the old file gets lines until the new one has some.
         is_rotated = self._is_rotated()
         if data := self._file.read(size):
             self._last = (self._last + data)[-_COMPARED_BYTES:]
             return data
+
         if is_rotated:
             with suppress(FileNotFoundError):
                 old = self._file

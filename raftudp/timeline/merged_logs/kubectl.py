@@ -71,6 +71,7 @@ class Kubectl:
                         " a script, that the program in its #! line exists"
                     ) from error
                 self._processes.add(process)
+
             assert process.stdout
             relay = _ErrorRelay(errors.fileno())
             try:
@@ -86,6 +87,7 @@ class Kubectl:
                 rest = relay.finish()
                 with self._lock:
                     self._processes.discard(process)
+
             # The last line of a failure is for the caller: it is normal when a pod is deleted.
             self._tell_once(rest[:-1] if process.returncode else rest)
             if process.returncode:

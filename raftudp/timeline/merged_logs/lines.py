@@ -98,6 +98,7 @@ def parsed(lines: Iterable[str], selection: Selection) -> Iterator[MergedLine]:
         record = _text_record(text, pod)
         if record is None and not continued_level:
             record = _json_record(text) or _stamped_record(text, stamp)
+
         if record and (at := time_of(record.fields)):
             latest[pod] = at, record.level if record.is_text else ""
             yield _merged(record, at, pod, selection)
@@ -143,6 +144,7 @@ def _merged(record: _Record, at: datetime, pod: str, selection: Selection) -> Me
     ready_server = server if fields.get("state") == "ready" else ""
     if shown is None or not selection.has(at, level):
         return MergedLine(at=at, server="", texts=[], ready_server=ready_server)
+
     has_advice = "state" in shown and "what_to_do" in shown and not selection.with_routine
     return MergedLine(
         at=at,

@@ -48,6 +48,7 @@ class LogMerger:
         self._started = started
         self._folds = folds
         self._new_wait_s = new_wait_s
+
         self._held: list[tuple[datetime, int, float, MergedLine]] = []
         self._numbers = count()
         self._past_ends_s = 0.0
@@ -57,6 +58,7 @@ class LogMerger:
         """Maps a server's name to the time of its latest log line with the state `ready`. Its
         earlier lines about states are printed without their advice, which is obsolete.
         """
+
         self._repetitions = Repetitions()
         self._rows = Rows(has_colours=has_colours, columns=columns)
 

@@ -61,8 +61,10 @@ class PodLogs:
         self._sources = sources
         self._selection = selection
         self._follows = follows
+
         self._first = self._list()
         self._stateful_set = chosen_stateful_set(self._first, release)
+
         self._changed = Condition()
         self._pods: dict[str, Pod] = {}
         """The latest state of each pod by its UID, including pods that are gone."""
@@ -92,6 +94,7 @@ class PodLogs:
                 if not said:
                     said = f"Changes of the pods are not shown until this works again: {error}"
                     self._note("", None, said, "warning")
+
             # The API server ends each watch after some time. Pods may be gone by the next one.
             time.sleep(RETRY_S)
             try:
@@ -129,12 +132,14 @@ class PodLogs:
             self._note(pod.name, pod.deleted_at, "The pod is deleted.")
         if old is None and pod not in self._first:
             self._note(pod.name, None, "A new pod is created.")
+
         if pod.why_no_node and not (old and old.why_no_node == pod.why_no_node):
             self._note(pod.name, None, f"The pod is Pending: {pod.why_no_node}", "warning")
         elif pod.is_pending and old is None and pod in self._first:
             # New pods always start as Pending, so only those of the first list get this note.
             text = "The pod is Pending, and has no log yet. `kubectl describe pod` says why."
             self._note(pod.name, None, text, "warning")
+
         if pod.waits_for not in _NORMAL_WAITS and not (old and old.waits_for == pod.waits_for):
             self._note(pod.name, None, f"The container waits: {pod.waits_for}.", "warning")
         if pod.ready_at and old and pod.ready_at != old.ready_at:
@@ -160,10 +165,12 @@ class PodLogs:
                     has_news = True
             except KubectlError as error:
                 failure = error
+
             if failure and (failure.is_forbidden or not self._follows):
                 raise failure
             if not self._follows or (end and not failure):
                 break
+
             if has_news:
                 self._sources.arrivals.put(PastExpected())  # the exit code comes soon
             before = pod
@@ -173,6 +180,7 @@ class PodLogs:
                 self._note(pod.name, None, said, "warning")
             if not failure:
                 said = ""
+
         if end := pod.containers.get(container):
             at = max(end.at or last, last)
             self._note(pod.name, at, end.text, "warning" if end.exit_code else "info")
@@ -191,12 +199,14 @@ class PodLogs:
             words.append("--follow")
         if self._selection.since != NO_TIME:
             words.append(f"--since-time={self._selection.since.isoformat()}")
+
         own: _Span | None = None
         for line in self._kubectl.lines(*words):
             stamp = line.partition(" ")[0]
             # A line without a time is the kubelet's: it has removed the container with its log.
             if (at := time_of({"timestamp": stamp})) is None:
                 continue
+
             place = (at, stamp.partition(".")[2].rstrip("Z").ljust(9, "0"))
             with self._changed:
                 spans = self._spans[pod.name]

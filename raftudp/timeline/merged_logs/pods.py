@@ -61,6 +61,7 @@ def pod_of(item: Mapping[str, Any]) -> Pod | None:
         for one in item["spec"]["containers"]
     ):
         return None
+
     own: Mapping[str, Any] = next(
         (one for one in status.get("containerStatuses", ()) if one["name"] == CONTAINER), {}
     )
@@ -75,6 +76,7 @@ def pod_of(item: Mapping[str, Any]) -> Pod | None:
     }
     if "running" in state and own.get("containerID"):
         containers[own["containerID"]] = None
+
     if deleted_at := _time(metadata.get("deletionTimestamp")):  # the end of the grace period
         deleted_at -= timedelta(seconds=metadata.get("deletionGracePeriodSeconds", 0))
     ready = [
@@ -87,6 +89,7 @@ def pod_of(item: Mapping[str, Any]) -> Pod | None:
         for one in status.get("conditions", ())
         if (one["type"], one["status"]) == ("PodScheduled", "False")
     )
+
     return Pod(
         metadata["name"],
         metadata["uid"],
@@ -113,10 +116,12 @@ def chosen_stateful_set(pods: Sequence[Pod], release: str | None) -> str:
             " Kubernetes cluster with --context. This lists the candidates:\n"
             "kubectl get statefulsets --all-namespaces"
         )
+
     names = {pod.stateful_set for pod in pods}
     chosen = {pod.stateful_set for pod in pods if release in (None, pod.release)}
     if release in names:
         chosen = {release}
+
     if len(chosen) != 1:
         problem = "there are several clusters" if chosen else f"there is no release {release!r}"
         choices = "".join(f"\n--release {name}" for name in sorted(chosen or names))

@@ -60,6 +60,7 @@ class Repetitions:
         if not line.has_own_time:
             yield from self._fold_other(line)
             return
+
         key = (
             line.server,
             line.level,
@@ -75,6 +76,7 @@ class Repetitions:
             )
             if is_full or is_outdated or line.at - run.began >= PERIOD:
                 yield from self._count(self._runs.pop(other))
+
         self._at = line.at
         self._run = None
         self._folded = []
@@ -84,6 +86,7 @@ class Repetitions:
             self._folded = [line] if run.count > SHOWN else []
             if run.count == SHOWN + 1 or _duration_ms(line) > _duration_ms(run.slowest):
                 run.slowest = line
+
         if not self._folded:
             yield line
 

@@ -49,6 +49,7 @@ class Rows:
         elif line.at == NO_TIME and not self._has_unsorted:
             self._has_unsorted = True
             yield self._note(_UNSORTED)
+
         start = self._painted(f"{clock:12}", _DIM) + "  "
         start += self._painted(f"{line.server:{self.width}}", self._colour_of(line.server))
         colour = _LEVEL_COLOURS.get(line.level, _BOLD if line.is_note else "")

@@ -32,14 +32,17 @@ def fill_secret(place: str, api: KubernetesApi | None = None, replicas: Iterable
     name = SecretName.parse(place.removeprefix(SECRET))
     if name is None:
         raise ConfigurationError(f"{place}: a Secret is written {SECRET}NAMESPACE/NAME")
+
     api = api or KubernetesApi.of_this_pod()
     if api is None:
         raise ConfigurationError(
             f"{place}: a Secret can be changed only from a pod with a service account"
         )
+
     secret = Secret(api, name)
     if secret.get(DATA_KEY) is not None:
         return False
+
     running = pods_with_key(api, name.namespace, replicas)
     if running:
         raise KubernetesError(_was_deleted(place, name.namespace, name.name, running))

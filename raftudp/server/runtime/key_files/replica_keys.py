@@ -44,15 +44,18 @@ class ReplicaKeys:
         self._stamp = self._latest_stamp
         if self._path is None or (self._stamp == before and not self.problem and before):
             return
+
         if self._stamp is None:
             if before is None:  # an editor may remove the file for a moment
                 self._refuse(f"key file {self._path} is missing or can't be reached", telemetry)
             return
+
         try:
             self.ring = read_keys(self._path)
         except KeyFileError as error:
             self._refuse(error.problem, telemetry)
             return
+
         self.problem = ""
         transport.replace_keys(self.ring)
         message = f"{telemetry.subject} uses the new keys of the key file."

@@ -45,6 +45,7 @@ class DataWarnings:
         is_raised = 0 < self._bytes_maximum < bytes_maximum
         self._refused = refused
         self._bytes_maximum = bytes_maximum
+
         least = NEARLY_FULL_PERCENT if before is Fullness.NORMAL else NO_LONGER_PERCENT
         if (has_refused and not is_raised) or memory_bytes >= bytes_maximum:
             self.fullness = Fullness.FULL

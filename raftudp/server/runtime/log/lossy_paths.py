@@ -43,6 +43,7 @@ class LossyPaths:
             if one.last_heard_us is not None and one.last_heard_us < self._silent_us
         }
         leader = status.identity.name
+
         lines = []
         for name in list(self._samples):
             if name not in heard or status.term != self._term:
@@ -52,6 +53,7 @@ class LossyPaths:
                     message = f"{leader} no longer measures the loss to {name}: {why}."
                     lines.append(NewsLine(logging.INFO, "path_unmeasured", message, name))
         self._term = status.term
+
         if now_us < self._due_us:
             return lines
         self._due_us = now_us + PERIOD_US
@@ -63,6 +65,7 @@ class LossyPaths:
         if samples and latest.arrived_count < samples[-1].arrived_count:  # a new instance
             samples.clear()
         samples.append(latest)
+
         between = f"between {leader} and {name}"
         if name not in self.percents:
             recent = list(samples)[-LOSSY_PERIODS - 1 :]
@@ -71,6 +74,7 @@ class LossyPaths:
             percent = _percent(recent[0], latest)
             if not is_lasting or sum(losses) < LOST_MINIMUM or percent < BEGINS_PERCENT:
                 return None
+
             self.percents[name] = percent
             message = (
                 f"The network {between} is unreliable: {percent}% of the messages or their answers"
@@ -78,9 +82,11 @@ class LossyPaths:
                 " take longer."
             )
             return NewsLine(logging.WARNING, "path_lossy", message, name)
+
         self.percents[name] = percent = _percent(samples[0], latest)
         if percent > ENDS_PERCENT:
             return None
+
         del self.percents[name]
         message = f"The loss {between} has ended: {100 - percent}% of the messages get an answer."
         return NewsLine(logging.INFO, "path_recovered", message, name)

@@ -104,11 +104,13 @@ class MemberNews:
             self._planned[member] = contact_us
         else:
             self._planned.pop(member, None)
+
         if member in self._silent:
             if contact_us >= self._silent_us:
                 return []
             self._silent.remove(member)
             return [NewsLine(logging.INFO, "member_answers", f"{name} answers again.", name)]
+
         if contact_us < self._silent_us:
             return []
         message = f"{name} does not answer. It has stopped, or the network has a problem."
@@ -116,6 +118,7 @@ class MemberNews:
             if contact_us < PLANNED_ABSENCE_US:
                 return []
             message = f"{name} is not back {contact_us // 1_000_000} s after its planned stop."
+
         self._silent.add(member)
         return [NewsLine(logging.WARNING, "member_silent", message, name)]
 

@@ -38,6 +38,7 @@ class OutageLog:
         """Log an outage, or its end. `what_to_do` is the advice for the replica's `state`."""
         has_committed = status.commit_index > self._commit_index
         self._commit_index = status.commit_index
+
         problem = _problem(state, status)
         if problem is None or has_committed:
             self._since_us = None
@@ -46,9 +47,11 @@ class OutageLog:
                 message = "The cluster takes writes again."
                 self._telemetry.log_event(logging.INFO, "outage_over", message=message)
             return
+
         if self._since_us is None:
             self._since_us = now_us
         duration_us = now_us - self._since_us
+
         is_due = self._logged_us is None or now_us - self._logged_us >= REPEAT_US
         # A follower leaves the report to its leader, because it may only be behind. Its time counts
         # all the same, in case leaders keep changing without a commit.

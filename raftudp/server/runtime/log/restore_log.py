@@ -61,6 +61,7 @@ class RestoreLog:
             if self._placeholder_updates <= PLACEHOLDER_UPDATES:
                 self._switched_at = state.switched_at
                 return
+
         pending = None if restore is None else (restore.begun_at, state.is_restore_interrupted)
         has_ended = self._pending is not None and pending is None
         has_switched = self._switched_at is not None and state.switched_at > self._switched_at
@@ -71,8 +72,10 @@ class RestoreLog:
         elif has_ended:
             message = "The restore was cancelled. The data is as it was before."
             self._log(logging.WARNING, "restore_cancelled", message=message)
+
         if pending != self._pending and (report := report_of(state)):
             self._log_pending(report, cluster_id)
+
         self._pending = pending
         self._switched_at = state.switched_at
         self._before_advance = before_advance

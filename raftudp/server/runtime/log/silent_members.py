@@ -41,19 +41,23 @@ class SilentMembers:
             self.last_contact_us = {}
             self.failures_tolerated = None
             return
+
         if status.term != self._term:
             self._term = status.term
             self._leading_since_us = now_us
         leading_us = now_us - self._leading_since_us
+
         # A peer that never answered this leader is silent since the leader's term began.
         names = [member.name for member in status.membership.members]
         contact_us = {name: leading_us for name in names if name != status.identity.name}
         for follower in status.followers:
             heard_us = follower.last_heard_us
             contact_us[follower.name] = leading_us if heard_us is None else heard_us
+
         members = {identity.name for identity in status.membership.identities()}
         silent = frozenset(name for name in members if contact_us.get(name, 0) >= self._silent_us)
         left_behind = {follower.name for follower in status.followers if follower.is_left_behind}
         failed = len(names) - len(members - silent - left_behind)
+
         self.last_contact_us = contact_us
         self.failures_tolerated = max(tolerated_failures(len(names)) - failed, 0)

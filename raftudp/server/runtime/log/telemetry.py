@@ -200,6 +200,7 @@ def _logging_settings(
 ) -> dict[str, Any]:
     if descriptor is None:
         descriptor = standard_output()
+
     processors: list[Any] = [_time_and_event_first, structlog.processors.JSONRenderer()]
     if log_format == "text":
         processors = [partial(_as_text, is_quiet=log_level.lower() != "debug")]
@@ -207,6 +208,7 @@ def _logging_settings(
         colors = os.isatty(descriptor)
         renderer = structlog.dev.ConsoleRenderer(0, colors=colors, sort_keys=False)  # no padding
         processors = [_message_first, renderer]
+
     output: Any = LogOutput(descriptor, worker)
     return {
         "processors": [
@@ -293,11 +295,13 @@ class Telemetry:
         """The name of this replica in log messages, or "This replica" if wrong settings left it
         without one.
         """
+
         self._limit = RateLimit()
         self._last_copy_logged_us = -LAST_COPY_INTERVAL_US
         self._waiting_stop_logged_us: int | None = None
         self._slow_disk_logged_us = -SLOW_DISK_INTERVAL_US
         self._stood_still_us = -RECENT_WRITE_US
+
         self.is_leaving = False
         """Whether this replica is leaving the cluster for good. The end of its instance is then
         logged at the level `info`, not as a warning.
@@ -309,6 +313,7 @@ class Telemetry:
         """
         self._is_handing_over = False
         """Whether this replica's latest leadership ends, or has ended, with a planned handover."""
+
         self._logged_state = ("", "", False)
         self._logged_membership = self._logged_past = NO_MEMBERSHIP
         self.silent_members = SilentMembers(silent_us)
@@ -317,6 +322,7 @@ class Telemetry:
         self._data_warnings = DataWarnings()
         self._memory_bytes = 0
         """The process's memory limit at the latest call of `handle_unused_memory`."""
+
         self._logged_commit = (0, 0)
         """The commit index that was logged last, and the time of that line in microseconds."""
         self._latest_action: Action | None = None
@@ -350,10 +356,12 @@ class Telemetry:
             self.leader_changes += 1
             self._followed = (event.term, event.other.name if event.other else "")
         term, leader = self._followed
+
         if event.action in (Action.TRANSFER, Action.TRANSFER_ENDED, Action.BECOME_LEADER):
             self._is_handing_over = event.action is Action.TRANSFER
         elif event.action is Action.OVER:
             self._was_removed_while_running = event.detail == REMOVED and term > 0
+
         facts: dict[str, object] = {
             "message": message_of(event, self.subject, leader if term == event.term else ""),
             "term": event.term,
@@ -383,8 +391,10 @@ class Telemetry:
         pause_ms = pause_us // 1_000
         if pause_ms < self._election_timeout_ms:
             return
+
         self._stood_still_us = now_us
         self.recent_trouble.note_pause(pause_us, now_us)
+
         if wanted_ms := advised_timeouts(2 * pause_us):
             more = f"or restart the replicas one at a time with --election-timeout-ms {wanted_ms}"
         else:
@@ -405,11 +415,13 @@ class Telemetry:
         if now_us - self._slow_disk_logged_us < SLOW_DISK_INTERVAL_US:
             return
         self._slow_disk_logged_us = now_us
+
         duration_ms = max(slowest_us, wait_us) // 1_000
         how = "has been waiting for" if wait_us > slowest_us else "took"
         message = f"The disk of {self.subject} is slow: a write {how} {duration_ms} ms."
         if now_us - self._stood_still_us < RECENT_WRITE_US:
             message += " The replica also stood still, so overload or a pause may be the cause."
+
         self.log_event(
             logging.WARNING,
             "disk_slow",
@@ -429,12 +441,14 @@ class Telemetry:
             return
         lasts = state == self._logged_state[0] == NO_QUORUM
         self._logged_state = (state, what_to_do, is_removed)
+
         facts = {"removed": True} if is_removed else {}
         is_unexpected = is_removed and not self._was_removed_while_running
         level = logging.WARNING if is_unexpected or lasts else logging.INFO
         message = state_message(state, self.subject)
         if is_removed and state not in ERROR_STATES:
             message = f"{self.subject} was removed from the cluster."
+
         self.log_event(
             logging.ERROR if state in ERROR_STATES else level,
             "state",
@@ -501,6 +515,7 @@ class Telemetry:
         """Log when the data approaches or reaches its limit, and when there is room again."""
         if not self._data_warnings.update(memory_bytes, limit.bytes_maximum, limit.refused):
             return
+
         level, event, message, what_to_do = DATA_EVENTS[self._data_warnings.fullness]
         used = size_text(memory_bytes)
         maximum = size_text(limit.bytes_maximum)
@@ -546,6 +561,7 @@ class Telemetry:
         if report.audited_key:
             self._audit(report)
             return
+
         is_routine = report.outcome in ROUTINE_REFUSALS or (
             report.outcome == "pending_lost" and self._is_handing_over
         )
@@ -554,6 +570,7 @@ class Telemetry:
         # anything is formatted.
         if not self._limit.allows(counted_as, now_us):
             return
+
         client = report.client_id or report.origin.process
         duration_ms = report.duration_us / 1_000
         facts = {
@@ -565,6 +582,7 @@ class Telemetry:
             "outcome": report.outcome,
             "duration_ms": duration_ms,
         }
+
         suppressed = self._limit.take_suppressed(counted_as)
         level = logging.DEBUG if is_routine else logging.WARNING
         self.log_event(level, "client_request", **facts, **suppressed)
@@ -630,6 +648,7 @@ class Telemetry:
                 "the data of this replica was in memory, and is lost. If no other replica has it,"
                 " all data of the cluster is lost"
             )
+
         waited_s = waited_us / 1_000_000
         message = (
             f"{self.subject} waited {waited_s:.1f} s for the other replicas, and stops now although"

@@ -61,6 +61,7 @@ def sentence_lines(fields: Mapping[str, Any]) -> list[str]:
     level = fields.get("level")
     is_warning = level in WARNINGS
     is_detailed = is_warning or fields["event"] == "audit" or "message" not in fields
+
     text = f"{str(level).upper()}: {message}" if is_warning else message
     shown = {
         name: value
@@ -70,9 +71,11 @@ def sentence_lines(fields: Mapping[str, Any]) -> list[str]:
     text += "".join(
         f" {name}={value!r}" for name, value in shown.items() if name not in _PARAGRAPHS
     )
+
     for name, title in _PARAGRAPHS.items():
         if name in shown and str(shown[name]) not in message:
             text += f"\n{title}: {shown[name]}".rstrip()
+
     first, *others = map(printable, text.split("\n"))
     return [first, *(INDENT + other for other in others)]
 

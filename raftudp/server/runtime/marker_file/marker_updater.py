@@ -37,6 +37,7 @@ class MarkerUpdater:
         self._clock = clock
         self._start = start
         self._is_own = is_own
+
         self._tried: object = None
         """The cluster, term, membership and marker content at the latest attempt to write."""
         self._retry_us: int | None = None
@@ -63,12 +64,14 @@ class MarkerUpdater:
             self.problem = ""
         if marker is None or self._is_busy or not is_settled or not is_writer:
             return
+
         # The term is compared too, because another leader may have written the file in between.
         known = (status.cluster, status.term, status.membership, seen)
         if known != self._tried or (self._retry_us is not None and self._clock() >= self._retry_us):
             self._tried = known
             self._is_busy = True
             self._start(lambda: self._write(marker, status))
+
         if self.problem and self.problem != self._logged:
             telemetry.log_event(
                 logging.WARNING,
@@ -103,6 +106,7 @@ def _wanted(
     cluster = status.cluster
     if cluster is None:
         return None
+
     if is_own and _is_obsolete(content, status):
         state = MarkerState.CREATED if cluster.epoch == FIRST_EPOCH else MarkerState.RECOVERED
         # The file has no form for a member without an instance. It is in `current_members` then.
@@ -110,10 +114,12 @@ def _wanted(
             one._replace(vacated=None) for one in status.membership.members if one.instance_id
         ]
         content = MarkerContent(state, cluster, Membership(tuple(filled)))
+
     if content is None or content.cluster != cluster:
         return None
     if content.state not in {MarkerState.CREATED, MarkerState.RECOVERED}:
         return None  # `init` or `recover` is still at work
+
     members = tuple((member.name, member.address) for member in status.membership.members)
     recorded = dict(content.servers)
     is_current = len(recorded) == len(members) and all(

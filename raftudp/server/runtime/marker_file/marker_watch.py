@@ -47,12 +47,14 @@ class MarkerWatch:
         self._marker = marker
         self._clock = clock
         self._start = start
+
         self._read_us = clock() - INTERVAL_US
         self._logged = ""
         self._matched_us: int | None = None
         """When the marker last matched this replica's cluster, or the replica had no cluster
         yet.
         """
+
         self.content: MarkerContent | None = None
         """The content of the marker; None if there is no marker or it can't be read. Like
         `_unreadable`, it may be written by another thread.
@@ -81,6 +83,7 @@ class MarkerWatch:
         now_us = self._clock()
         if marker is None:
             return
+
         if isinstance(marker, FileMarker) and not self.is_known:
             self._read(marker)
         elif isinstance(marker, FileMarker):
@@ -88,6 +91,7 @@ class MarkerWatch:
         elif now_us - self._read_us >= INTERVAL_US:
             self._read_us = now_us
             self._start(lambda: self._read(marker))
+
         self.problem = self._unreadable or self._mismatch(marker, cluster, now_us)
         if self.problem and self.problem != self._logged:
             telemetry.log_event(

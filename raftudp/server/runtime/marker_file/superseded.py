@@ -22,6 +22,7 @@ def is_superseded(content: MarkerContent | None, identity: ServerId, cluster: Cl
     """
     if content is None:
         return False
+
     marked = content.cluster
     if marked.cluster_id != cluster.cluster_id:
         raise ConfigurationError(
@@ -30,6 +31,7 @@ def is_superseded(content: MarkerContent | None, identity: ServerId, cluster: Cl
             " cluster; to join the marker file's cluster with an empty replica, move the directory"
             " away"
         )
+
     survivors = [(member.name, member.instance_id) for member in content.membership.members]
     return (
         content.state is MarkerState.RECOVERED

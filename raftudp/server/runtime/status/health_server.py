@@ -52,17 +52,21 @@ class StatusCollector(Collector):
         snapshot = self._health.snapshot
         if snapshot is None:
             return
+
         for label, names in (("role", ROLES), ("state", STATES)):
             text = f"1 for the current {label}"
             gauge = GaugeMetricFamily(f"raftudp_{label}", text, labels=[label])
             for name in names:
                 gauge.add_metric([name], int(name == getattr(snapshot, label)))
             yield gauge
+
         info = GaugeMetricFamily("raftudp_info", "always 1; it names the replica", labels=["name"])
         info.add_metric([snapshot.name], 1)
         yield info
+
         ready = int(snapshot.state == "ready")
         yield GaugeMetricFamily("raftudp_ready", "1 when ready to serve", value=ready)
+
         for name, value in snapshot.gauges.items():
             yield GaugeMetricFamily(f"raftudp_{name}", GAUGES[name], value=value)
         for name, value in snapshot.counters.items():
@@ -71,22 +75,26 @@ class StatusCollector(Collector):
             if microseconds in snapshot.gauges:
                 value_s = snapshot.gauges[microseconds] / 1_000_000
                 yield GaugeMetricFamily(f"raftudp_{name}", GAUGES[microseconds], value=value_s)
+
         for name, by_peer in snapshot.peers.items():
             gauge = GaugeMetricFamily(f"raftudp_{name}", PEER_GAUGES[name], labels=["peer"])
             for peer, figure in by_peer.items():
                 gauge.add_metric([peer], figure)
             yield gauge
+
         text = "1 while the replica can't use the file"
         files = GaugeMetricFamily("raftudp_file_refused", text, labels=["file"])
         for file, is_refused in snapshot.refused_files.items():
             files.add_metric([file], is_refused)
         yield files
+
         yield _durations(snapshot.durations)
         if snapshot.disk_syncs is not None:
             text = "time that a write to the log takes, with its sync"
             syncs = HistogramMetricFamily("raftudp_disk_sync_duration_seconds", text)
             _add_histogram(syncs, [], snapshot.disk_syncs)
             yield syncs
+
         labelled = (
             ("messages_received", "type", "messages received", snapshot.received),
             ("messages_sent", "type", "messages sent", snapshot.sent),
@@ -134,6 +142,7 @@ class _Server(ThreadingHTTPServer):
         self.registry.register(StatusCollector(health))
         ProcessCollector(registry=self.registry)
         self._free = threading.BoundedSemaphore(REQUESTS_AT_A_TIME_MAXIMUM)
+
         super().__init__(where, _Handler, bind_and_activate=False)
         self.socket.close()  # the default socket may have the wrong address family
         self.socket = bind(*where, socket.SOCK_STREAM)
@@ -142,6 +151,7 @@ class _Server(ThreadingHTTPServer):
         # `HTTPServer.server_bind` would ask DNS for this machine's name, which nothing here needs.
         self.server_name = where.host
         self.server_port = self.server_address[1]
+
         self.server_activate()
 
     def process_request(self, request: Any, client_address: Any) -> None:

@@ -100,6 +100,7 @@ class PodEvents:
             # A command that was cut in two must not be copied.
             logs = kubectl_command(namespace, "logs", self._pod, "--tail=20")
             message = f"The reason is too long for an event, and is in the log: {logs}."
+
         at = now.strftime("%Y-%m-%dT%H:%M:%SZ")
         pod = {"apiVersion": "v1", "kind": "Pod", "namespace": namespace, "name": self._pod}
         return {

@@ -98,6 +98,7 @@ class StatusPublisher:
         self._restore_log = RestoreLog(telemetry, site)
         self._outage_log = OutageLog(telemetry)
         self._disk = disk
+
         self._unrecorded_backup_s: int | None = None
         self._history_age = HistoryAge()
         self._leader_waits = LeaderWaits()
@@ -109,6 +110,7 @@ class StatusPublisher:
         self._report_event = report_event
         self._refused_logged: Counter[str] = Counter()
         self._refusals_logged_us = now_us - REFUSALS_INTERVAL_US
+
         self._longest_delay = RecentMaximum(now_us)
         self._longest_iteration = RecentMaximum(now_us)
         self._longest_cpu = RecentMaximum(now_us)
@@ -117,6 +119,7 @@ class StatusPublisher:
         self.iteration_us = self.cpu_us = 0
         """The longest duration (`iteration_us`) and the most CPU time (`cpu_us`) of one
         iteration since the last `publish`."""
+
         self.state = ""
         """The replica's state at the latest check."""
         self._leader_lost_us = now_us
@@ -129,6 +132,7 @@ class StatusPublisher:
         service = replica.service
         status = replica.status(now_us)
         state = replica.state(now_us)
+
         self._telemetry.handle_membership(status, now_us)
         self._telemetry.handle_commit_index(status, now_us)
         restarted = self._transport.duplicate_processes.take_restarted()
@@ -139,6 +143,7 @@ class StatusPublisher:
             self._figures(status, now_us) | level_figure(status.level) | path_figures(status)
         )
         self._telemetry.handle_data(replica.data_memory_bytes, service.writes.data_limit)
+
         what_to_do = self._explain_wait(shutdown, status, found.line, now_us) or found.line
         refused = self._transport.refused + service.refusals
         refused["misaddressed"] += replica.misaddressed
@@ -172,6 +177,7 @@ class StatusPublisher:
             peers=self._peers(status),
             disk_syncs=None if self._disk is None else self._disk.write_durations(),
         )
+
         self._log_refusals(refused, now_us)
         for identity in self._transport.duplicate_processes.take_found():
             self._telemetry.handle_duplicate_process(identity)
@@ -196,12 +202,14 @@ class StatusPublisher:
         stopped = self._stopped_machine()
         if stopped is not None and state == replica_states.CATCHING_UP:
             found = stopped.finding(["this replica"], self._site)
+
         if state == NO_QUORUM and self.state != NO_QUORUM:
             self._leader_lost_us = now_us
         self.state = state
         is_brief = state == NO_QUORUM and now_us - self._leader_lost_us < QUIET_ELECTION_US
         if not is_brief or status.is_dismissed:
             self._telemetry.handle_state(state, found.log_line, is_removed=status.is_dismissed)
+
         if state == "ready":
             cluster = self._transport.cluster
             self._restore_log.update(
@@ -215,16 +223,19 @@ class StatusPublisher:
         """Collect the measured values, by name, for clients that ask for a diagnosis."""
         replica = self._replica
         service = replica.service
+
         self._longest_delay.note(self.delay_us, now_us)
         self._longest_iteration.note(self.iteration_us, now_us)
         self._longest_cpu.note(self.cpu_us, now_us)
         self.delay_us = self.iteration_us = self.cpu_us = 0
+
         stopped = self._stopped_machine()
         load = replica.load
         if load.dropped > self._dropped:
             self._dropped_us = now_us
         self._dropped = load.dropped
         dropped_ago_us = now_us - self._dropped_us
+
         # An answer has room for few figures, so rare ones are only told if they apply.
         rare = {"dropped_ago_us": dropped_ago_us} if dropped_ago_us < DROPS_TOLD_US else {}
         self._throttling.update(now_us)
@@ -242,6 +253,7 @@ class StatusPublisher:
             rare |= machine_figure(store.own_machine.latest)
         if replica.machine_differs_at:
             rare["machine_differs_at"] = replica.machine_differs_at
+
         return {
             "pause_us": max(self._longest_iteration.value, self._longest_delay.value),
             "pause_cpu_us": self._longest_cpu.value,
@@ -327,6 +339,7 @@ class StatusPublisher:
         store = self._replica.state_machine
         if self._replica.service.reads.take_saved_backup():
             self._unrecorded_backup_s = now_s
+
         reports = (store.get(report_key(is_offsite=kind)) for kind in (True, False))
         gauges = {
             "failures_tolerated": self._telemetry.silent_members.failures_tolerated,
@@ -364,8 +377,10 @@ class StatusPublisher:
             return None
         if (why := shutdown.what_it_waits_for(status)) is None:
             return None
+
         left_s = shutdown.longest_wait_us(status, now_us) // 1_000_000
         self._transport.figures[STOP_LEFT] = left_s
+
         if self._replica.durability != "memory" or not shutdown.holds_last_copy(status):
             message = (
                 f"{self._telemetry.subject} is stopping and waits for the others, at most"
@@ -374,6 +389,7 @@ class StatusPublisher:
             self._telemetry.handle_waiting_stop(message, now_us)
             self._report_event(WAITS_FOR_OTHERS, message, now_us)
             return None
+
         warning = (
             f"This server was told to stop. It ends in {left_s} s at the latest, and data that only"
             " it has is lost then"

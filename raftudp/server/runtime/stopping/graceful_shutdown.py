@@ -166,6 +166,7 @@ class GracefulShutdown:
         """
         if self._may_end_now(status):
             return None
+
         if missing := self.members_without_pods(status):
             return (
                 "the cluster would stop without this replica, because these members have no pods:"

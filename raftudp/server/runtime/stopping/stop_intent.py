@@ -169,10 +169,12 @@ def ask_intent(
     place = set_and_ordinal(pod)
     if api is None or place is None:
         return Intent(leaves=False, why="this is not a pod of a StatefulSet")
+
     name, ordinal = place
     removed = Intent(leaves=False, why=f"the StatefulSet {name} was deleted", waits=False)
     if watch is not None and watch.is_removed:
         return removed
+
     namespace = api.namespace()
     try:
         found = api.read(object_path(_GROUP, namespace, _PLURAL, name))
@@ -180,6 +182,7 @@ def ask_intent(
         if watch is None or watch.latest is None:
             raise
         found = watch.latest.stateful_set
+
     if found is None or _is_deleted(found):
         if _keeps_pods(found) or (watch is not None and watch.keeps_pods):
             return Intent(leaves=False, why=f"the StatefulSet {name} was deleted without its pods")
@@ -187,6 +190,7 @@ def ask_intent(
     if _is_namespace_deleted(api, namespace):
         why = f"the namespace {namespace} is being deleted"
         return Intent(leaves=False, why=why, waits=False)
+
     specification = found.get("spec")
     if not isinstance(specification, dict):
         specification = {}

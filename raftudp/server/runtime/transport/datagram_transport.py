@@ -110,6 +110,7 @@ class DatagramTransport:
         self.paths_deadline_us = NEVER
         """When `measure_paths` must be called."""
         self._logged_bytes: dict[str, int] = {}
+
         self._identity = ServerId("", ANY_INSTANCE)
         """The identity of this replica. It is set when its instance starts."""
         self._encryptor = DatagramEncryptor(keys, process)
@@ -117,6 +118,7 @@ class DatagramTransport:
         self._applications = ApplicationDatagrams(self._encryptor, keys)
         self._socket = socket
         self._addresses = addresses
+
         self.cluster: Cluster | None = None
         """The cluster that is named in answers to clients. The event loop keeps it current."""
         self.received: Counter[type] = Counter()
@@ -128,6 +130,7 @@ class DatagramTransport:
         """
         self.refused: Counter[str] = Counter()
         """The number of refused datagrams, by reason."""
+
         self.figures: dict[str, int] = {}
         """The measured values, by name, for clients that ask for a diagnosis. The event loop keeps
         them current.
@@ -140,6 +143,7 @@ class DatagramTransport:
         """When the latest datagram that was encrypted with an unknown key arrived; None if none
         has.
         """
+
         self.duplicate_processes = DuplicateProcessWatch()
         self.for_earlier_instances = 0
         """The number of messages from other servers that do not know yet that this replica
@@ -169,6 +173,7 @@ class DatagramTransport:
         decrypted = decrypt_batch(self._decryptor, datagrams)
         if of_applications:
             decrypted += self._applications.decrypt(of_applications)
+
         requests = []
         for opened, address in decrypted:
             if isinstance(opened, str):
@@ -184,6 +189,7 @@ class DatagramTransport:
                 messages += self._take_answer(opened, now_us)
             else:
                 self.refused["misaddressed"] += datagram_count(opened.message)[1]
+
         return Arrivals(messages, self._take_requests(requests, now_us) if requests else [])
 
     def _take_message(
@@ -195,6 +201,7 @@ class DatagramTransport:
         _, sender, receiver, cluster, process, _, _, _, message = opened
         message_class, count = datagram_count(message)
         me = self._identity
+
         if receiver not in (me, (me.name, ANY_INSTANCE)):
             self.refused["misaddressed"] += count
             if receiver.name == me.name:
@@ -205,11 +212,13 @@ class DatagramTransport:
             if process not in self.versions.accepted and cluster == self.cluster:
                 self.versions.hold(process, sender.name, [], address, now_us)  # it may be too old
             return None
+
         self.received[message_class] += count
         addressed = AddressedMessage(sender, receiver, cluster, message)
         is_accepted = process in self.versions.accepted or self._is_of_earlier_epoch(opened)
         if not is_accepted and not self._hold(opened, addressed, address, now_us):
             self.refused["misaddressed"] += count
+
         source = (sender, process, address, cluster, now_us // NOTE_INTERVAL_US)
         if source != self._noted.get(sender.name) or type(message) is DiscoveryMessage:
             if len(self._noted) >= NAMES_MET_MAXIMUM:
@@ -247,6 +256,7 @@ class DatagramTransport:
                 is_for_transport = type(message) in _ABOUT_TRANSPORT
                 if not (is_for_transport and self._handle_here(origin, message, now_us)):
                     for_replica.append(ReceivedRequest(origin, message, cluster))
+
         count_by_class(valid, self.received)
         return for_replica
 
@@ -267,6 +277,7 @@ class DatagramTransport:
             answer = packed_figures(told) if isinstance(origin, UnversionedOrigin) else told
         else:
             return False
+
         try:
             self.send_answers([AnswerTo(origin, answer)])
         except EncodeError as error:
@@ -304,6 +315,7 @@ class DatagramTransport:
         don't resolve, and this replica's measured values.
         """
         heard = sorted((now_us - heard_us, name) for name, heard_us in self._addresses.heard_us())
+
         figures = dict(self.figures)
         if self._unknown_key_us is not None:
             figures["unknown_key_ago_us"] = now_us - self._unknown_key_us
@@ -311,6 +323,7 @@ class DatagramTransport:
         if near := [name for ago_us, name in heard if ago_us < HEARD_WITHIN_US and name in sizes]:
             figures[DATAGRAM_BYTES] = min(sizes[name].datagram_bytes for name in near)
         figures |= self.timed_figures(now_us)
+
         return DiagnosisAnswer(
             request,
             tuple(Heard(name, max(0, ago_us)) for ago_us, name in heard[:HEARD_MAXIMUM]),
@@ -349,6 +362,7 @@ class DatagramTransport:
         messages: list[tuple[tuple[SocketAddress, Route], Message]] = []
         if len(addressed_messages) > 1:
             addressed_messages = sorted(addressed_messages, key=_RECEIVER_NAME)
+
         for sender, receiver, cluster, message in addressed_messages:
             message_class, count = datagram_count(message)
             address = self._addresses.address_of(receiver)
@@ -357,6 +371,7 @@ class DatagramTransport:
                 continue
             self.sent[message_class] += count
             messages.append(((address, (Kind.SERVER, sender, receiver, cluster)), message))
+
         try:
             self._socket.send_batch(encrypt_messages(self._encryptor, messages))
         except EncodeError:

@@ -93,8 +93,10 @@ class PeerVersions:
                 self.accepted.discard(oldest)
             known = _Process(name, address, now_us, now_us - ASK_INTERVAL_US)
             self._processes[process] = known
+
         known.address = address
         known.heard_us = now_us
+
         if known.is_too_old:
             self.watch(now_us)
         else:
@@ -108,6 +110,7 @@ class PeerVersions:
         known = self._processes.get(process)
         if known is None:
             return []
+
         part = message_of(answer)
         if type(part) is Part and part.transfer < PROBE:  # the status of a large cluster
             with suppress(DecodeError):
@@ -117,18 +120,21 @@ class PeerVersions:
                 answer = body and decode_answer(body)
         if not isinstance(answer, StatusAnswer):
             return []
+
         held = list(known.held)
         known.held.clear()
         known.is_too_old = releases.is_too_old(answer.version)
         known.heard_us = now_us
         if not known.is_too_old:
             self.accepted.add(process)
+
         for earlier, other in list(self._processes.items()):
             if other is not known and earlier not in self.accepted:
                 # Only one process has an address, but two may run with one name.
                 is_silent = now_us - other.heard_us >= RUNNING_US
                 if other.address == known.address or (other.name == known.name and is_silent):
                     del self._processes[earlier]
+
         self.watch(now_us)
         return [] if known.is_too_old else held
 
