@@ -357,9 +357,8 @@ class World:
             if self.drawn_faults.link is not None:
                 self.set_links(self.drawn_faults.link)
             has_steady_phase = any(fault in HARMLESS for fault in self.drawn_faults.faults)
-            if "restores" in self.drawn_faults.faults and not (
-                has_steady_phase or self.pods.outdated
-            ):
+            has_restores = "restores" in self.drawn_faults.faults
+            if has_restores and not (has_steady_phase or self.pods.outdated):
                 self.restores.begin_in_new_cluster()
             self.start_clients()
             if has_steady_phase:
@@ -516,10 +515,11 @@ class World:
             self._callers[caller.name] = caller
         if self.seed % 4 == 3:
             self._callers["reader"] = StaleReader("reader", self._new_environment(names))
-        for i in range(CROWDS if "crowds" in self.drawn_faults.faults else 0):
-            crowd = Crowd(f"crowd-{i}", self._new_environment(names), self.checks)
-            self._callers[crowd.name] = crowd
-            self.crowds.append(crowd)
+        if "crowds" in self.drawn_faults.faults:
+            for i in range(CROWDS):
+                crowd = Crowd(f"crowd-{i}", self._new_environment(names), self.checks)
+                self._callers[crowd.name] = crowd
+                self.crowds.append(crowd)
 
     def start_holders(self) -> list[RenewingUser]:
         """Start a client for each way to renew a lock."""
@@ -874,7 +874,8 @@ class World:
         )
         self.recent_events.append((now_us, who, event))
         self.steady_leader.check(who, event)
-        self._disk_handovers += event.detail == DISK_BEHIND
+        if event.detail == DISK_BEHIND:
+            self._disk_handovers += 1
         if self._recorder is not None:
             self._recorder.observe(who)
 

@@ -71,7 +71,8 @@ def _check_no_job_vanishes(records: Records, model: Model) -> None:
         for name in sorted(queued):
             if RESULTS + name.encode() in keys:
                 raise Violation("finish", f"{name} has its result at {index}, but is in the queue")
-        for name in sorted(before - queued - records.returned) if index not in switches else ():
+        vanished = set() if index in switches else before - queued - records.returned
+        for name in sorted(vanished):
             if RESULTS + name.encode() not in keys:
                 raise Violation("lost job", f"{name} has left the queue at {index} without result")
         before = queued

@@ -282,7 +282,6 @@ class Checks:
 
     def _check_leader(self, state: State, term: Term) -> None:
         identity = state.identity
-        votes = self._votes
         assert state.cluster is not None
         epoch_record = self._epoch_records[state.cluster]
         first = epoch_record.leaders.setdefault(term, identity)
@@ -294,7 +293,7 @@ class Checks:
         members = state.membership.identities()
         if identity not in members:
             raise Violation("membership", f"{identity} leads, but is no member")
-        voters = [member for member in members if votes.get((member, term)) == identity]
+        voters = [member for member in members if self._votes.get((member, term)) == identity]
         if len(voters) < majority_of(state.membership):
             raise Violation(
                 "election", f"{identity} leads term {term} with only the votes of {voters}"
@@ -359,11 +358,10 @@ class Checks:
         if cluster in self._epoch_records:
             return
         parent = self._epoch_records[before]
-        log = state.log
         self._epoch_records[cluster] = parent.next_epoch(cluster, state.commit_index, index - 1)
         self.commits_lost += sum(
             entry.kind in (EntryKind.COMMAND, EntryKind.COMMAND_PART)
-            and not log.matches(place, entry.term)
+            and not state.log.matches(place, entry.term)
             for place, entry in enumerate(parent.committed, 1)
         )
 
@@ -409,10 +407,9 @@ class Checks:
         self, epoch_record: EpochRecord, state: State, outputs: Outputs
     ) -> None:
         log = state.log
-        entries = outputs.entries
         before = outputs.first_index - 1
         previous_term = log.term_at(before) if log.holds(before) else None
-        for index, entry in enumerate(entries, outputs.first_index):
+        for index, entry in enumerate(outputs.entries, outputs.first_index):
             found = epoch_record.entries.get((index, entry.term)) or epoch_record.find(
                 index, entry.term
             )

@@ -267,7 +267,10 @@ def _revision_going_back(known: Sequence[Recorded]) -> str | None:
             if _content(earlier) is not NOTHING:
                 last_change = _later(last_change, earlier)
         bound = last_change if _is_read(recorded) else last
-        if bound is not None and _revision(recorded) < _revision(bound) + _is_change(recorded):
+        if bound is None:
+            continue
+        least = _revision(bound) + 1 if _is_change(recorded) else _revision(bound)
+        if _revision(recorded) < least:
             return _pair("the revision goes back", bound, recorded)
     return None
 

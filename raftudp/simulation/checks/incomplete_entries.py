@@ -34,7 +34,8 @@ class IncompleteEntries:
         piece = message_of(received)
         if type(piece) is not EntryPiece:
             return
-        self.counts["piece_runs"] += type(received) is Run
+        if type(received) is Run:
+            self.counts["piece_runs"] += 1
         entry = state.replication.incoming_entries._entries.get(piece.previous_log_index)
         if entry is None:
             return
@@ -47,7 +48,8 @@ class IncompleteEntries:
         """Count the end of a server's process in `crashes_with_pieces`, if the server holds a
         partly received log entry.
         """
-        self.counts["crashes_with_pieces"] += bool(state.replication.incoming_entries._entries)
+        if state.replication.incoming_entries._entries:
+            self.counts["crashes_with_pieces"] += 1
 
     def after_step(self, state: State, outputs: Outputs, had_pieces: bool) -> None:
         """Check that a server's partly received log entries fit its memory limit, and that the
@@ -55,21 +57,24 @@ class IncompleteEntries:
         any pieces before this step.
         """
         if had_pieces:
-            self.counts["terms_with_pieces"] += outputs.hard_state is not None
-            self.counts["snapshots_with_pieces"] += outputs.installed is not None
+            if outputs.hard_state is not None:
+                self.counts["terms_with_pieces"] += 1
+            if outputs.installed is not None:
+                self.counts["snapshots_with_pieces"] += 1
         incoming = state.replication.incoming_entries
         joiners = [entry.joiner for entry in incoming._entries.values()]
         held_bytes = sum(len(data) for joiner in joiners for data in joiner._data.values())
         whole_bytes = sum(joiner.total_bytes for joiner in joiners)
-        if not held_bytes <= whole_bytes <= incoming.size_bytes <= REORDER_BYTES_MAXIMUM or (
-            incoming.size_bytes and not joiners
-        ):
+        fits = held_bytes <= whole_bytes <= incoming.size_bytes <= REORDER_BYTES_MAXIMUM
+        if not fits or (incoming.size_bytes and not joiners):
             raise Violation(
                 "memory",
                 f"{state.identity} holds {held_bytes} bytes of entries with {whole_bytes} bytes,"
                 f" and counts {incoming.size_bytes}",
             )
-        for *_, answer in outputs.messages if joiners else ():
+        if not joiners:
+            return
+        for *_, answer in outputs.messages:
             if type(answer) is AppendEntriesResponse and answer.success:
                 index = min(incoming._entries) + 1
                 if answer.term == state.current_term and index <= answer.match_index:

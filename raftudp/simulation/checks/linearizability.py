@@ -348,7 +348,8 @@ class _Search:
         direct: list[tuple[int, ...]] = []
         helped: list[tuple[int, ...]] = []
         for i in in_turn:
-            if pinning > (problem.requires[i] == value):
+            own_observers = 1 if problem.requires[i] == value else 0
+            if pinning > own_observers:
                 continue  # rule 2
             if not self._fits(i, value):
                 helped += [(*chain, i) for chain in self._chains(i, deadline)]

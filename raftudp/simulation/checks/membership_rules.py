@@ -116,7 +116,8 @@ class MembershipChecks:
             progress = followers.get(identity)
             delay_us = 0 if progress is None else progress.delay_us * 9 // 8
             lately = self._now_us() - HEARD_US_MAXIMUM - delay_us
-            heard += self._died_us.get(identity, lately) >= lately
+            if self._died_us.get(identity, lately) >= lately:
+                heard += 1
         if heard < majority_of(membership):
             raise Violation(
                 "guard", f"the leader can have heard from only {heard} members of {membership}"

@@ -31,7 +31,10 @@ def check_rising(told: Sequence[Told]) -> None:
             earlier = ended.pop()
             if highest is None or earlier.revision >= highest.revision:
                 highest = earlier
-        if highest is not None and one.revision < highest.revision + one.is_change:
+        if highest is None:
+            continue
+        least = highest.revision + 1 if one.is_change else highest.revision
+        if one.revision < least:
             raise Violation(
                 "revision",
                 f"{one.call} got the revision {one.revision}, after {highest.call} had got"

@@ -195,7 +195,8 @@ class SimulatedFiles:
         """Let `operations` more changes or syncs succeed, and raise `PowerLost` for all later
         ones.
         """
-        self._operations_left, self._fails_with = operations, PowerLost()
+        self._operations_left = operations
+        self._fails_with = PowerLost()
         self._fails_for_good = True
 
     def fail_after(self, operations: int, code: int) -> None:
@@ -205,7 +206,8 @@ class SimulatedFiles:
         A full disk fails from then on. An input/output error happens once.
         """
         why = {NO_SPACE: "No space left on device", IO_ERROR: "Input/output error"}[code]
-        self._operations_left, self._fails_with = operations, OSError(code, why)
+        self._operations_left = operations
+        self._fails_with = OSError(code, why)
         self._fails_for_good = code == NO_SPACE
 
     def mend(self) -> None:

@@ -99,7 +99,8 @@ class ExpiryBounds:
 
     def pass_time(self, led_us: int, *, is_change: bool) -> None:
         """Record that a leader has worked for `led_us`, and whether the leadership has changed."""
-        self.now = LedTime(self.now.led_us + led_us, self.now.changes + is_change)
+        changes = self.now.changes + 1 if is_change else self.now.changes
+        self.now = LedTime(self.now.led_us + led_us, changes)
 
     def promise(self, timer: LongTimer, sent_us: int) -> None:
         """Require the timer to last for its whole time to live from `sent_us` on."""

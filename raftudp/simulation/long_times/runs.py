@@ -30,11 +30,12 @@ CONDITIONS: Final = ("clocks", "compaction", "disks", "updates")
 EVENTS: Final = ("transfer", "crash", "pause", "partition", "restart", "restore", "recovery")
 HEARTBEAT_MS: Final = 1_000
 SAMPLE_US: Final = 250_000
-BACKUP_S, RENEWALS_S, EVENTS_S = 70, 240, 380
-"""The times, in seconds from the start of the client, at which the backup is made (`BACKUP_S`) and
-the client stops renewing (`RENEWALS_S`). The run's events, such as crashes, are planned between
-`BACKUP_S` and `EVENTS_S`.
-"""
+BACKUP_S = 70
+"""The time at which the backup is made, in seconds from the start of the client."""
+RENEWALS_S = 240
+"""The time at which the client stops renewing, in seconds from its start."""
+EVENTS_S = 380
+"""The run's events, such as crashes, are planned between `BACKUP_S` and this time."""
 OUTAGE_S_MAXIMUM: Final = 40
 WAIT_S_MAXIMUM: Final = 120
 

@@ -119,7 +119,8 @@ class KeyspaceModel:
             created, version = (
                 (counted.create_revision, counted.version) if counted else (revision, 0)
             )
-            version += not self._keeps_version
+            if not self._keeps_version:
+                version += 1
             self.keys[key] = KeyValue(key, value, created, revision, version, self._lease)
             self._written_at[key] = index
         self.events.append((revision, key, self.keys.get(key), before))
@@ -248,7 +249,10 @@ class KeyspaceModel:
             return
         if grants:
             self.leases[lease] = index
-        self._lease = before.lease if before else lease if grants else 0
+        if before:
+            self._lease = before.lease
+        else:
+            self._lease = lease if grants else 0
         self._change(key, index, str(number).encode())
         self._lease = 0
         self.sums[index] = number

@@ -441,13 +441,12 @@ def _check_write(
     """Check a successful write's timing, revision and result against the committed log. Returns the
     log index of the write.
     """
-    before = done.committed_before
     after = done.committed_after
     index = model.indexes.get(value.request_id, 0)
     found = model.applied.get(index)
     if found is None or found[0] != done.operation:
         raise Violation("lost write", f"{done}: the log has {found} for this request")
-    if not before < index <= after:
+    if not done.committed_before < index <= after:
         raise Violation(
             "real time", f"{done} was not committed between its invocation and its return"
         )
@@ -499,8 +498,7 @@ def check_watch(model: Model, watched: Watched) -> None:
             )
         model.restores.check_open(model.index_at(revision), committed, watched.watcher)
     begun_at = model.index_at(watched.begun_at)
-    before = watched.committed_before
-    if begun_at < model.latest_change(before):
+    if begun_at < model.latest_change(watched.committed_before):
         raise Violation(
             "watch",
             f"{watched.watcher} began with the contents at {watched.begun_at}, although"

@@ -73,7 +73,8 @@ def _on_first_membership_anew(
     state = self._state
     assert addressed.cluster is not None
     if state.cluster != addressed.cluster and message.membership.is_filled_by(state.identity):
-        state.cluster, state.log = addressed.cluster, Log()
+        state.cluster = addressed.cluster
+        state.log = Log()
         state.commit_index = state.delivered_index = 0
         state.log.append([Entry(1, EntryKind.MEMBERSHIP, message.membership)])
         transitions.become_follower(state, now_us)

@@ -191,4 +191,6 @@ def _load_as_older(self: TtlExpiry, now_us: int) -> int:
     """A new leader gives leases only a part of their time to live, as if the log recorded when they
     were last renewed.
     """
-    return _load(self, now_us - 1_750_000 * isinstance(self, LeaseExpiry))
+    if isinstance(self, LeaseExpiry):
+        now_us -= 1_750_000
+    return _load(self, now_us)

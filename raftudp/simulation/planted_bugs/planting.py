@@ -124,8 +124,9 @@ def run_planted_bug(
             check, message = _run(planted_bug, seed)
             if check in planted_bug.caught_by:
                 return Caught(check, seed, seeds, message)
-            otherwise[check] += check != ""
-    return Missed(seeds_maximum, tuple(sorted((+otherwise).items())))
+            if check:
+                otherwise[check] += 1
+    return Missed(seeds_maximum, tuple(sorted(otherwise.items())))
 
 
 def _run(planted_bug: PlantedBug, seed: int) -> tuple[str, str]:

@@ -253,8 +253,10 @@ class Restores:
         }
         for begin, switched in switches.items():
             self.counts[_COUNTED_AS[begin.source]] += 1
-            self.counts["restores_into_empty"] += switched.was_closed
-            self.counts["restores_resumed"] += begin.restore_id in resumed
+            if switched.was_closed:
+                self.counts["restores_into_empty"] += 1
+            if begin.restore_id in resumed:
+                self.counts["restores_resumed"] += 1
         self.counts["restores_cancelled"] = sum(
             isinstance(sent.operation, CancelRestore) and sent.outcome is Outcome.DONE
             for command in self.commands

@@ -123,7 +123,8 @@ def _invented(
         # Low revisions are also those of other changes in this cluster.
         modified = random.randint(2, random.choice((200, facts.revision)))
         created, version = random.choice(((modified, 1), (modified - 1, 2)))
-        item = KeyValue(key, values[key], created, modified, version, LEASE * (key == LEASED_KEY))
+        lease = LEASE if key == LEASED_KEY else 0
+        item = KeyValue(key, values[key], created, modified, version, lease)
         records.append(record_of(1 if facts.etcd else modified, item))
     slices: list[Slice] = [RecordsSlice(keys, records)]
     if facts.leased_keys:

@@ -24,10 +24,14 @@ from raftudp.simulation.schedules.restore_schedules import RestoreWorld
 from raftudp.simulation.servers.process import Process
 
 HOUR_MS: Final = 3_600_000
-OLD, ENDED, NEW, WITHOUT_KEYS = 26, 27, 28, 29
-"""The IDs of four leases. `OLD` and `ENDED` are in the backup. `ENDED` is revoked before the
-restore, while the other three still exist then.
-"""
+OLD = 26
+"""The ID of a lease that is in the backup, and still exists at the restore."""
+ENDED = 27
+"""The ID of a lease that is in the backup, and is revoked before the restore."""
+NEW = 28
+"""The ID of a lease that is granted after the backup, and still exists at the restore."""
+WITHOUT_KEYS = 29
+"""The ID of a lease that is like `NEW`, but has no keys."""
 OTHER_LOCK: Final = LOCK_PREFIX + b"other"
 ENDLESS: Final = 2**60
 

@@ -392,7 +392,10 @@ class ScriptedCluster:
         """Deliver the messages that `find_messages` selects, and return their number. With `keep`,
         copies stay in flight.
         """
-        chosen = (self.find_messages if keep else self.take)(sender, receiver, kind)
+        if keep:
+            chosen = self.find_messages(sender, receiver, kind)
+        else:
+            chosen = self.take(sender, receiver, kind)
         self.deliver_messages(chosen)
         return len(chosen)
 

@@ -142,7 +142,8 @@ def late_removal(seed: int) -> RunResult:
         service.stop_producers()
         running, waiting = _job_and_next(held[0].packet)
         job_id = running.removeprefix(RUNNING)
-        service.held_job, get = job_id.decode(), world.leader.state_machine.get
+        service.held_job = job_id.decode()
+        get = world.leader.state_machine.get
         world.run_until(
             lambda: not get(waiting) and any(job.id == service.held_job for job in service.running),
             step_us=10_000,
@@ -162,7 +163,9 @@ def _job_and_next(packet: object) -> tuple[bytes, ...]:
     Empty if the packet has no such transaction.
     """
     request = packet.request.request if isinstance(packet, RequestPacket) else None
-    for command in request.commands if isinstance(request, Write) else ():
+    if not isinstance(request, Write):
+        return ()
+    for command in request.commands:
         if isinstance(txn := decode_command(command).operation, Txn):
             deleted = sorted(part.key for part in txn.parts() if isinstance(part, DeleteRange))
             jobs = tuple(key for key in deleted if key.startswith((RUNNING, WAITING)))

@@ -133,9 +133,11 @@ class Pods:
             place = self.latest[name]
             if not twin.is_alive:
                 continue
-            stays = not self.may_lose(twin)
-            self.latest[name] = twin if stays else place
-            (place if stays else twin).crash()
+            if self.may_lose(twin):
+                twin.crash()
+            else:
+                self.latest[name] = twin
+                place.crash()
         self.twins.clear()
         for name in self.wanted:
             self.start(name)

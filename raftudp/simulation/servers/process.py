@@ -276,7 +276,9 @@ class Process:
 
     def _note_paths(self) -> None:
         sizes = self.environment.path_sizes
-        for name in () if sizes is None else sizes.destinations_of(self.name):
+        if sizes is None:
+            return
+        for name in sizes.destinations_of(self.name):
             self.note_path(name)
 
     def note_path(self, name: str) -> None:
@@ -401,7 +403,8 @@ class Process:
     def pause(self) -> None:
         """Suspend the process until `resume` is called."""
         if not self.is_paused:
-            self.is_paused, self._paused_since_us = True, self.now_us()
+            self._paused_since_us = self.now_us()
+            self.is_paused = True
 
     def resume(self) -> None:
         """End a pause."""

@@ -323,8 +323,10 @@ def open_disk(
     disk.files.mend()
     life = recovery.instance
     _judge(process, disk, recovery)
-    disk.damages += recovery.damage is not None
-    disk.resumptions += life is not None
+    if recovery.damage is not None:
+        disk.damages += 1
+    if life is not None:
+        disk.resumptions += 1
     disk.holds = None if life is None else life.identity
     disk.is_damaged = False
     disk.pending = ()

@@ -33,7 +33,8 @@ def try_machine(machine: TestedMachine) -> None:
     before = commands[: COMMANDS // 2]
     after = commands[COMMANDS // 2 :]
     try:
-        one, other = machine.in_use(), machine.in_use()
+        one = machine.in_use()
+        other = machine.in_use()
         _compare(one, other, before, "deterministic", "another object after the same commands")
         MachineReplay(machine).check(dict(enumerate(commands, 1)), ())
         loaded = machine.in_use()

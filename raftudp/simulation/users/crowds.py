@@ -149,8 +149,10 @@ class Crowd(SimulatedCaller):
 
     def _watches(self, cluster: Cluster, committed: int) -> Iterator[ClientOperation]:
         random = self._random
+        latest = self._written_at.get(cluster, 0)
         # After an advance, revisions are far above the log's indexes.
-        latest = max(self._written_at.get(cluster, 0), committed * (cluster.epoch == FIRST_EPOCH))
+        if cluster.epoch == FIRST_EPOCH:
+            latest = max(latest, committed)
         for _ in range(REQUESTS):
             after = max(0, latest - random.randrange(random.choice((20, 100, 200))))
             yield ReadChanges(random.choice(PREFIXES), cluster, after, 0)

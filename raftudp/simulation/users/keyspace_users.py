@@ -168,7 +168,9 @@ class KeyspaceUser(CoroutineCaller):
         """
         began = self._checks.moment()
         highest = dict(self._seen.highest)
-        self._answered_by, self._request_id, invoked_us = [], "", self._schedule.now_us
+        self._answered_by = []
+        self._request_id = ""
+        invoked_us = self._schedule.now_us
         result = await call
         cluster = self._answered_by[-1]
         record = self._checks.epoch_record(self._answered_by[-1])
@@ -317,7 +319,8 @@ class KeyspaceUser(CoroutineCaller):
         try:
             await self._expect_life(renew(lease), ttl_s)
         except api.LeaseNotFound:
-            self._lease, cluster = 0, self._answered_by[-1]
+            cluster = self._answered_by[-1]
+            self._lease = 0
             if cluster is not None and self._granted == (lease, cluster):
                 self._seen.checks.append((cluster, _check_of_end(lease)))
 

@@ -297,7 +297,8 @@ class Locker(SimulatedCaller):
         if self._uses_left == 0 and not self._handle:
             self._release()
             return
-        self._uses_left -= self._uses_left > 0
+        if self._uses_left > 0:
+            self._uses_left -= 1
         if not self._is_finishing and self._random.random() < STANDSTILL_SHARE:
             self._stand_still(progress)
         else:
