@@ -114,13 +114,16 @@ class AsyncClient(ClientBase):
         loop. A forked child needs its own, because the parent's may stay locked for ever.
         """
         self._raftudp_keeper: TaskKeeper | None = None
+
         self._link = self._open_link(self._wake)
         self._outcomes: dict[int, asyncio.Future[Value | ClientError]] = {}
         self._raftudp_receivers: dict[int, ResultReceiver] = {}
         """Callbacks for the results of operations that no task awaits, by handle."""
+
         self._next_turn: asyncio.Handle | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._timer_due_us = 0
+
         self._is_closed = False
         self._why_closed = calls.CLOSED
         self._is_link_closed = False
@@ -145,8 +148,10 @@ class AsyncClient(ClientBase):
             self._end_after_fork()
             self._raftudp_receivers = {}
             self._link = link
+
         if loop is None:
             return
+
         if self._raftudp_has_loop:
             if loop is self._loop:
                 return
@@ -155,6 +160,7 @@ class AsyncClient(ClientBase):
             for handle in (*self._outcomes, *self._raftudp_receivers):
                 self._link.session.cancel(handle)
             self._raftudp_leave_loop()
+
         self._loop = loop
         self._raftudp_has_loop = True
         loop.add_reader(self._link.socket.fileno(), self._turn)
@@ -201,11 +207,13 @@ class AsyncClient(ClientBase):
             return
         if self._link.is_forked or not self._raftudp_has_loop or self._loop.is_closed():
             self._raftudp_attach()
+
         self._is_closed = True
         self._own_locks.close()
         self._link.session.abandon(calls.CLOSED, releases_locks=True)
         self._complete(self._link.session.take_completions())
         self._end_calls(calls.CLOSED)
+
         try:
             await self._wait_while(lambda: self._is_ending_locks, CLOSE_S)
         finally:
@@ -848,6 +856,7 @@ class AsyncClient(ClientBase):
             self._require_open()
         if not self._raftudp_has_loop:
             raise ClientError(NO_LOOP)
+
         time_us = monotonic_us()
         deadline_us = time_us + int(timeout_s * 1_000_000)
         handle = self._link.submit(operation, time_us, deadline_us)
@@ -855,6 +864,7 @@ class AsyncClient(ClientBase):
             self._outcomes[handle] = self._loop.create_future()
         else:
             self._raftudp_receivers[handle] = receive
+
         if self._next_turn is None:
             self._next_turn = self._loop.call_soon(self._turn, False)
         return handle
@@ -882,9 +892,11 @@ class AsyncClient(ClientBase):
         if self._link.is_forked:
             self._end_after_fork()
             return
+
         if self._next_turn is not None:
             self._next_turn.cancel()
             self._next_turn = None
+
         try:
             self._complete(self._link.turn() if receives else self._link.send_submitted())
             self._set_timer()

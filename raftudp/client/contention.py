@@ -168,6 +168,7 @@ class ContendedCall:
         self.had_early_attempt = False
         self.advice = "Try again with a longer timeout, or spread the data over more keys"
         """The advice at the end of the error about too much contention."""
+
         self._waiter = waiter
         self._timeout_s = timeout_s
         self._end_s = waiter._raftudp_now_s() + timeout_s
@@ -211,13 +212,16 @@ class ContendedCall:
                 began_s = waiter._raftudp_now_s()
                 result = await attempt(self)
                 ended_s = waiter._raftudp_now_s()
+
                 if not has_turn and ended_s >= line.moved_s + self._patience_s:
                     # The cluster answers, so the function of the first call blocks. If that call
                     # stayed first, each later one would wait for it again.
                     waiter._raftudp_lines.pass_first(line, self)
                 line.moved_s = ended_s
+
                 if result is not CONFLICT:
                     return result
+
                 conflicts += 1
                 waiter._raftudp_lines.wait_again(line, self)
                 await self._pause(conflicts, ended_s - began_s)

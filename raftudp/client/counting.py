@@ -71,6 +71,7 @@ async def increment(
     if ttl is not None:
         ttl_ms = calls.in_ms(ttl)
         check_ttl(ttl_ms)
+
     began_s = client._raftudp_now_s()
     timeout_s = calls.call_timeout(timeout, client._timeout_s)
     if (
@@ -82,6 +83,7 @@ async def increment(
         if (number := await _by_command(client, command, timeout_s)) is not None:
             return number
         timeout_s -= client._raftudp_now_s() - began_s
+
     call = ContendedCall(client, key, timeout_s)
     if began_s < client._raftudp_ask_level_s:
         call.advice = _FINISH_UPGRADE
@@ -111,10 +113,12 @@ async def _attempt(
     if before is not None and not _INTEGER.fullmatch(before):
         text = f"not done: the value of {key!r} is not an integer. Write one, or delete the key"
         raise InvalidValue(text, calls.in_bytes(key))
+
     number = int(before or 0) + by
     write = partial(client.compare_and_set, key, before, b"%d" % number)
     if not (ttl_ms and (lease_ms := await _new_lease_ms(client, item, ttl_ms, left))):
         return number if await awaited(write(keep_lease=True, timeout=left.seconds())) else CONFLICT
+
     lease = new_lease_id()
     await keyspace_of(client).execute(GrantLease(lease, lease_ms), left.seconds())
     try:

@@ -25,6 +25,7 @@ def warn_of_none(function: Callable[..., object]) -> None:
         "the function of `update` returned None, which deletes the key. Return raftudp.DELETE to"
         " delete it, or the value to keep it"
     )
+
     while isinstance(function, partial):
         function = function.func
     for one in (inspect.unwrap(getattr(function, "__func__", function)), type(function).__call__):

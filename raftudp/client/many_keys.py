@@ -41,6 +41,7 @@ def keys_with_ttl(
     """
     remaining = sorted(keys)
     timeout_s = calls.call_timeout(timeout, client._timeout_s)
+
     found = set()
     at = 0
     count = 1  # the first answer is often enough
@@ -88,6 +89,7 @@ def change_all(
         backlog.note_finished(change.size_bytes, monotonic_s())
         if isinstance(value, ClientError):
             raise value
+
         if isinstance(value, Found):
             current = value.item and value.item.value
             if current == change.after and current is not None and change.ttl_ms:

@@ -284,6 +284,7 @@ async def update(
         item = await awaited(client.get(key, timeout=left.seconds()))
         if keep_lease and item is None:
             raise calls.absent(key)
+
         before = None if item is None else item.value
         try:
             wanted = function(before)
@@ -292,17 +293,20 @@ async def update(
         if wanted is None and item is not None:
             warn_of_none(function)
         value = None if wanted is None or wanted is DELETE else in_bytes(wanted)
+
         if value == before:
             left.changes_nothing()
             return item
         if value is None:
             deleted = await awaited(client.delete(key, expected=before, timeout=left.seconds()))
             return None if deleted else CONFLICT
+
         swapped = await awaited(
             client.compare_and_set(key, before, value, timeout=left.seconds(), **options)
         )
         if not swapped:
             return CONFLICT
+
         written = Item(in_bytes(key), value, swapped.revision)
         if item is None:
             return written

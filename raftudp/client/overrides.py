@@ -55,6 +55,7 @@ async def call_override(
                     return cast("T", result)
         finally:
             _RUNNING.set(running)
+
     return await default(client, *arguments, **options)
 
 

@@ -55,11 +55,13 @@ def _located(reports: Sequence[ServerReport]) -> list[SeenServer]:
     addresses = ServerAddresses(look_up_for(socket.AF_INET6), news.set)
     for report in reports:
         addresses.address_of(report.server, 0)
+
     while any(addresses.resolution_problem(one.server) == NOT_ANSWERED for one in reports):
         if not news.wait(deadline_s - monotonic_s()):
             break
         news.clear()
         addresses.refresh()
+
     seen = []
     for report in reports:
         if found := addresses.all_addresses_of(report.server):

@@ -414,6 +414,7 @@ def _check_keyspace(operation: KeyspaceWrite) -> None:
         if size_bytes + PART_OVERHEAD_BYTES * count > VALUE_BYTES_MAXIMUM:
             _check_transaction_size(operation)
         return
+
     for field in zip(DECLARATIONS[type(operation)].fields, operation, strict=False):
         match field:
             case "read key" | "written key" | "deleted key", bytes(key):
@@ -432,6 +433,7 @@ def _measure_parts(branches: Txn, depth: int) -> tuple[int, int]:
     """
     if depth > TRANSACTION_DEPTH_MAXIMUM:
         raise InvalidRequest(f"transactions can be nested {TRANSACTION_DEPTH_MAXIMUM} deep at most")
+
     count = 1
     size_bytes = sum([PART_OVERHEAD_BYTES + len(one) for one in branches.within or ()])
     for part in (*branches.compares, *branches.success, *branches.failure):
@@ -476,10 +478,12 @@ def _check_transaction(transaction: Transaction) -> None:
             f"a transaction has at most {TRANSACTION_KEYS_MAXIMUM:,} expectations and changes, not"
             f" {count:,}"
         )
+
     changed = [*[key for key, _ in puts], *deletes]
     if len(set(changed)) < len(changed):
         twice = next(key for key, times in Counter(changed).items() if times > 1)
         raise InvalidRequest(f"a transaction can change a key only once: {twice!r}")
+
     size_bytes = sum([len(value) for _, value in puts])
     for key in changed:
         _check_key(key)
@@ -488,6 +492,7 @@ def _check_transaction(transaction: Transaction) -> None:
         _check_key(key)
         _check_expectation(content)
         size_bytes += len(key) + (len(content) if isinstance(content, bytes) else 0)
+
     if size_bytes > VALUE_BYTES_MAXIMUM:  # a command has room for twice that, so most need no check
         for _, value in puts:
             _check_value("value", value)

@@ -61,6 +61,7 @@ class FollowedUp:
         now_s = time.monotonic()
         if now_s < self._next_check_s or sys.is_finalizing():
             return
+
         # If the client is closed, or the new run has ended too, the user's call reports that.
         with self._locks.setdefault(fork_count(), threading.RLock()), suppress(RaftudpError):
             if self._is_switching or (found := up_at(self.connection.servers)) is None:

@@ -23,6 +23,7 @@ def key_ring(key: str | bytes | None, key_file: str | os.PathLike[str] | None) -
     """
     if key is not None and key_file is not None:
         raise ConfigurationError("give either key or key_file, not both")
+
     if key_file is not None:
         try:
             key = decode(read_limited(key_file, KEY_FILE_BYTES_MAXIMUM))
@@ -34,6 +35,7 @@ def key_ring(key: str | bytes | None, key_file: str | os.PathLike[str] | None) -
                 f"the key file {key_file} can't be read ({error}); save it as UTF-8, or copy it"
                 " again from a replica"
             ) from None
+
     if key is None:
         return None
     return KeyRing([key]) if isinstance(key, bytes) else KeyRing.parse(key)
@@ -58,10 +60,12 @@ class ClientKeys:
         """
         if self._path is None or now_us - self._checked_us < CHECK_US:
             return None
+
         self._checked_us = now_us
         stamp = stamp_of(self._path)
         if stamp is None or stamp == self._stamp:
             return None
+
         self._stamp = stamp
         try:
             self.ring = key_ring(None, self._path)

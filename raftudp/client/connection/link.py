@@ -145,17 +145,21 @@ class Link:
         self._keys: ClientKeys = (
             inherited._keys if inherited else ClientKeys(key, places.key_file, monotonic_us())
         )
+
         self._fork_count = fork_count()
         self.servers: list[str] = inherited.servers if inherited else parse_servers(servers)
+
         process = os.urandom(IDENTIFIER_BYTES)
         self._identity = ServerId(CLIENT_NAME, process)
         self._encryptor = DatagramEncryptor(self._keys.ring, process)
         self._decryptor = DatagramDecryptor(self._keys.ring)
         self._overhead_bytes = self._encryptor.overhead(self._identity, ANY_SERVER)
+
         self._paths: Paths[SocketAddress] | None = None
         self._held: list[Outgoing] = []
         self._unsent = 0
         """Number of operations that were submitted since the last `send`."""
+
         self.session = FastPathSession(
             self.servers,
             # Logs show the same ID for reads and writes. The rest is secret, unlike the process ID,
@@ -168,9 +172,11 @@ class Link:
             on_recovery=lambda epoch: _tell(on_recovery, epoch),
             places=places,
         )
+
         self.socket = _open_socket()
         self.socket.use_gro()
         self._addresses = ServerAddresses(look_up_for(self.socket.family), wake, _start_look_up)
+
         self.session.roster.resolution_problem = self._addresses.resolution_problem
         self.session.roster.aliases_of = self._addresses.aliases_of
         self.session.roster.send_error = partial(
@@ -178,6 +184,7 @@ class Link:
         )
         self.session.roster.has_key = self._keys.ring is not None
         self.session.roster.is_in_pod = is_in_pod()
+
         for server in self.servers:
             self._addresses.address_of(server, monotonic_us())
 
@@ -290,14 +297,17 @@ class Link:
         if keys is not None:
             self._encryptor.replace_keys(keys)
             self._decryptor.replace_keys(keys)
+
         if self._paths is not None and time_us >= self._paths.next_deadline_us:
             self._paths.send_probes(time_us)
+
         session = self.session
         if session.is_quiet and not self._addresses.has_news:
             request = session.take_request(time_us)
             if request is not None:
                 self._send_request(*request, time_us)
             return
+
         for reported in session.address_requests.take_reported():
             self._addresses.take_report(*reported)
         held: list[Outgoing] = []
@@ -306,6 +316,7 @@ class Link:
             self._held = []
         while self._addresses.moved:
             session.note_moved(self._addresses.moved.pop(), time_us)
+
         unresolved = self._send(held + session.take_outgoing(time_us), time_us)
         if unresolved or session.roster.maybe_moved or self._addresses.spares_to_try:
             self._look_for_addresses(unresolved, time_us)
@@ -331,12 +342,15 @@ class Link:
         kind, sender, receiver, cluster, process, _, _, _, answer = opened
         if kind is not Kind.ANSWER or receiver[1] != self._identity[1]:
             return False
+
         session = self.session
         if answer is None:
             session.roster.note_undecodable(sender.name, "its type or a field is invalid", time_us)
             return False
+
         if session.take_usual_answer((sender, process, cluster), answer, time_us):
             return True
+
         # A replica refuses each Hello while its cluster has lost the quorum or all data.
         if (type(answer) is HelloAnswer and answer.request == SPARE_HELLO.request) or (
             type(answer) is RequestRefused and SPARE_HELLO.request in answer.requests
@@ -351,6 +365,7 @@ class Link:
                 }
                 self._addresses.use_spare([address], others)
             return False
+
         server = self._addresses.server_of(address)
         if type(answer) is Part and answer.transfer >= PROBE:
             requests = [((address, None), probe_arrived(answer))]
@@ -362,6 +377,7 @@ class Link:
             and self._paths.acknowledge(address, answer, time_us)
         ):
             return False
+
         source = AnswerSource(server, sender, process, cluster)
         try:
             session.receive_answer(source, answer, time_us)
@@ -395,6 +411,7 @@ class Link:
                 without_address.add(message.server)
                 if len(self._held) < HELD_MAXIMUM:
                     self._held.append(message)
+
         if requests:
             self.socket.send_batch(encrypt_requests(self._encryptor, self._identity, requests))
         return without_address

@@ -49,6 +49,7 @@ def listening_at(ips: Mapping[str, Iterable[str]]) -> dict[str, bool]:
                     probe.send(b"")
                     asked[probe.fileno()] = server, ip, probe
                     selector.register(probe, selectors.EVENT_READ)
+
         deadline = monotonic_s() + WAIT_S
         while asked and (remaining_s := deadline - monotonic_s()) > 0:
             for key, _ in selector.select(remaining_s):
@@ -56,6 +57,7 @@ def listening_at(ips: Mapping[str, Iterable[str]]) -> dict[str, bool]:
                 server, _, probe = asked.pop(key.fd)
                 if probe.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) == errno.ECONNREFUSED:
                     found[server] = False
+
     for server, ip, _ in asked.values():
         if is_loopback(ip):
             found[server] = True  # this machine would have refused the datagram at once

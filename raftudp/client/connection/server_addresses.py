@@ -43,12 +43,14 @@ def parse_servers(servers: str | Iterable[str]) -> list[str]:
         given = given.values()
     if isinstance(given, bytes | bytearray) or not isinstance(given, Iterable):
         raise ConfigurationError(f"the servers are a list or text of HOST:PORT, not {given!r}")
+
     parsed: list[str] = []
     for text in [given] if isinstance(given, str) else given:
         if not isinstance(text, str):
             raise ConfigurationError(f"a server is given as text, HOST:PORT, not as {text!r}")
         addresses = [part.rpartition("=")[2] for part in split_list(text)]
         parsed.extend(str(parse_host_port(address)) for address in addresses)
+
     if not parsed:
         raise ConfigurationError("no servers given; name at least one, as HOST:PORT,...")
     return list(dict.fromkeys(parsed))
@@ -102,6 +104,7 @@ class _ServerAddress:
         """The addresses from DNS if `is_reported`, and otherwise those from a replica's report."""
         self.tested: list[SocketAddress] = []
         """The spare addresses that have got a Hello, and will be used if they answer it."""
+
         self.problem = NOT_ANSWERED
         """Why the host name could not be resolved. It is meaningful only while `addresses` is
         empty.
@@ -109,6 +112,7 @@ class _ServerAddress:
         self.is_loopback = False
         self.is_fixed = False
         """Whether the server was given by IP address, which needs no lookup."""
+
         self.asked_us: int | None = None
         self.is_under_way = False
 
@@ -125,6 +129,7 @@ class ServerAddresses:
         lookup thread when a name lookup has ended.
         """
         self._start = start
+
         self._places: dict[str, _ServerAddress] = {}
         self._servers: dict[tuple[str, int], str] = {}
         """The `host:port` by which the session knows each server, by resolved IP address and
@@ -134,6 +139,7 @@ class ServerAddresses:
         """Unprocessed results of lookups, and reported addresses. Other threads append to the deque
         while `refresh` empties it, which is thread-safe.
         """
+
         self.spares_to_try: dict[str, list[SocketAddress]] = {}
         """The spare addresses of each silent server, by the server's `host:port`. `Link` sends a
         Hello to each address, and empties the dict.
@@ -251,6 +257,7 @@ class ServerAddresses:
             address = next((one for one in place.tested if one in answering), None)
             if address is None or (place.is_reported and server in others):
                 continue
+
             if address in place.addresses:
                 # A reported address may still answer. It is preferred, because DNS can be outdated.
                 place.tested = place.from_other_source

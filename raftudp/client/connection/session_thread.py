@@ -107,6 +107,7 @@ class SessionThread:
         self._threads = PassingThreads(_thread.start_new_thread)
         self.start_thread: Final = self._threads.start
         self._pause = Pause(self._run, self._is_needed, self.start_thread)
+
         with ExitStack() as opened:
             self._waker, self._wakened = socket.socketpair()
             for end in (self._waker, self._wakened):
@@ -114,10 +115,12 @@ class SessionThread:
                 end.setblocking(False)
             self.link = open_link(self.wake)
             opened.callback(self.link.close)
+
             self._selector = selectors.DefaultSelector()
             opened.callback(self._selector.close)
             self._selector.register(self._wakened, selectors.EVENT_READ)
             self._selector.register(self.link.socket, selectors.EVENT_READ)
+
             self._lock = threading.Lock()
             self._in_turn = threading.Lock()
             self._submissions: deque[_Submission] = deque()
@@ -129,6 +132,7 @@ class SessionThread:
             thread has yet to cancel.
             """
             self._outcomes: dict[int, _Outcome] = {}
+
             self._own_locks = own_locks
             self.is_closed = False
             self.fork_count: Final = fork_count()
@@ -139,6 +143,7 @@ class SessionThread:
             """The event that `join` waits for. It is set when a closed client has finished its
             work, except for the locks of `with` blocks that are still running.
             """
+
             self._thread = _thread_that_debuggers_ignore(self._run)
             if self._pause.is_allowed:
                 self._pause.waiting.append(self._run)  # not earlier: `open_link` can call `wake`
@@ -190,17 +195,20 @@ class SessionThread:
             # Each interrupted call was submitted earlier, so it is known already or is one of these
             # submissions.
             interrupted = {self._interrupted.popleft() for _ in range(len(self._interrupted))}
+
         for _ in range(renewal_count):
             self._selector.unregister(self.link.socket)
             self._abandon(calls.BEGUN_ANEW)
             self.link = self._renewals[0].link
             self._selector.register(self.link.socket, selectors.EVENT_READ)
             self._renewals.popleft().done.put(None)
+
         time_us = monotonic_us()
         while submissions:
             operation, deadline_us, outcome = submissions[0]
             self._outcomes[self.link.submit(operation, time_us, deadline_us)] = outcome
             submissions.popleft()
+
         if interrupted:
             for handle in [handle for handle, one in self._outcomes.items() if one in interrupted]:
                 self.link.session.cancel(handle)
@@ -277,6 +285,7 @@ class SessionThread:
         wait_s = min(timeout_s, WAIT_S_MAXIMUM)
         turns = -1
         checks = 0
+
         while checks < STANDSTILL_CHECKS:
             try:
                 answer = answers.get(timeout=wait_s)
@@ -309,6 +318,7 @@ class SessionThread:
                 self._require_open(None)
                 self._renewals.append(renewal)
             opened.pop_all()  # the thread closes it
+
         self.wake()
         try:
             error = self._take_while_running(renewal.done, 0)
@@ -382,6 +392,7 @@ class SessionThread:
         """
         self._take_submissions()
         self._end_calls(calls.CLOSED, releases_locks=True)
+
         held_us = monotonic_us()
         end_us = held_us + LOCKS_END_US
         while self.has_locks:
@@ -392,6 +403,7 @@ class SessionThread:
                 held_us = now_us  # a block that ends late needs time for its release too
             elif now_us >= held_us + LOCKS_END_US:
                 break
+
             wait_s = self.link.wait_s()
             self._turn(LOCKS_POLL_S if wait_s is None else min(wait_s, LOCKS_POLL_S))
 
@@ -402,12 +414,14 @@ class SessionThread:
             self._accepts_releases = False
             waiting = [submission.outcome for submission in self._submissions]
             renewals = list(self._renewals)
+
         why = self._why_closed
         for outcome in waiting:
             outcome.put(NotDone(why))
         for renewal in renewals:
             renewal.link.close()
             renewal.done.put(ClientError(why))
+
         try:
             self._abandon(why)
         finally:  # after a failure, the session may fail again

@@ -78,17 +78,20 @@ class ComparisonProgress:
         statuses = [each.answer for each in self._reports if each.answer and each.answer.cluster]
         if not statuses:
             raise NoAnswer("no server that has data answers; 'why' shows the reason", "silent")
+
         cluster = max(statuses, key=lambda status: status.term).cluster
         self._errors = {
             report.server: error
             for report in self._reports
             if (error := _obstacle(report, cluster)) is not None
         }
+
         self._index = max(status.commit_index for status in statuses if status.cluster == cluster)
         self._lead = 0
         self._chosen_us = now_us
         """When the log index at which the replicas are compared was last chosen."""
         self._end_us = now_us + timeout_us
+
         self._answers: dict[str, DigestAnswer] = {}
         """Each server's latest answer to the request for its digest at `_index`, by address."""
         self._able: set[str] = set()
@@ -114,15 +117,18 @@ class ComparisonProgress:
                 self._able.add(server)
             else:
                 self._errors[server] = self._silence(server)
+
         asked = [server for server in self._answers if server not in self._errors]
         if all(map(self._has_digest, asked)):
             return self._result()
+
         is_over = now_us >= self._end_us
         waiting = [self._answers[server] for server in asked if not self._has_digest(server)]
         if any(self._is_computing(answer) for answer in waiting):
             return None
         if is_over:
             return self._give_up()
+
         is_missed = any(not answer.is_expected for answer in waiting)
         is_reached = any(map(self._has_digest, asked))
         if is_missed:

@@ -71,6 +71,7 @@ class Directory:
         self._addresses = {
             name: address for name, address in self._addresses.items() if address != server
         }
+
         members = answer.membership.members
         self._members = members or self._members
         if self._member_at(server) in (None, answer.name):
@@ -79,10 +80,12 @@ class Directory:
             self._addresses.setdefault(answer.name, server)
         if server in self.servers:
             self._answered_as[server] = answer.name
+
         for member in members:
             known = self._addresses.get(member.name, "")
             if known in self.servers and known not in self._answered_as:
                 del self._addresses[member.name]  # a match without this list may have been wrong
+
         if answer.leader.name:
             self._addresses.setdefault(answer.leader.name, self._as_given(answer.leader, members))
         for member in members:
@@ -144,6 +147,7 @@ class Directory:
             instance = answer.name, answer.instance_id, answer.cluster
             if instance not in by_instance or server == self._addresses.get(answer.name):
                 by_instance[instance] = ServerReport(server, answer.name, answer, None)
+
         reports = list(by_instance.values())
         listed = {report.server for report in reports}
         for server, outcome in outcomes.items():
@@ -154,6 +158,7 @@ class Directory:
             elif server not in listed and name is not None:
                 text = HINT_WRONG_REPLICA.format(address=server, other=outcome.name)
                 reports.append(failure_report(server, name, text, NO_ANSWER.cause))
+
         return sorted(
             reports, key=lambda report: (report.name is None, numbers_in_order(report.name or ""))
         )

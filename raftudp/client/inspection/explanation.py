@@ -140,11 +140,13 @@ def completed(evidence: Evidence) -> Evidence:
     place = evidence.places.marker
     if evidence.processes is None and is_started_by_up(evidence.places, evidence.names):
         evidence = replace(evidence, is_beside_up=True)
+
     if evidence.is_open and not evidence.silent:
         is_settled = evidence.states == {"ready"} and all(
             answer.uptime_s >= RECENT_RESTART_S for answer in evidence.answers.values()
         )
         return evidence if is_settled else _with_pods(evidence)
+
     if evidence.processes is None:
         silent = [report.server for report in evidence.reports if report.answer is None]
         evidence = replace(evidence, listening=listening(silent))

@@ -50,6 +50,7 @@ def _status(answer: StatusAnswer, diagnosis: DiagnosisAnswer | None) -> JsonObje
         "version": version,
         "native_module": is_native,
     }
+
     if answer.is_dismissed:
         fields["removed"] = True  # it can't join before `member add`
     if (size_bytes := datagram_bytes(diagnosis)) is not None:

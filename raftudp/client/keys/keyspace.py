@@ -432,6 +432,7 @@ class Keyspace:
         size = wire.RENEWALS_MAXIMUM
         batches = [leases[at : at + size] for at in range(0, len(leases), size)]
         questions = [Question(wire.renewal_of(b"".join(map(lease_name, one)))) for one in batches]
+
         results: dict[int, LeaseInfo | ClientError] = {}
         for batch, answer in zip(batches, await self.results_of(questions, timeout_s), strict=True):
             if isinstance(answer, ClientError):
@@ -576,11 +577,13 @@ class RangeWatch:
         keyspace = self._keyspace
         progress = self._progress
         timeout_s = call_timeout(timeout, keyspace._timeout_s)
+
         while True:
             cluster = progress.cluster = keyspace._cluster()
             if cluster is None:
                 await keyspace.revision(timeout=timeout)
                 continue
+
             request = progress.next_request(timeout_s if wait else 0)
             answer = await keyspace._result_of(request, timeout_s)
             if isinstance(answer, ChangesLost):

@@ -209,10 +209,12 @@ class _LeaseJob(KeeperJob):
         """
         lease = self._lease
         renewal = Renew(lease.id, min(lease.ttl / 2, REQUEST_TIMEOUT_S_MAXIMUM))
+
         while self.is_wanted:
             yield Pause(self._due_us, self._interval_us // 2)
             if not (lease.left_s and self.is_wanted):
                 break
+
             sent_us = boot_us()
             ttl_ms = yield renewal
             if ttl_ms is None or isinstance(ttl_ms, ClientError):
@@ -223,6 +225,7 @@ class _LeaseJob(KeeperJob):
                 return
             elif lease.left_s:
                 self._confirm(sent_us)
+
         while self.is_wanted:  # the keys may still exist, and the block may still use them
             lease._lose(_LATE)
             yield Pause(inf)

@@ -45,6 +45,7 @@ class Renewals:
         batches = dict.fromkeys(batch_of.values())
         for batch in batches:
             batch.callers += 1
+
         try:
             results = {batch: await asyncio.shield(batch.task) for batch in batches}
         finally:
@@ -53,6 +54,7 @@ class Renewals:
                 if not batch.callers:
                     self._close(batch)
                     batch.task.cancel()  # it also keeps asyncio from logging an unread error
+
         renewed = {}
         for lease, batch in batch_of.items():
             if isinstance(result := results[batch].get(lease), ClientError):

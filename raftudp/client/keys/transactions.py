@@ -60,15 +60,18 @@ def put_with_lease(
             f"keys below {RESERVED_PREFIX.decode()} belong to raftudp, and can't be written with"
             " `lease`, `keep_lease` or `must_exist`. Use another key"
         )
+
     put = PutKey(name, in_bytes(value), 0 if lease is None else lease_id(lease))
     if must_exist:
         assert isinstance(expected, NoCondition), "a condition says itself whether the key exists"
         return Txn((exists(name),), (put._replace(keeps_lease=bool(keep_lease)),))
+
     # An absent key has no lease to keep.
     if not isinstance(expected, NoCondition):
         content = expectation(expected)
         keeps_lease = bool(keep_lease) and content != 0
         return Txn((matches(name, content),), (put._replace(keeps_lease=keeps_lease),))
+
     if keep_lease:
         return Txn((), (Txn((matches(name, 0),), (put,), (put._replace(keeps_lease=True),)),))
     return Txn((), (put,))

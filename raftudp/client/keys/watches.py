@@ -91,6 +91,7 @@ class WatchProgress:
         self._is_one_key = is_one_key
         self.prefix: Final = watched if isinstance(watched, bytes) else b""
         self.key: Final = WatchKey()
+
         self.cluster = after.cluster if isinstance(after, Position) else None
         """The cluster and recovery epoch that this watch's revisions belong to. None until they are
         known.
@@ -101,6 +102,7 @@ class WatchProgress:
         """
         self._read = self.revision or 0
         """The revision up to which all changes were read from the replicas."""
+
         self._start: ListKeys | ReadRange | None = None
         """The watch's initial request: a list of the current keys, or a read that validates the
         start revision. None once it is answered, or if the watch needs none.
@@ -109,6 +111,7 @@ class WatchProgress:
             self._start = ListKeys(watched, watch=self.key, is_one_key=is_one_key)
         elif isinstance(watched, bytes) and isinstance(after, int):
             self._start = ReadRange(NO_HISTORY, after, entries=0)
+
         self._contents: deque[Item] = deque()
         self._changes: deque[SharedChanges] = deque()
         """The received changes that the consumer has not fully taken, as one batch per answer,
@@ -117,6 +120,7 @@ class WatchProgress:
         self._taken = 0
         """How many changes of the first batch in `_changes` the consumer has taken."""
         self._contents_at = 0
+
         self.is_current = False
         """Whether the watch has caught up: the replica that answered last had no further changes to
         send.
@@ -183,6 +187,7 @@ class WatchProgress:
             self._read = self._contents_at = answer.revision
             self.is_current = True
             return
+
         assert isinstance(answer, RangeKeys)
         if answer.failure is Failure.COMPACTED:
             raise ChangesLost(
@@ -199,14 +204,17 @@ class WatchProgress:
         """
         contents = self._contents
         changes = self._changes
+
         if contents:
             item = contents.popleft()
             if not contents:
                 self.revision = self._contents_at if changes else self._read
             numbers = (item.create_revision, item.version, item.lease)
             return Change(*item, more=bool(contents)).with_numbers(numbers)
+
         if not changes:
             return None
+
         answer = changes[0]
         number = self._taken
         change = answer.converted[number] or answer.convert(number)

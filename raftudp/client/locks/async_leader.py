@@ -134,6 +134,7 @@ async def until_terminated(
             return await start()
     if termination.is_requested:  # the program stops already
         return await start()
+
     task = asyncio.create_task(start())
     termination.tasks[task] = stop or task.cancel
     try:

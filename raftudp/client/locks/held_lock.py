@@ -259,6 +259,7 @@ class LockJob(KeeperJob, Generic[KeeperT, HeldT]):
         held = self.held
         progress = self._progress
         assert held is not None, "the block has begun"
+
         while (left_s := held.left_s) and self.is_wanted:
             if progress.due_us > (now_us := boot_us()):
                 yield Pause(min(progress.due_us, progress.until_us))
@@ -268,6 +269,7 @@ class LockJob(KeeperJob, Generic[KeeperT, HeldT]):
                 progress.fail(answer, boot_us())
             else:
                 progress.receive(answer, boot_us())
+
         # The release waits for the end of the block. The key may still exist, and releasing it now
         # would let another client in sooner, while the block still works.
         while not self.has_left:
@@ -311,12 +313,14 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         """A function that returns the client's `Keeper`, which renews locks, for the current
         process. It is called for each use, because this object may have been created before a fork.
         """
+
         self._jobs: dict[LockUser | None, LockJob[KeeperT, HeldT]] = {}
         self._inside: dict[int, LockUser] = {}
         """The thread, task or `acquire` call that has taken the lock through this object and not
         released it, by the `fork_count` of its process. A forked child thus does not take its
         parent's entry for its own.
         """
+
         # The guard must not refer to this object, because a cycle would keep the client alive.
         jobs = self._jobs
         inside = self._inside
@@ -375,10 +379,12 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
             timeout = 0
         elif timeout == -1:
             timeout = inf
+
         # Other callers don't look at the result, and would go on without the lock.
         may_fail = timeout not in (None, inf)
         if timeout == 0 and self.locked():
             return False
+
         try:
             await enter((fork_count(), call), timeout)
         except LockHeld:

@@ -77,10 +77,12 @@ class Keeper(ABC):
         self._submit = submit
         self._fork_count = fork_count()
         self._posted: deque[Callable[[], None]] = deque()
+
         self._jobs: dict[KeeperJob, JobSteps] = {}
         self._current: dict[KeeperJob, JobStep] = {}
         """The step that each job is waiting for: a request, a renewal or a pause."""
         self._cancels: dict[KeeperJob, Cancel] = {}
+
         self._exact = _Pauses()
         self._with_slack = _Pauses()
         self._renewals: list[tuple[KeeperJob, Renew]] = []
@@ -117,14 +119,17 @@ class Keeper(ABC):
         """
         for _ in range(len(self._posted)):
             self._posted.popleft()()
+
         now_us = boot_us()
         for pauses in (self._exact, self._with_slack):
             if pauses.due_us <= now_us:
                 for job, pause in pauses.take_due(now_us):
                     self._resume(job, pause, None)
+
         while self._renewals:
             self._renew(self._renewals[:RENEWALS_MAXIMUM])
             del self._renewals[:RENEWALS_MAXIMUM]
+
         if not (self._jobs or self._posted):
             return None
         wait_us = min(self._exact.due_us, self._with_slack.due_us) - boot_us()

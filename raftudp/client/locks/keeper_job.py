@@ -79,6 +79,7 @@ class KeeperJob(ABC):
         """The exception that prevented the job from getting its lock, lease or key, or that ended
         it unexpectedly. The caller raises it on entering the `with` block. None if there is none.
         """
+
         self.on_begin: Callable[[], None] = lambda: None
         self.on_end: Callable[[], None] = lambda: None
         self.log: Callable[[Callable[[], None]], None] = lambda write: write()

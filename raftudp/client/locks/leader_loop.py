@@ -107,10 +107,12 @@ class Candidate(ABC, Generic[LockT, HeldT]):
                     raise
             finally:
                 await self.leave()
+
             if held.is_forked:  # the parent process is the candidate, and still leads
                 held.check()
             if stops() or self._lock.is_client_closed:
                 break
+
             blocked_runs = blocked_runs + 1 if _has_blocked_loop(held, first_end_us) else 0
             if blocked_runs == BLOCKED_RUNS_MAXIMUM:
                 raise LockLost(

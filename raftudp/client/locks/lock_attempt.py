@@ -79,6 +79,7 @@ class LockAttempt:
             raise self.not_free() if progress.has_waited else self.too_late()
         if progress.due_us > now_us:
             return min((progress.due_us - now_us) / 1_000_000, left_s), None
+
         request = progress.next_request(now_us, self._wanted.cluster())
         self._is_writing = isinstance(request, PutWithTtl)
         if progress.has_waited and self._is_writing:
@@ -94,6 +95,7 @@ class LockAttempt:
         progress = self.progress
         self._has_unknown_write |= self._is_writing and isinstance(value, OutcomeUnknown)
         self._is_writing = False
+
         if not isinstance(value, ClientError):
             self._answered_us = boot_us()
             progress.receive(value, self._answered_us, self._wanted.cluster())
@@ -143,6 +145,7 @@ class LockAttempt:
         progress = self.progress
         wanted = self._wanted
         lock = f"the lock {wanted.name!r}"
+
         if wanted.own_locks.holds(progress.key, boot_us()):
             return LockHeld(
                 f"not done: this client itself holds {lock}, in another thread, task or `with`"

@@ -118,6 +118,7 @@ class LockProgress:
         """Prepare to get a lock. `hold_ms` is the least time for which the lock stays taken."""
         if len(owner) > OWNER_BYTES_MAXIMUM:
             raise InvalidRequest(f"the owner of a lock has at most {OWNER_BYTES_MAXIMUM} bytes")
+
         self.key: Final = key
         self._owner = owner
         self._ttl_ms = ttl_ms
@@ -131,6 +132,7 @@ class LockProgress:
         for.
         """
         self._random = random
+
         self._phase = _Phase.TRYING
         self._sent_us = 0
         """When the latest request was sent."""
@@ -142,6 +144,7 @@ class LockProgress:
         """Whether any replica may answer the read that fetches the lock's fencing token. It becomes
         False if the answer lacks this client's write of the lock, so that the leader is asked next.
         """
+
         self._read_up_to = 0
         """The revision up to which a waiting client knows all changes of the lock. The leader's
         queue is in the order of these revisions.
@@ -165,6 +168,7 @@ class LockProgress:
         """
         self._waiting_since_us: int | None = None
         """When this client first learned that another client held the lock. None until then."""
+
         self.releases_missed = 0
         """How often the lock was released and taken by another client while this client waited."""
         self.revision = 0
@@ -237,14 +241,17 @@ class LockProgress:
                 wait_ms = -(-wait_us // 1_000)
                 return ReadChanges(self.key, where, self._read_up_to, wait_ms, is_for_lock=True)
             self._phase = _Phase.TRYING
+
         if self._phase is _Phase.READING:
             return Get(self.key, stale=self._is_read_stale)
+
         if self._phase is _Phase.TRYING:
             if cluster != self._cluster:
                 self._read_up_to = 0
             self._cluster = cluster
             self._asked_us = self._ttl_ms * 1_000
             return PutWithTtl(self.key, self._owner, self._ttl_ms, 0, KNOWS_QUEUES)
+
         if self._phase is _Phase.BEGINNING and self._hold_ms:
             self._stays_until_us = now_us + self._hold_ms * 1_000
         return self._renewal(now_us, self._ttl_ms)
@@ -291,6 +298,7 @@ class LockProgress:
         self.due_us = now_us
         if self._cluster is None:
             self._cluster = cluster
+
         match value:
             case Swapped(swapped, revision):
                 self._receive_attempt(revision, now_us, swapped=swapped)
@@ -321,6 +329,7 @@ class LockProgress:
             self._phase = _Phase.READING
             self._is_read_stale = True
             return
+
         if self._waiting_since_us is None:
             self._waiting_since_us = now_us
         if self._is_free:
@@ -339,6 +348,7 @@ class LockProgress:
             else:
                 self._try_again()
             return
+
         self.token = int(token)
         self.value = item.value
         if now_us < self.until_us and not self._hold_ms:
@@ -373,6 +383,7 @@ class LockProgress:
             self._is_free = True
             self._try_us = now_us
             return
+
         if changes.changes:  # otherwise the client keeps its place
             self._read_up_to = changes.revision
         for key, value, *_ in changes.changes:
@@ -383,6 +394,7 @@ class LockProgress:
             elif value is not None and self._is_free:
                 self.releases_missed += 1
             self._is_free = value is None
+
         if self._waiting_since_us is None and not self._is_free:
             self._waiting_since_us = now_us
 

@@ -50,11 +50,13 @@ class Presence:
         self._create = calls.compare_and_set(key, None, value, ttl)
         ttl_s = self._renew.ttl_ms / 1_000
         self._interval_s = ttl_s / RENEWALS_PER_TTL
+
         self._warned: set[str] = set()
         """The format strings of the warnings logged since the last successful request, so that each
         is logged only once.
         """
         self.warn: Callable[..., None] = _LOG.warning
+
         self.first: Final = calls.put(key, value, ttl)
         self._revision: int | None = None
         """The revision of this client's latest write of the key. None if its outcome is unknown."""
@@ -62,6 +64,7 @@ class Presence:
         """The timeout, in seconds, of the requests that renew, recreate or delete the key. The
         first write uses the caller's timeout.
         """
+
         self.request: ClientOperation = self._renew
         self.pause_s = self._interval_s
         """How long to wait before `request` is sent."""
@@ -100,6 +103,7 @@ class Presence:
             self.request = self._renew
             self.pause_s = min(self._interval_s, RETRY_S)
             return
+
         self._warned.clear()
         if self.request is self._renew and not answer:
             self.request = self._create

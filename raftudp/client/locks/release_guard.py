@@ -159,6 +159,7 @@ class ReleaseGuard:
             raise
         finally:
             call.holder = ref(job) if (job := self._running_job()) else None
+
         call.is_poll = True
         # `threading.Condition` tries the lock that it holds.
         call.lacks_lock = not (is_taken or self._is_holder())
@@ -177,6 +178,7 @@ class ReleaseGuard:
         is_whole_job = _is_called_by_pool(frame)
         call = self._failed_call()
         error = sys.exception()
+
         if call and call.is_poll and call.was_in_another_job():
             call = None  # a False counts only within the pool's job that got it
         if (
@@ -185,10 +187,12 @@ class ReleaseGuard:
             and not call.lost_to(self._running_job())
         ):
             call = None  # it was an earlier job of this thread, and the holder has changed since
+
         if self._is_holder():
             if call is None or not self._is_from_acquire(error):
                 return True
             call.lacks_lock = False  # its next call belongs to the `acquire` that has succeeded
+
         if call and error is None:
             call.is_poll = False
             raise NothingToRelease(NOT_ACQUIRED)

@@ -66,12 +66,14 @@ class ThreadKeeper(Keeper):
         job.on_begin = partial(begun.put, None)
         job.log = self._log_in_thread
         self._post(self._start, job)
+
         if not self._running.locked():
             try:
                 # Ctrl-C in `Thread.start` can become a RuntimeError, or block the thread for ever.
                 self._thread.start_thread(self._run)
             except RuntimeError as error:  # for example while Python shuts down
                 raise ClientError(f"not done: this call needs a thread: {error}") from None
+
         if standstill := self._thread.wait_for_job(begun, job.timeout_s):
             raise job.unanswered(standstill)
         if job.error is not None:

@@ -74,6 +74,7 @@ class FailedViewCalls(ViewCalls[T]):
         for key, data, _ in items:
             with suppress(InvalidValue):
                 fitting.append((keys.short(key), keys.decode(key, data)))
+
         if len(fitting) < len(items):
             _LOG.warning(
                 "%d of the jobs in %r do not fit the type, and are left out. `failures()` of the"

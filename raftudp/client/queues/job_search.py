@@ -57,6 +57,7 @@ class JobSearch:
         self._group = group
         self._now_s = queue.surroundings.monotonic_s
         self._random = queue.surroundings.random
+
         self._survey: QueueSurvey | None = None
         self._surveyed_s = 0.0
         self._survey_due_s = 0.0
@@ -69,6 +70,7 @@ class JobSearch:
         """When the worker must next verify that its lease has no claim for a job that it is not
         running. Infinite if no check is planned.
         """
+
         self._unclaimed: list[bytes] = []
         self._oldest = OldestJobs()
         self._offers: deque[JobOffer] = deque()
@@ -77,6 +79,7 @@ class JobSearch:
         """Number of jobs among which the worker picks one at random. It grows with conflicts, so a
         single worker keeps the order of the jobs.
         """
+
         self._has_missed = False
         """Whether this worker's latest attempt to claim a job has failed."""
         self._missed: set[bytes] = set()
@@ -145,25 +148,30 @@ class JobSearch:
         self._is_announced = bool(survey.own_idle)
         if survey.records > survey.failed:
             await queue.drop_old_records()
+
         self._surveyed_s = self._now_s()
         self._look_again_s = inf
         if survey.claims and self._surveyed_s >= self._group.endless.due_s:
             await self._group.endless.drop(queue)  # the next survey finds their jobs
         elif survey.claims:
             self._look_again_s = self._group.endless.due_s
+
         self._unclaimed, claims = (
             await queue.running_jobs() if survey.running > survey.claims else ([], [])
         )
         self._random.shuffle(self._unclaimed)
         await self._group.unfit.review(queue, self._unclaimed, claims)
+
         # An old job needs only one worker that finds it, so busy workers share these reads.
         if survey.waiting > 1 and self._random.random() * (1 + survey.claims) < 1:
             page = await queue.waiting_page(self._oldest.next_page, PAGE_KEYS)
             self._oldest.add_next_page(page.items, is_last=not page.more)
+
         if self._offers:  # the jobs are too slow for this batch
             self._batch = ceil(self._batch / 4)
             self._offers.clear()
         self._missed.clear()
+
         now_s = self._now_s()
         longest_s = min(SURVEY_INTERVAL_S + survey.claims * SURVEY_S_PER_CLAIM, SURVEY_S_MAXIMUM)
         self._survey_due_s = now_s + self._random.uniform(SURVEY_INTERVAL_S, longest_s)
@@ -196,10 +204,12 @@ class JobSearch:
             if runs_job(queue.client, queue.prefix, job_id):  # the whole process has stood still
                 self._look_again_s = self._survey_due_s
                 continue
+
             # Another worker of the group can overwrite the job's due time, from an older survey.
             self._look_again_s = min(self._look_again_s, self._surveyed_s + SURVEY_S_MAXIMUM)
             if unfit.is_left(job_id, self._surveyed_s):
                 continue
+
             if not (found := await queue.read([queue.running + job_id])):
                 self._unclaimed.clear()  # another worker has the same list
             elif not unfit.leaves(queue, job_id, found[0], survey.position.revision):
@@ -213,20 +223,24 @@ class JobSearch:
         window = min(round(self._batch * self._spread), WINDOW_MAXIMUM)
         page = await queue.waiting_page(b"", window + len(self._missed))
         oldest.add_page(b"", page.items, is_last=not page.more)
+
         known = oldest.in_order()
         self._missed.intersection_update(known)
         keys = [key for key in known if key not in self._missed][:window]
         if not keys:
             return False
+
         count = min(ceil(len(keys) / self._spread), self._batch)
         chosen = [keys[at] for at in sorted(self._random.sample(range(len(keys)), count))]
         for key in chosen:
             oldest.forget(key)
+
         jobs = await queue.read(chosen)
         self._offers.extend(
             queue.offer_waiting(job.key, job.value, job.mod_revision, self._lease.id)
             for job in jobs
         )
+
         largest = max((len(job.value) for job in jobs), default=0)
         self._batch = min(2 * self._batch, BATCH_MAXIMUM, ceil(BATCH_BYTES / (largest + 1)))
         return True
@@ -239,9 +253,11 @@ class JobSearch:
         survey = self._survey
         self._survey = None
         assert survey is not None, "`find_offer` has found nothing"
+
         if not self._is_announced:
             await queue.announce_idle(self._lease.id)
             return
+
         changes: Sequence[KeyChange] = ()
         watch = keyspace_of(queue.client).watch_prefix(queue.prefix, survey.position)
         due_s = min(self._group.unfit.due_s, self._look_again_s)
@@ -251,6 +267,7 @@ class JobSearch:
                     return
                 await self._check_lease()
                 changes = (await watch.read(prefers_leader=not survey.idle_before)).changes
+
         # Each idle worker takes the new job that has its own number, and needs no read for that.
         latest = {change.key: change for change in changes if change.key.startswith(queue.waiting)}
         new = [(key, job.value, job.revision) for key, job in latest.items() if job.version]

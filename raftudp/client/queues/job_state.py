@@ -35,10 +35,12 @@ class JobState(NotCopied, Generic[LeaseT, T]):
         """The ID that `put` has returned. It is the same in each attempt."""
         self.attempt: Final[int] = claim.attempt
         """The number of this attempt, starting at 1."""
+
         self._queue = queue
         self._claim = claim
         self._lease: LeaseT = lease
         self._group = group or WorkerGroup()  # the released signature has no group
+
         self._was_finish_called = False
         self._is_finished = False
         self._was_told_of_loss = False

@@ -120,13 +120,16 @@ class QueueKeys(Generic[T]):
                     f"the prefix of a queue can't contain '/{part.decode()}/', because a queue with"
                     " the shorter prefix has its own keys there. Use another name"
                 )
+
         self.client: Final = client
         self.attempts: Final = attempts
         self.retry_delay_s: Final = _delay_s(retry_delay)
         self.ttl_s: Final = calls.lease_seconds(ttl)
+
         self.prefix: Final = name + b"/"
         require_user_key(self.prefix, "a queue")
         self.values: Final[TypedKeys[T]] = TypedKeys(self.prefix, kind)
+
         self.waiting: Final = self.prefix + b"waiting/"
         self.running: Final = self.prefix + b"running/"
         self.failed: Final = self.prefix + b"failed/"
@@ -230,6 +233,7 @@ class QueueKeys(Generic[T]):
         keyspace = keyspace_of(self.client)
         found = await keyspace.range(Range(self._claims, prefix_end(self._claims)))
         claims = [one for one in found.items if not one.lease and one.mod_revision > after]
+
         for at in range(0, len(claims), DROPPED_AT_ONCE):
             some = claims[at : at + DROPPED_AT_ONCE]
             questions = [calls.lifetime(claim.key) for claim in some]

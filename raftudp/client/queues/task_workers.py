@@ -93,6 +93,7 @@ class AsyncWork(Generic[T]):
             worker = _Worker(self)
             task = asyncio.create_task(worker.run(rests_first=number > 0), context=context.copy())
             self._workers[task] = worker
+
         try:
             await asyncio.wait(self._workers)
         except asyncio.CancelledError:
@@ -102,6 +103,7 @@ class AsyncWork(Generic[T]):
             finally:  # a second cancellation waits for no request
                 await cancel_and_wait(asyncio.gather(*self._workers, return_exceptions=True))
             raise
+
         errors = [task.exception() for task in self._workers if not task.cancelled()]
         if error := next(filter(None, errors), None):
             raise error
@@ -173,6 +175,7 @@ class _Worker(QueueWorker[AsyncLease, T]):
                     "`work` needs an `async def` function without `yield`. For a plain function,"
                     " use `Client`"
                 )
+
             task = self._task = asyncio.ensure_future(started)
             is_lost = asyncio.Event()
             guard = asyncio.create_task(self._guard(job, task, is_lost))
@@ -184,6 +187,7 @@ class _Worker(QueueWorker[AsyncLease, T]):
                     raise
             finally:
                 guard.cancel()
+
             try:
                 task.result()
             except asyncio.CancelledError as error:  # only the job was cancelled, not the worker

@@ -101,6 +101,7 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
                 return False
             if self._group.is_forked or not (is_passing(error) or isinstance(error, JobLost)):
                 raise
+
             self._group.begin_search(self)
             if not isinstance(error, JobLost) and self._group.may_rest(self):
                 return True  # one worker is enough to log the error, and to try again
@@ -159,6 +160,7 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
         if claim.attempt > queue.attempts:
             await self._put_aside(claim, lease, "its last worker has died, or lost the job")
             return False
+
         try:
             job, call = self._new_job(claim, lease)
         except InvalidValue as error:
@@ -171,8 +173,10 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
             if job._was_told_of_loss or self._group.is_forked:
                 await self._give_back(claim, lease)
                 job.check()
+
         if failure is None:
             return True
+
         if claim.attempt < queue.attempts:
             await self._end(queue.postpone, claim, lease)
         else:
@@ -202,6 +206,7 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
             if isinstance(error, WrongFunction | KeyboardInterrupt) or self._is_stop(error):
                 await self._give_back(claim, lease)
             raise
+
         if job._was_finish_called and not job._is_finished:
             failure = "its call of `finish` did not succeed"
             _LOG.error("%s failed: %s", self._describe_attempt(claim), failure)

@@ -31,6 +31,7 @@ class WorkerGroup:
             raise InvalidRequest(
                 f"concurrency is an integer from 1 to {CONCURRENCY_MAXIMUM:,}, not {size!r}"
             )
+
         self.size: Final = size
         self.is_stopping = False
         """Whether the workers end after their present jobs."""
@@ -38,12 +39,14 @@ class WorkerGroup:
         """Why the running job functions should end now, for example because the client was closed.
         If it is not empty, `job.check` raises `JobLost` with this text.
         """
+
         self.job_ids: set[bytes] = set()
         """The IDs of the jobs that the group's workers have at present."""
         self.claimants: set[object] = set()
         """The workers that hold a claim on a job, or have sent a request to claim one."""
         self.endless: Final = EndlessClaims()
         self.unfit: Final = UnfitJobs()
+
         self._wake = wake
         self._lock = threading.Lock()
         self._searching: set[object] = set()

@@ -50,6 +50,7 @@ class AddressRequests:
         asked_us = self._asked_us.get(server)
         if asked_us is not None and now_us - asked_us < ASK_US:
             return
+
         servers = self._requests.roster.servers
         wanted = servers.get(server)
         # A new client first waits for DNS. After a timeout, it also asks servers that it has not
@@ -63,6 +64,7 @@ class AddressRequests:
             and not known.unanswered_count
         ]
         answering.sort(key=lambda known: known.answered_us or 0, reverse=True)
+
         # Replicas up to 0.11.2 know a member only by the exact form of its address.
         message = partial(AddressRequest, server=wanted.member_address if wanted else server)
         for known in answering[:ASKED_AT_A_TIME]:

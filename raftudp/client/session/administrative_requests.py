@@ -90,6 +90,7 @@ class PendingAction(PendingRequest):
         super().__init__(submission, REQUESTS[Admin], operation.server)
         self.action = operation.action
         self._client_name = client_name
+
         self._is_challenge_due = True
         self._challenger: KnownServer | None = None
         """The server that was asked for the latest challenge."""
@@ -99,6 +100,7 @@ class PendingAction(PendingRequest):
         """The attempts that may have been executed, or may still be, by request number, oldest
         first.
         """
+
         self._refusal: _FinalRefusal | None = None
         """The final refusal of the latest attempt, kept while the client waits for the outcome of
         earlier attempts. None otherwise.
@@ -134,6 +136,7 @@ class PendingAction(PendingRequest):
                 attempt.response_timer = expect(attempt.server, delivery, tries, repeat, now_us)
                 attempt.is_due = False
                 attempt.times_sent = tries + 1
+
         if self._is_challenge_due and (server := self.choose_server(self.requests.search.leader)):
             self._is_challenge_due = False
             self._challenger = server
@@ -264,6 +267,7 @@ class PendingAction(PendingRequest):
         _, reason, hint, member = answer
         text = refusal_text(server, reason, member.name if member else "")
         self.renumber()
+
         if not self._may_repeat():
             self._fail(text)
         elif reason in RETRY_LATER:

@@ -121,6 +121,7 @@ class WatchedServers:
         self.window: RequestWindow[PendingRequest] = RequestWindow(
             self._timers, INTEGER_MAXIMUM, INTEGER_MAXIMUM
         )
+
         self.current: KnownServer | None = None
         """The server that watches use when they don't ask the leader: normally the last server that
         answered such a request.
@@ -133,6 +134,7 @@ class WatchedServers:
         """When a request for changes was last answered."""
         self.behind_us = -1
         """When a watch was last refused by a follower that lags behind the leader. -1 if never."""
+
         self._probed_us: dict[str, int] = {}
         """When each server was last asked for its status, by address."""
         self._silent_us: dict[str, int] = {}
@@ -141,6 +143,7 @@ class WatchedServers:
         """When a server last announced its shutdown, or stopped answering watches and status
         requests. 0 if never.
         """
+
         self.searching: dict[PendingChanges, KnownServer] = {}
         """The watch requests whose server may be gone (see `is_confirmed`), each mapped to its
         server. Such a request may move to a server that answers the search for the leader.
@@ -150,6 +153,7 @@ class WatchedServers:
         timeout. `flush` empties the dict, because the answer to a request that was already sent
         could be too old for a later one.
         """
+
         self._burst_end_us = 0
         self._burst_left = 0
         self._wake_up_us = 0
@@ -160,6 +164,7 @@ class WatchedServers:
         self.leaving = {}
         if not window.has_work:
             return
+
         if now_us >= self._burst_end_us:
             self._burst_end_us = now_us + BURST_INTERVAL_US
             self._burst_left = REQUESTS_PER_BURST
@@ -167,6 +172,7 @@ class WatchedServers:
         new = window.take_new(now_us, self._burst_left)
         self._burst_left -= len(new)
         self._requests.queue |= dict.fromkeys(repeated + new)
+
         if not self._burst_left and self._wake_up_us != self._burst_end_us:
             self._wake_up_us = self._burst_end_us
             self._timers.wake_up_at(self._wake_up_us)
@@ -237,6 +243,7 @@ class PendingChanges(PendingRequest):
         self._watched = watched
         self._deadlines = deadlines
         self._timeout_us = deadlines.time_of(self.handle) - self.submitted_us
+
         self._place = Place(wanted.after)
         self._held: list[KeyChange] = []
         """The changes received so far of a revision that needs several answers. They end at
@@ -244,6 +251,7 @@ class PendingChanges(PendingRequest):
         """
         self._held_from: KnownServer | None = None
         """The server that has sent the changes in `_held`."""
+
         self.avoided: set[str] = set()
         """Addresses of the servers that refused this request, lacked its changes or were silent.
         They are skipped until all other servers have been tried.
@@ -261,12 +269,14 @@ class PendingChanges(PendingRequest):
         """The cluster and recovery epoch that a server has reported, if they differ from those of
         the watch.
         """
+
         self._rounds = 0
         """The number of times that this request has tried all servers without success."""
         self._leader: KnownServer | None = None
         """The server last chosen for this request, if it was chosen because it is the leader. None
         otherwise.
         """
+
         self._late_at: KnownServer | None = None
         """The server to which this request is resent because its answer is late, or None."""
         self._late_count = 0
@@ -275,6 +285,7 @@ class PendingChanges(PendingRequest):
         """When the replica's wait for changes ends, for the first message of this request. The
         round-trip time is measured from then. 0 before that message is sent.
         """
+
         self._may_share = True
         self._first: PendingChanges | None = None
         """The identical request whose result this request shares, or None if this request sends its
@@ -360,28 +371,33 @@ class PendingChanges(PendingRequest):
         """Ask the next server that may have the changes."""
         if self._may_share and self._join_equal():
             return
+
         wanted = self.wanted
         ours = self.requests.roster.cluster
         watched = self._watched
         if ours is not None and ours != wanted.cluster and not is_later(wanted.cluster, ours):
             self._lose(ours)
             return
+
         if self._late_at is not None and watched.is_silent(self._late_at):
             self._avoid(self._late_at)
         server = self._late_at or self._held_from or self._choose()
         if server is None:
             self._ask_later(now_us)
             return
+
         # A server that may not answer is asked not to wait, so that its silence is noticed soon.
         known = watched.current, self._leader, self.requests.search.serving
         answers = not self.tries and server in known
         wait_ms = self._wait_ms(now_us) if answers and not self._held else 0
         request = self._message(wait_ms)
         delivery = self.requests.transport.send(server.address, request, now_us, wanted.cluster)
+
         probed_us = None if answers else watched.probe(server, now_us)
         if not answers and not watched.is_confirmed(server):
             watched.searching[self] = server
             self.requests.search.verify(now_us)
+
         self.tries += 1
         self._due_us = self._due_us or now_us + wait_ms * 1_000
         is_first_repetition = self._late_count == 1 and self.tries == 2
@@ -437,6 +453,7 @@ class PendingChanges(PendingRequest):
             self._late_at = server
             self._late_count += 1
             self._watched.current = self._watched.current or server
+
         self.stop_waiting()
         self.repeat()
 
@@ -448,13 +465,16 @@ class PendingChanges(PendingRequest):
         roster = self.requests.roster
         current = self._watched.current
         useless = self.avoided | self.without_changes
+
         leader = self._preferred_leader()
         if leader is not None and leader.address not in useless:
             self._leader = leader
             return leader
+
         self._leader = None
         if current is not None and current.address not in useless and not current.ended_process:
             return current
+
         possible = [s for s in roster.servers.values() if s.address not in useless]
         if not possible:
             members = roster.add_members()
@@ -537,6 +557,7 @@ class PendingChanges(PendingRequest):
         # An answer with changes comes before it is due, and counts as prompt. Otherwise a busy
         # watch would measure only its lost answers, and its timeout would grow towards a second.
         self._watched.window.round_trips.note_unless_lost(max(0, now_us - self._due_us))
+
         match answer:
             case WatchPage(_, Loss.NONE, current, place, data):
                 changes = decode_page(data, after, current)
@@ -565,12 +586,14 @@ class PendingChanges(PendingRequest):
         """
         if server is not self._leader:
             self._watched.current = server
+
         held = self._held
         if held and not (changes and changes[0].revision == held[0].revision):
             # The replica was restarted, or the feature level has changed the number.
             self._begin_again()
             self.enqueue()
             return
+
         held += changes
         if not held or held[0].revision <= place.after:
             while held and held[-1].revision > place.after:
@@ -581,6 +604,7 @@ class PendingChanges(PendingRequest):
             seen.highest = max(seen.highest, revision)
             self.finish(Changes(SharedChanges(held), revision, place.after < current))
             return
+
         self._deadlines.remove(self.handle)
         self._deadlines.add(self.handle, now_us + self._timeout_us)
         self._ask_from(place, server)
@@ -604,6 +628,7 @@ class PendingChanges(PendingRequest):
         theirs = source.cluster
         if server is None:
             return
+
         is_other_epoch = answer.reason is RefusalReason.OTHER_EPOCH
         if answer.reason in PERMANENT:
             self.finish(refused_for_good(refusal_text(server, answer.reason), answer.reason))
@@ -699,6 +724,7 @@ def _changes_lost(pending: PendingChanges) -> ChangesLost:
             f"the watch can't continue after revision {after}: its position belongs to the cluster"
             f" {mine.cluster_id.hex()}, and the servers belong to {theirs.cluster_id.hex()}"
         )
+
     lost = ChangesLost(f"{why}. {START_AGAIN}")
     lost.begins_after = begins_after if theirs is None else None
     return lost

@@ -112,6 +112,7 @@ class Session:
         """
         assert servers, "a session knows at least one server"
         assert len(client_id) == IDENTIFIER_BYTES
+
         self._handles = count(1)
         self._deadlines = Deadlines()
         self._client_name = client_id[:CLIENT_ID_BYTES_SHOWN].hex()
@@ -121,6 +122,7 @@ class Session:
         self._numbers = count(1)
         self._on_recovery = on_recovery
         self._encode = encode
+
         self._transport = RequestTransport(
             self._timers, random, body_bytes, self.roster.cluster_at, encode
         )
@@ -134,6 +136,7 @@ class Session:
             on_leader=self._leader_changed,
             on_lost=self._give_up_leader,
         )
+
         self._response_timers = ResponseTimers(self._timers, self._transport, self._search, random)
         self._requests = PendingRequests(
             numbers=self._numbers,
@@ -143,10 +146,12 @@ class Session:
             response_timers=self._response_timers,
             complete=self._complete,
         )
+
         self.terms = self._requests.terms
         self.address_requests = AddressRequests(self._requests)
         self._old_replicas = OldReplicas(self._requests)
         self._member_discovery = MemberDiscovery(self._requests, self._timers)
+
         self._random = random
         self._writes = Writes(client_id, self._requests, random)
         self._all_writes = [self._writes]
@@ -154,6 +159,7 @@ class Session:
         they send. If `_writes` is too full to renew a lock or lease in time, a second one for
         renewals is inserted before it.
         """
+
         self._gets = GetBatches(self._requests)
         self._watched: WatchedServers | None = None
         self._endings = LockEndings()
@@ -197,6 +203,7 @@ class Session:
         if isinstance(operation, _FREQUENT_WRITES):
             self._writes.submit(handle, operation, now_us)
             return
+
         submission = Submission(self._requests, handle, now_us)
         if isinstance(operation, Get):
             PendingGet(submission, operation, self._gets)
@@ -205,6 +212,7 @@ class Session:
             if (changes := self._read_ahead.take(handle, operation)) is not None:
                 self._complete(handle, changes)
                 return
+
         match operation:
             case ListKeys() | ReadRange():
                 start_read(submission, operation, self._deadlines)
@@ -258,6 +266,7 @@ class Session:
         server = self._server_of(source, answer)
         if isinstance(answer, HelloAnswer) and answer.is_open:
             self.roster.note_open(source.cluster)
+
         scope = scope_of(type(answer))
         if not self.roster.admit(source, server, now_us):
             if server is not None:
@@ -272,6 +281,7 @@ class Session:
                 # not done would end as unknown.
                 self._writes_of(answer.client_id).receive_refusal(source, answer, now_us)
             self._note_epoch(source, now_us)
+
         if scope is Scope.STORE:
             self._served(source)
         self._dispatch(server, source, answer, now_us)
@@ -345,6 +355,7 @@ class Session:
                 is_recent = not is_too_old(answer.version)
             if is_recent:
                 server.checked_process = source.process
+
         if isinstance(answer, HelloAnswer):
             self._receive_hello(server, source, answer, now_us)
             self._response_timers.early.calls.assume(self._search.latest_round_trip_us)
@@ -446,9 +457,11 @@ class Session:
         if not self.roster.remember(source.cluster, is_open=False):
             return
         assert before is not None
+
         for mark in (self._requests.seen_keys, self._requests.seen_machine):
             mark.epoch_changed(is_same_cluster=before.cluster_id == self.cluster_id)
         self.terms.due_us.clear()
+
         leader = self._search.leader
         if leader is not None:
             self._search.abandon(leader, now_us)
@@ -458,6 +471,7 @@ class Session:
             writes.epoch_changed()
         for request in self._requests:
             request.epoch_changed()
+
         assert self.epoch is not None
         self._on_recovery(self.epoch)
 
@@ -499,6 +513,7 @@ class Session:
             self._endings.add(handle, release)
             self._deadlines.add(handle, now_us + ENDING_US)
             self._writes.submit(handle, release, now_us)
+
         for writes in self._all_writes:
             writes.flush(now_us)
         if self._watched is not None:
@@ -506,6 +521,7 @@ class Session:
         self._requests.flush(now_us)
         self._gets.flush(now_us)
         self._member_discovery.flush(now_us)
+
         outgoing = self._transport.take_outgoing(now_us)
         if outgoing and self.terms.is_followed:
             asked = [one.server for one in outgoing if one.cluster is not None]
@@ -554,11 +570,13 @@ class Session:
                 mark = self._requests.seen_machine
                 mark.before_recovery = 0  # unlike revisions, log indexes can fall in a recovery
             mark.highest = max(mark.highest, getattr(value, field))
+
         if handle in self._endings:
             self._endings.take_answer(handle, value)
             return
         if handle in self._read_ahead.asked and not self._read_ahead.complete(handle, value):
             return
+
         self._endings.releases.pop(handle, None)
         self._completions.append((handle, value))
 
@@ -608,12 +626,14 @@ class Session:
         write = self._requests.by_handle.get(handle)
         if not isinstance(write, PendingWrite) or handle in self._endings:
             return None
+
         may_take_lock = wants_lock(write.operation) and write.may_have_arrived
         if not may_take_lock and handle not in self._endings.releases:
             return None
         ending_us = self._endings.releases.get(handle, ENDING_US)
         if why is None and not ending_us:
             return None
+
         write.handle = successor = next(self._handles)
         self._requests.by_handle[successor] = self._requests.by_handle.pop(handle)
         self._endings.add(successor, write.operation)

@@ -105,16 +105,19 @@ class EarlyRequests:
         # A request that was cancelled before it left may have ended as "not done".
         if request is None or delivery.is_under_way or not delivery.may_have_arrived:
             return
+
         if _is_held(request):
             if self._first_waits[type(request)].take(now_us):
                 self._repeat_wait(server, delivery, now_us)
             return
+
         if (
             server.repeated_us > (server.answered_us or 0)  # it is down or busy
             or self._transport.is_receiving_from(server.address, sent_us)
             or not self.calls.take(now_us)
         ):
             return
+
         server.repeated_us = now_us
         if type(request) is Write:
             # After a real copy, the refusal of the first one would leave the outcome unknown.

@@ -79,6 +79,7 @@ class _Request:
         self.operation = operation
         self.submitted_us = submitted_us
         self.deadline_us = deadline_us
+
         self.due_us = deadline_us
         """When the ordinary session takes over if the request is still unanswered: the earliest
         time to resend the request, or the caller's deadline.
@@ -86,6 +87,7 @@ class _Request:
         self.asked_us: int | None = None
         """When the request was sent, or None."""
         self.message: messages.Request | None = None
+
         self.number = 0
         """The number by which the answer refers to this request: the sequence number of a write, or
         the request number of a read. 0 until the request is sent.
@@ -134,6 +136,7 @@ class FastPathSession(Session):
         path = self._path
         if path is None and not self._requests.by_handle:
             path = self._find_path()
+
         if (
             path is not None
             and self._request is None
@@ -146,6 +149,7 @@ class FastPathSession(Session):
             handle = next(self._handles)
             self._request = _Request(handle, operation, now_us, deadline_us)
             return handle
+
         if path is not None or self.is_quiet:
             self._leave()
         return super().submit(operation, now_us, deadline_us)
@@ -182,6 +186,7 @@ class FastPathSession(Session):
             or source.cluster != self.roster.cluster
         ):
             return None
+
         sender = (source.identity, source.process, source.cluster)
         self._path = _Route(leader, sender, writes)
         return self._path
@@ -204,6 +209,7 @@ class FastPathSession(Session):
         request = self._request
         if path is None or request is None or request.asked_us is not None:
             return None
+
         operation = request.operation
         _, process, cluster = path.sender
         if not isinstance(operation, Get):
@@ -220,6 +226,7 @@ class FastPathSession(Session):
             request.number = next(self._numbers)
             get = GetRequest(request.number, operation.key)
             message = Read(stale=False, gets=(get,))
+
         request.asked_us = now_us
         request.message = message
         timers = self._response_timers
@@ -245,6 +252,7 @@ class FastPathSession(Session):
         request = self._request
         if path is None or request is None or request.asked_us is None or sender != path.sender:
             return False
+
         operation = request.operation
         is_write = type(operation) is not Get  # reads have numbers of their own
         value: Written | Executed | Found | None = None
@@ -264,6 +272,7 @@ class FastPathSession(Session):
                 value = found(operation.key, answer.results[0], revision)
         if value is None:
             return False
+
         seen = self._requests.seen_keys
         leader = path.leader
         seen.highest = max(seen.highest, revision)
@@ -272,6 +281,7 @@ class FastPathSession(Session):
         self._response_timers.answered(leader, request.asked_us)
         calls = self._response_timers.early.calls
         calls.note_answer(type(request.message), request.asked_us, now_us)
+
         self._request = None
         self._completions.append((request.handle, value))
         return True
@@ -309,8 +319,10 @@ class FastPathSession(Session):
         request = self._request
         self._path = self._request = None
         self.is_quiet = False
+
         if path is None or request is None:
             return
+
         handle = request.handle
         operation = request.operation
         submitted_us = request.submitted_us
@@ -318,6 +330,7 @@ class FastPathSession(Session):
         if request.asked_us is None:
             self._start(handle, operation, submitted_us)
             return
+
         delivery = Delivery(request.message, path.sender[2], request.asked_us)
         if not isinstance(operation, Get):
             asked = SentRequest(path.leader, request.number, delivery)

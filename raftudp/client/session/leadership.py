@@ -91,6 +91,7 @@ class LeaderSearch:
         """The callback that is called when the search gives up because no leader is possible. Its
         argument is the time at which the search began.
         """
+
         self.leader: KnownServer | None = None
         """The leader, if known. It may not be open to clients yet."""
         roster.is_leader = lambda server: server is self.leader
@@ -103,6 +104,7 @@ class LeaderSearch:
         `_is_doubted` was set, and still claims to lead. The search then pauses until another answer
         is late.
         """
+
         self._asked: OrderedDict[int, _PendingHello] = OrderedDict()
         self.latest_round_trip_us = 0
         self._round_trips = RoundTrips()
@@ -110,6 +112,7 @@ class LeaderSearch:
         the search. If many clients lose their leader, too many Hellos would keep the servers from
         electing a new one.
         """
+
         self._round_timer: Timer | None = None
         self._rounds = 0
         self._since_us = 0
@@ -184,12 +187,14 @@ class LeaderSearch:
             if leader.process is None or server.process != leader.process:
                 return
             server = leader
+
         if reason is RefusalReason.OTHER_PROCESS:
             self.leader = None
             self._roster.forget_process(server)
             self._ask(server, now_us)
             self._pause(now_us)
             return
+
         if reason is RefusalReason.NOT_OPEN:
             server.is_open = False
         self.leader = None
@@ -247,10 +252,12 @@ class LeaderSearch:
         self._hints_left = HINTS_PER_ROUND
         if self.serving is not None or not self._is_wanted():
             return
+
         asked = self._rounds * ASKED_AT_A_TIME // len(self._roster.servers)
         if asked >= ROUNDS_BEFORE_GIVING_UP and self._needs_administrator():
             self._give_up()
             return
+
         if self._rounds == 0:
             self._since_us = now_us
         servers = self._roster.take_turns(ASKED_AT_A_TIME)
@@ -258,6 +265,7 @@ class LeaderSearch:
             servers.append(self.leader)
         first_asked_us = {asked.server: asked.when_us for asked in reversed(self._asked.values())}
         self._is_round_unanswered = True
+
         for server in servers:
             if server in first_asked_us:
                 # In a rollout, the stopping leader may be the only server that can be asked for the
@@ -271,6 +279,7 @@ class LeaderSearch:
                     self._is_doubted = True
                     self._is_busy = False
             self._ask(server, now_us)
+
         soonest_us = self._round_trips.timeout_us
         slow_us = min(self._rounds * SLOWER_US_PER_ROUND, SLOW_ROUND_US_MAXIMUM)
         longest_us = max(ROUND_US_MAXIMUM, soonest_us, slow_us)
@@ -348,9 +357,11 @@ class LeaderSearch:
         for number in self._hellos_to(server):
             if number <= answer.request:
                 del self._asked[number]
+
         # Only an answer brings the next round forward, so overloaded servers get no early rounds.
         if self._is_round_unanswered and (pause_us := self._pause_us(now_us)) < PAUSE_US_MAXIMUM:
             self._restart_after(pause_us, now_us)
+
         was_open = server.is_open
         is_other_process = self._roster.handle_hello(server, source, answer)
         claims_to_lead = answer.leader.name and answer.leader.name == source.identity.name
@@ -358,6 +369,7 @@ class LeaderSearch:
         if claims_to_lead and source.cluster is not None:
             self._claimed(server, is_other_process or not was_open)
             return
+
         if server is self.leader:
             self.leader = None
         if self._roster.is_address_of(server.address, answer.leader):
@@ -396,12 +408,14 @@ class LeaderSearch:
         if self._hints_left == 0:
             return
         self._hints_left -= 1
+
         # A server that has not answered lately may have been restarted at another address. So it
         # gets a Hello first, unless the link is so long that this would delay each handover.
         is_recent = now_us - (server.answered_us or 0) < OUTDATED_US
         is_distant = self.latest_round_trip_us > PAUSE_US_MINIMUM
         is_present = server.is_answering and (is_recent or is_distant)
         is_known = server.process is not None and server.is_open and is_present
+
         if is_known and self.leader is None and server.condition is Condition.SERVING:
             self._lead(server)
         else:

@@ -64,13 +64,16 @@ class PendingLockWait(PendingRequest):
         if ours is not None and ours != wanted.cluster and not is_later(wanted.cluster, ours):
             self.epoch_changed()
             return
+
         self.stop_waiting()
         server = self.choose_server(requests.search.open_leader)
         if server is None:
             return
+
         if self._server not in (None, server):
             self._begin_again()
         self._server = server
+
         if self._unconfirmed is None:
             # After a late answer no time is left, so a further loss is noticed soon.
             wait_ms = max(0, wanted.wait_ms - max(0, now_us - self.submitted_us) // 1_000)
@@ -80,6 +83,7 @@ class PendingLockWait(PendingRequest):
         else:
             delivery = requests.transport.send(server.address, Hello(self.number), now_us)
             held_us = 0
+
         self.response_timer = requests.response_timers.expect(
             server, delivery, self.tries, self.repeat, now_us, held_us=held_us
         )
@@ -124,6 +128,7 @@ class PendingLockWait(PendingRequest):
         reason = answer.reason
         if server is None or self.response_timer is None:  # an early repetition is refused too
             return
+
         self.note_refusal(server, reason)
         if reason in PERMANENT:
             self.finish(refused_for_good(refusal_text(server, reason), reason))

@@ -41,12 +41,15 @@ class MemberDiscovery:
         self._requests = requests
         self._roster = requests.roster
         self._timers = timers
+
         self._is_needed = len(self._roster.servers) < ENOUGH_SERVERS
         self._is_due = False
         self._tries = 0
         self._timer: Timer | None = None
+
         self._names_wanted_from: KnownServer | None = None
         self._name_tries = 0
+
         self._outage_due_us = 0
         """The earliest time at which an outage causes another request."""
         self._others_due_us = 0

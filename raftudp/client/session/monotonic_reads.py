@@ -118,6 +118,7 @@ class StaleRead:
             mark = self._mark
             mark.before_recovery = min(mark.before_recovery, max(self.behind.values()))
             return None
+
         server = min(
             map(roster.server_at, addresses),
             key=lambda one: (one.unanswered_count, not roster.is_leader(one)),

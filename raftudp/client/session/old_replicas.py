@@ -56,6 +56,7 @@ class OldReplicas:
                     is_asked = one is server or status.leader.name == server.name
                     if is_asked and self._has_no_other_way(one, status, now_us):
                         self._refuse_all(one, status.version)
+
         request = requests.by_number.get(getattr(answer, "request", 0))
         return is_useless and request is not None and not request.works_with_old_replicas
 
@@ -83,15 +84,18 @@ class OldReplicas:
         requests = self._requests
         text = f"not done: {too_old_text(server.name or server.address, version)}"
         leads = server is requests.search.leader
+
         if leads:
             for write in list(requests.by_handle.values()):
                 if isinstance(write, PendingWrite) and not write.may_have_arrived:
                     write.writes.finish(write, NotDone(text))
+
         for request in requests:
             timer = request.response_timer
             is_there = leads if request.is_for_leader else timer and timer.server is server
             if is_there and not request.works_with_old_replicas:
                 request.finish(NotDone(text))
+
         if leads and not any(one.waits_for_leader for one in requests.by_handle.values()):
             requests.search.leader = None  # the next call finds out whether it was upgraded
             requests.roster.forget_process(server)

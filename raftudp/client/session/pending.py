@@ -56,10 +56,12 @@ class PendingRequests:
         self.transport = transport
         self.response_timers = response_timers
         self.complete = complete
+
         self.terms = Terms(roster)
         self.seen_keys = HighWaterMark()
         self.seen_machine = HighWaterMark()
         """The highest log index returned from the user's state machine, which has no revisions."""
+
         self.by_handle: dict[int, PendingOperation] = {}
         self.by_number: dict[int, PendingRequest] = {}
         self.queue: dict[PendingRequest, None] = {}
@@ -68,6 +70,7 @@ class PendingRequests:
         """The requests that wait for a leader. They are not in the queue, so that not every `flush`
         checks them.
         """
+
         self._windows: dict[object, RequestWindow[PendingRequest]] = {}
         self._ask_version_us: WeakKeyDictionary[KnownServer, int] = WeakKeyDictionary()
         """When each server may be asked for its version again."""
@@ -140,11 +143,13 @@ class PendingRequests:
         if self.leaderless and self.search.leader is not None:
             self.queue = self.leaderless | self.queue
             self.leaderless = {}
+
         if self.queue:
             queue = self.queue
             self.queue = {}
             for request in queue:
                 request.send(now_us)
+
         if self.leaderless:
             self.search.want(now_us)
 
@@ -222,14 +227,17 @@ class PendingRequest(PendingOperation):
         self.handle = submission.handle
         self.submitted_us = submission.time_us
         self.kind = kind
+
         self.directed_to = server
         """The address of the only server that is asked, if the caller named one."""
         if isinstance(server, ReplicaAddress):
             self.replica_name = server.name
             self.directed_to = str(server)  # the roster must not pass the name on to other requests
         self.is_for_leader = kind.receiver is Receiver.LEADER and server is None and not stale
+
         self.number = number or next(requests.numbers)
         requests.by_handle[self.handle] = requests.by_number[self.number] = self
+
         self.window = window
         if window is None:
             requests.queue[self] = None
@@ -363,8 +371,10 @@ class PendingRequest(PendingOperation):
             return overloaded(server)
         if window is not None and window.holds_back(self) and self.requests.search.serving:
             return not_sent(window.waiting_count)
+
         if self.directed_to is None:
             return self.requests.roster.explain(self.submitted_us)
+
         if self.wrong_replica:
             text = (
                 f"{self.replica_name} does not answer: its address {self.directed_to} leads to"

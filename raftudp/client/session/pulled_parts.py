@@ -64,6 +64,7 @@ class PulledParts:
             if ended is not None and ended.timer is not None:
                 ended.timer.cancel()
             return
+
         reminder = self._reminders.setdefault(key, _Reminder(server))
         reminder.unanswered_count = 0
         arrived = self._receiver.arrived(key)

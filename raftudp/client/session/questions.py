@@ -106,8 +106,10 @@ class PendingQuestion(PendingRequest):
             # Renewals and their checks have their own windows, so they never wait for others.
             name = (type(message), stale)
             window = submission.requests.window_for(name, QUESTIONS_AT_A_TIME)
+
         super().__init__(submission, kind, server, stale=stale, window=window)
         self._message: Any = message
+
         if stale and server is None:
             requests = self.requests
             mark = requests.seen_machine if type(message) is Ask else requests.seen_keys
@@ -183,6 +185,7 @@ class PendingQuestion(PendingRequest):
                     # IP address.
                     self._wrong_status = answer
                     return
+
         if isinstance(answer, AskAnswer):  # the same result as that of a command
             if not self._rejects(roster.server_of(source), answer.applied_index):
                 self.finish(Replied(answer.data, answer.status, answer.applied_index))
@@ -207,10 +210,12 @@ class PendingQuestion(PendingRequest):
             return  # another server was asked since
         if self.is_pausing and reason in RETRY_LATER:
             return  # an early repetition is refused too
+
         timer.delivery.request = None
         server = timer.server
         is_on_store = self.kind.scope is Scope.STORE
         self.note_refusal(server, reason)
+
         # The refusal named the new recovery epoch, so the next message names it too.
         is_old_epoch = is_on_store and reason is RefusalReason.OTHER_EPOCH
         if self.is_for_leader and (reason in NOT_THE_LEADER or is_old_epoch):

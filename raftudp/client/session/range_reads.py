@@ -77,6 +77,7 @@ class PendingRange(PendingQuestion):
         self._deadlines = deadlines
         self._is_probing = False
         """Whether the read asks only for a few keys, to find out whether the range is short."""
+
         fetch = wanted.fetch
         window = None
         if wanted.server is None:
@@ -85,12 +86,14 @@ class PendingRange(PendingQuestion):
                 long_reads = self._window("long", LONG_CALLS_AT_A_TIME, growth=1)
                 self._is_probing = long_reads.is_full
                 window = window if self._is_probing else long_reads
+
         kind = REQUESTS[wire.RangePages]
         PendingRequest.__init__(
             self, submission, kind, wanted.server, stale=wanted.stale, window=window
         )
         if wanted.stale and wanted.server is None and fetch != NO_KEYS:
             self._stale_read = StaleRead(self.requests.seen_keys, self.requests.terms)
+
         self._timeout_us = deadlines.time_of(self.handle) - self.submitted_us
         self._turn_us: int | None = None
         """When the read was first sent after entering its current send window. None until then, and
@@ -166,6 +169,7 @@ class PendingRange(PendingQuestion):
             size_bytes = 0 if self._first is None else LIST_PAGES_BYTES_MAXIMUM
         else:
             size_bytes = min(max(size_bytes - self._size_bytes, 0), LIST_PAGES_BYTES_MAXIMUM)
+
         fetch = GetRange(self._start, end, limit, keys_only)
         return wire.RangePages(
             self.number, stale, fetch, self._revision, entries, self._for_etcd, size_bytes
@@ -179,6 +183,7 @@ class PendingRange(PendingQuestion):
         server = self.requests.roster.server_of(source) or (timer.server if timer else None)
         if type(answer) is not wire.RangePage:
             return
+
         if self._first is None:  # only the first page shows the round-trip time
             self._note_answer(source, now_us)
             if self._stale_read and self._rejects(server, answer.current):
@@ -187,6 +192,7 @@ class PendingRange(PendingQuestion):
             self.requests.search.confirm(server)
         if self.window is not None:
             self.window.progress_us = now_us
+
         if not self._fits(answer):
             if answer.is_last:  # it may answer a request that could not name the revision
                 self.ask_again()
@@ -212,9 +218,11 @@ class PendingRange(PendingQuestion):
         self._start = keys[-1] + b"\0"
         if self.wanted.size_bytes:
             self._size_bytes += page_bytes(keys, records)
+
         if sink is None:
             self._items += map(key_value_of, keys, records)
             return
+
         assert self._first is not None
         limit = self.wanted.fetch.limit
         room = limit and limit - self._sunk_count  # pages of two series can have more together
@@ -232,6 +240,7 @@ class PendingRange(PendingQuestion):
             else:
                 self.finish(self._failure(page))
             return
+
         is_first = self._first is None
         self._first = self._first or page
         total, keys, _ = page.page
@@ -239,9 +248,11 @@ class PendingRange(PendingQuestion):
         self._more = 0 < len(keys) < total
         if keys:
             self._keep(page)
+
         if not self._needs_more:
             self._complete()
             return
+
         self._turn_us = 0
         self._set_deadline(now_us)
         if is_first and self._is_very_long(page):
@@ -324,11 +335,13 @@ class PendingRange(PendingQuestion):
             return False
         if now_us - window.progress_us >= self._timeout_us:
             return False
+
         was_asked_late = (
             bool(self._turn_us) and now_us - (self._turn_us or 0) < self._timeout_us // 2
         )
         if self in window.sent and not was_asked_late:
             return False
+
         self._set_deadline(now_us)
         return True
 

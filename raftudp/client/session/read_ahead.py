@@ -104,6 +104,7 @@ class ReadAhead:
         if isinstance(asked, _Paused):
             self._add(asked, value)
             return False
+
         assert asked.watch is not None
         if isinstance(value, Listing) and value.cluster is not None:
             following = ReadChanges(asked.prefix, value.cluster, value.revision, WAIT_MS)
@@ -111,6 +112,7 @@ class ReadAhead:
             following = ReadChanges(asked.prefix, asked.cluster, value.revision, WAIT_MS)
         else:
             return True
+
         if earlier := self._paused.get(ref(asked.watch)):
             self._stop(earlier)
         self._paused[ref(asked.watch)] = _Paused(following._replace(is_one_key=asked.is_one_key))

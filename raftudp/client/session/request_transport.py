@@ -148,6 +148,7 @@ class RequestTransport:
         self._random = random
         self.body_bytes = body_bytes
         self._cluster_at = cluster_at
+
         self._numbers: Iterator[int] = count(FIRST_TRANSFER + 1)
         self._out: list[Outgoing] = []
         self._senders: dict[str, PartSender] = {}
@@ -159,6 +160,7 @@ class RequestTransport:
         number. All parts name the same one, even if a recovery happens meanwhile.
         """
         self._wake_up: tuple[int, Timer] | None = None
+
         self._receiver = PartReceiver()
         self._unacknowledged: Unacknowledged[tuple[str, bytes]] = Unacknowledged()
         """The transfers whose received parts are not acknowledged yet, by server and process."""
@@ -202,10 +204,12 @@ class RequestTransport:
         budget = self.body_bytes(server)
         if cluster is None and scope_of(type(request)) is Scope.STORE:
             cluster = self._cluster_at(server)
+
         body = self._encode(request)
         if len(body) <= budget:
             self._out.append(Outgoing(server, body, cluster, request))
             return Delivery(request, cluster, now_us)
+
         sender = self._senders.get(server)
         if sender is None:
             sender = self._senders[server] = PartSender(budget)

@@ -106,16 +106,19 @@ class ResponseTimer:
         server = self.server
         wait_us = self._wait_us
         due_us = delivery.progress_us + wait_us
+
         if due_us > now_us:
             self.wait_until(due_us)
             return
         if self._may_be_arriving(now_us):
             self.wait_until(now_us + wait_us)
             return
+
         # A request in parts may wait behind others, whose acknowledgements show that all is well.
         since_us = now_us - wait_us if delivery.is_under_way else delivery.progress_us
         if (server.answered_us or 0) <= since_us:
             self._shared.search.doubt(server, now_us)
+
         # The leader needs about as long for each follower as this client needed for the leader.
         if delivery.is_under_way or now_us < due_us + 2 * delivery.duration_us:
             self.wait_until(now_us + wait_us)

@@ -62,11 +62,13 @@ class KnownServer:
         """Whether the server is one of those with which the client was created. Others are added
         later, for example from leader hints or the member list.
         """
+
         self.name: str | None = None
         self.member_name: str | None = None
         """The member to which `address` should lead, as far as is known. While DNS is outdated,
         another replica can answer there, and `name` is then that replica's.
         """
+
         self.process: bytes | None = None
         self.is_open = False
         self.condition = Condition.SILENT
@@ -74,6 +76,7 @@ class KnownServer:
         """When the server last reported its condition."""
         self.changed_us: int | None = None
         """Since when the server has reported its current condition."""
+
         self.answered_us: int | None = None
         self.unanswered_count = 0
         """Number of requests in a row that were not answered."""
@@ -81,6 +84,7 @@ class KnownServer:
         """When a request was last resent to this server before its timeout, because the answer was
         late.
         """
+
         self.told_cluster: Cluster | None = None
         """The cluster and recovery epoch that the server's latest answer named. None if the server
         has not answered, or belongs to no cluster.
@@ -89,6 +93,7 @@ class KnownServer:
         """The leader that this server last reported, or None before its first report. It is
         meaningful only while `condition` is `SERVING`.
         """
+
         self.checked_process: bytes | None = None
         """The ID of the server's process, once that process has shown that it speaks this version's
         protocol. Otherwise None.
@@ -144,6 +149,7 @@ class Roster:
         """The session's cluster: the first one that was seen open to clients (or its replacement
         after a total loss), in the latest known recovery epoch. None until one is seen.
         """
+
         self.resolution_problem: Callable[[str], str] = lambda _server: ""
         """A function that returns why the host name in a server's address can't be resolved, or ""
         if no problem is known. `Link` sets it.
@@ -160,6 +166,7 @@ class Roster:
         """A function that returns whether the session takes a server for the leader. `LeaderSearch`
         sets it.
         """
+
         self._is_lost = False
         """Whether a server has reported that all data of the cluster is lost. Only an administrator
         can create another cluster then.
@@ -172,6 +179,7 @@ class Roster:
         """The latest other cluster that a server reported as open to clients, or None. The session
         did not adopt it, because no server had reported the loss of the session's own cluster.
         """
+
         self.has_key = True
         """Whether the client has a shared key and encrypts its datagrams. `Link` sets it, and error
         messages use it.
@@ -181,6 +189,7 @@ class Roster:
         """The time of the latest `Session.handle_timer` call. It serves as the current time when an
         error is explained.
         """
+
         self.members: tuple[str, ...] = ()
         """Addresses of the cluster's members, as a server reported them. They are asked when all
         other servers are silent.
@@ -278,6 +287,7 @@ class Roster:
             self.forget_process(server)
             server.process = source.process
             self._by_process[source.process] = server
+
         server.is_open = answer.is_open
         server.told_leader = answer.leader
         if source.cluster is None:
@@ -542,6 +552,7 @@ class Roster:
             leaderless_us=leaderless_us,
             is_in_pod=self.is_in_pod,
         )
+
         error = failed.error(judge(failed))
         # A cluster that is not open may be the successor of a lost one, which the session will
         # follow. Or it is one replica with a wrong data directory, while the others are down.

@@ -60,10 +60,12 @@ class RequestWindow(Generic[T]):
         self._size: float = size
         self._first_size = size
         self._size_maximum = size_maximum
+
         self.round_trips = RoundTrips()
         """How long the answers to this kind of request take."""
         self.progress_us = 0
         """When a range read in this window last received a page. 0 if none has."""
+
         self.sent: set[T] = set()
         """The requests in flight, which count towards the size of the window."""
         self._waiting: OrderedDict[T, int] = OrderedDict()
@@ -83,11 +85,13 @@ class RequestWindow(Generic[T]):
         """Whether there may be requests to send or resend. It can remain True after they have
         ended, until the next `take_new`.
         """
+
         self._credits = CREDITS_MAXIMUM
         self._next_tick_us = 0
         self._wake_up_us = 0
         self._now_us = 0
         """The time of the latest `take_new`."""
+
         self._given_up_us = -GIVEN_UP_KEPT_US
         self._wait_us_maximum = 0
         """The waiting time beyond which a request is passed over during an overload. It is half of
@@ -177,13 +181,16 @@ class RequestWindow(Generic[T]):
         repetitions = self._repetitions
         if not repetitions:
             return []
+
         if now_us >= self._next_tick_us:
             ticks = 1 + (now_us - self._next_tick_us) // TICK_US
             self._credits = min(self._credits + ticks * CREDITS_PER_TICK, CREDITS_MAXIMUM)
             self._next_tick_us = now_us + TICK_US
+
         count = min(self._credits, len(repetitions))
         self._credits -= count
         taken = [repetitions.popitem(last=False)[0] for _ in range(count)]
+
         if repetitions and self._wake_up_us != self._next_tick_us:
             self._wake_up_us = self._next_tick_us
             self._timers.wake_up_at(self._wake_up_us)
@@ -197,11 +204,13 @@ class RequestWindow(Generic[T]):
         if self._repetitions or count <= 0:
             self.has_work = self._is_limiting = bool(self._repetitions or self.waiting_count)
             return []
+
         if len(waiting) <= count and not self._passed_over:  # by far the most frequent
             taken = list(waiting)
             waiting.clear()
         else:
             taken = [self._take_next(now_us) for _ in range(min(count, self.waiting_count))]
+
         self.sent.update(taken)
         self.has_work = self._is_limiting = bool(waiting or self._passed_over)
         return taken
@@ -224,6 +233,7 @@ class RequestWindow(Generic[T]):
                 passed_over[request] = submitted_us
             if not waiting:
                 return passed_over.popitem()[0]
+
         oldest = passed_over if passed_over and not is_overloaded else waiting
         waited_us = now_us - next(iter(oldest.values()))
         if waited_us >= BACKLOG_US and waiting:

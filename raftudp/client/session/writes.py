@@ -158,6 +158,7 @@ class PendingWrite(PendingOperation):
         """
         self.operation = operation
         self.submitted_us = submitted_us
+
         self.session: WriteSession | None = None
         """The session of the write. None until the write has a sequence number."""
         self.sequence = 0
@@ -166,6 +167,7 @@ class PendingWrite(PendingOperation):
         """Whether the write is known not to fit into a datagram."""
         self.is_ended = False
         self.was_repeated_early = False
+
         self.attempts: dict[int, Attempt] = {}
         """The `Write` messages that carried this write and were not definitely refused, by attempt
         number.
@@ -225,6 +227,7 @@ class PendingWrite(PendingOperation):
             if isinstance(self.operation, Transaction):
                 return LockUnwanted(True, answer.revision, self.request_id)
             return Replied(answer.data, answer.status, answer.revision)
+
         if answer.status is CallStatus.FAILED:
             why = f"the replica can't encode its result: {answer.data.decode(errors='replace')}"
         else:
@@ -345,14 +348,17 @@ class Writes:
         self._transport = requests.transport
         self._response_timers = requests.response_timers
         self._random = random
+
         self._gate = FeatureGate(requests, self._feature_answered)
         self._held: dict[PendingWrite, FeatureRequest] = {}
         """Writes that wait for a feature level or for the user's state machine, each mapped to the
         request that enables or checks that feature.
         """
+
         self._current = WriteSession(client_id)
         self._sessions = {client_id: self._current}
         """The current session, and earlier ones that still have pending writes, by client ID."""
+
         timers = self._response_timers.timers
         size = SESSION_OUTSTANDING_MAXIMUM
         self.renewals: RequestWindow[PendingWrite] = RequestWindow(timers, size, size)
@@ -364,6 +370,7 @@ class Writes:
         """The send windows of renewals, ordinary writes and long writes. A write gets its sequence
         number when its window admits it.
         """
+
         self._count = 0
         """The number of unfinished writes, not counting the commands that open a session."""
         self._ready: deque[PendingWrite] = deque()
@@ -455,16 +462,19 @@ class Writes:
         )
         if not (self._ready or has_work):
             return
+
         self._search.want(now_us)
         leader = self._search.open_leader
         if leader is None or leader.process is None:
             return
+
         self._open_session()
         for window in self._windows:
             if window.has_work:
                 for write in window.take_repetitions(now_us):
                     self._queue(write)
                 self._give_sequences(window, now_us)
+
         if self.renewals.sent:
             self._send_renewals(leader, now_us)
         self._send_ready(leader, now_us)
@@ -490,6 +500,7 @@ class Writes:
         budget = self._transport.body_bytes(leader.address) - WRITE_OVERHEAD_BYTES
         in_parts = max(budget, BATCH_BYTES_IN_PARTS)
         batch_bytes = room = 0
+
         while self._ready:
             write = self._ready.popleft()
             if write.is_ended:
@@ -497,6 +508,7 @@ class Writes:
             if write.is_large and not self._transport.has_room(leader.address):
                 held_back.append(write)
                 continue
+
             command = self._encode(write)
             size = COMMAND_HEAD_BYTES + len(command)
             if size > budget and not write.is_large:
@@ -504,6 +516,7 @@ class Writes:
                 if not self._transport.has_room(leader.address):
                     held_back.append(write)
                     continue
+
             if batch and (
                 batch_bytes + size > room
                 or write.session is not batch[0][0].session
@@ -513,11 +526,13 @@ class Writes:
                 self._send(leader, batch, now_us)
                 batch = []
                 batch_bytes = 0
+
             if not batch:
                 is_paced = size > budget or len(self._attempts) >= UNPACED_ATTEMPTS_MAXIMUM
                 room = in_parts if is_paced else budget
             batch.append((write, command))
             batch_bytes += size
+
         if batch:
             self._send(leader, batch, now_us)
         self._ready = held_back
@@ -578,6 +593,7 @@ class Writes:
         session = write.session
         assert session is not None, "a write is queued after it got its session"
         first_incomplete = session.first_incomplete() if write.sequence else 0
+
         operation = write.operation
         if type(operation) is Put or type(operation) is PlainPut:
             return encode_put(
@@ -738,9 +754,11 @@ class Writes:
                 session.opened_at = result.revision
                 self._end(write)
             return
+
         if result.outcome is Outcome.DONE:  # by far the most frequent
             self.finish(write, write.value_of(result))
             return
+
         match result.outcome:
             case Outcome.ABSENT | Outcome.DIFFERENT | Outcome.WRONG_MACHINE:
                 self.finish(write, write.value_of(result))
@@ -772,6 +790,7 @@ class Writes:
         session = write.session
         if session is None:
             return  # all copies had been refused, so it went over to the new session
+
         copies = list(write.attempts.values())
         if len(copies) > 1 or any(copy.delivery.may_arrive_twice for copy in copies):
             error = SessionExpired(
@@ -781,6 +800,7 @@ class Writes:
             )
             self.finish(write, error)
             return
+
         self._forget_attempts_of(write)
         session.pending.pop(write.sequence)
         if write.is_queued:
@@ -810,6 +830,7 @@ class Writes:
         session = self._sessions.get(answer.client_id)
         if session is None:
             return
+
         if answer.attempt > PROBE_OFFSET:
             lost = self._attempts.get(answer.attempt - PROBE_OFFSET)
             if lost and (answer.reason, source.process) == (
@@ -822,6 +843,7 @@ class Writes:
                     write.was_repeated_early = True
                 self._queue_again(writes)
             return
+
         # A request that arrived twice may be refused twice in one answer.
         sequences = dict.fromkeys(answer.sequences)
         writes = [session.pending[s] for s in sequences if s in session.pending]
@@ -833,6 +855,7 @@ class Writes:
                     attempt.drop(write)
             if not attempt.writes:
                 self._forget_attempt(attempt)
+
         server = self._roster.server_of(source)
         if server is not None:
             self._roster.note_refusal(server, answer.reason, answer.leader)
@@ -856,15 +879,18 @@ class Writes:
                     # The answer to the first copy may only be late, and would make it certain.
                     self._response_timers.later(partial(self._finish_refused, write), now_us)
             return
+
         if answer.reason is RefusalReason.RESTORING:
             for write in writes:
                 if write.handle is not None and not write.may_have_arrived:
                     self.finish(write, restore_in_progress())
             # The others have another copy, so their outcome is not known yet.
             writes = [write for write in writes if not write.is_ended]
+
         is_latest = attempt is not None and any(write.latest is attempt for write in writes)
         if not is_latest and answer.reason is not RefusalReason.PENDING_LOST:
             return
+
         if answer.reason in _RETRY_LATER:
             self._repeat_later(writes, answer.reason, now_us)
             return
@@ -898,6 +924,7 @@ class Writes:
             return self._failed(
                 write, "has an unanswered copy, and a restore refused another", None
             )
+
         leader = self._search.serving
         if leader is not None and write.refusal is RefusalReason.OVERLOADED:
             why = overloaded(leader)
@@ -923,6 +950,7 @@ class Writes:
                 f" {check} the key to check{reason}",
                 write.request_id,
             ).because(why or "")
+
         if write.refusal is RefusalReason.STORE_FULL:
             return StoreFull(f"not done: {TEXTS[write.refusal]}")
         if why is None and write.refusal in _PERMANENT:
@@ -939,6 +967,7 @@ class Writes:
         """
         what = "was not answered before the cluster was recovered"
         self._gate = FeatureGate(self._requests, self._feature_answered)
+
         for write in self._unfinished():
             assert write.handle is not None, "it was found by its handle"
             if write.may_have_arrived:
@@ -948,12 +977,14 @@ class Writes:
             else:
                 self._end(write)
                 self.submit(write.handle, write.operation, write.submitted_us)
+
         for session in list(self._sessions.values()):
             for write in list(session.pending.values()):
                 if write.handle is not None and write.may_have_arrived:
                     self.finish(write, self._failed(write, what, None))
                 else:
                     self._forget_attempts_of(write)
+
         self._start_session()
 
     def finish(self, write: PendingWrite, value: Value | ClientError) -> None:

@@ -63,6 +63,7 @@ def contents_of(value: Any, ignored: frozenset[Any] = frozenset()) -> object:
     kind: Any = type(value)
     if kind in SCALARS:
         return value
+
     if (fields := _class_fields(kind)) is not None:
         parts: list[object] = [kind]
         for name, field in fields.items():
@@ -70,11 +71,13 @@ def contents_of(value: Any, ignored: frozenset[Any] = frozenset()) -> object:
                 part = getattr(value, name, None)
                 parts.append(part if type(part) in SCALARS else contents_of(part, ignored))
         return (*parts, contents_of(extras)) if (extras := extras_of(value)) else tuple(parts)
+
     if isinstance(value, dict):
         return dict, frozenset((key, contents_of(one, ignored)) for key, one in value.items())
     if isinstance(value, SEQUENCES + SETS):
         items = [contents_of(one, ignored) for one in value]
         return frozenset(items) if isinstance(value, SETS) else tuple(items)
+
     try:
         hash(value)
     except TypeError:

@@ -49,6 +49,7 @@ def _alternatives(hint: Any) -> Iterator[Any]:
     else:
         yield Any if hint is object else hint
         return
+
     for one in inner:
         yield from _alternatives(one)
 
@@ -60,6 +61,7 @@ def _part(hint: Any, step: PathStep) -> list[Any]:
     origin = get_origin(hint) or hint
     arguments = get_args(hint)
     owner = step.owner
+
     if hint is Any:
         return [Any]
     if not isinstance(origin, type):
@@ -67,9 +69,11 @@ def _part(hint: Any, step: PathStep) -> list[Any]:
     is_typed_dict = hasattr(origin, "__required_keys__")
     if not isinstance(owner, dict if is_typed_dict else origin):
         return []
+
     if is_typed_dict or hasattr(origin, "_fields") or fields_of(owner) is not None:
         name = step.owner._fields[step.name] if isinstance(owner, tuple) else step.name
         return [_filled(_annotations(origin).get(name, Any), _arguments(hint))]
+
     if not arguments:
         return [Any]
     if isinstance(owner, Mapping):

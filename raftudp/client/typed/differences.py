@@ -42,10 +42,12 @@ def differences(value: Any, copy: Any, *, as_base_class: bool = False) -> list[V
     """
     if type(copy) in SCALARS and is_equal(value, copy):
         return []
+
     if (fields := fields_of(copy)) is not None:
         is_subclass = type(value) is not type(copy) and _origin(value) is not _origin(copy)
         if is_subclass and not (as_base_class and isinstance(value, _origin(copy))):
             return [ValueDifference((), value, copy)]
+
         found: list[ValueDifference] = []
         for name, field in fields.items():
             written = getattr(value, name, ABSENT)
@@ -54,11 +56,13 @@ def differences(value: Any, copy: Any, *, as_base_class: bool = False) -> list[V
                 continue  # the usual case needs no call
             if field.is_stored and not (field.exclude_if and field.exclude_if(written)):
                 found += _below(copy, name, differences(written, read))
+
         if is_model(type(copy)) and (extras := extras_of(value)):
             read = extras_of(copy)
             for name, written in extras.items():
                 found += _below(copy, name, differences(written, read.get(name, ABSENT)))
         return found
+
     if isinstance(copy, dict) and isinstance(value, dict):
         return _in_dicts(value, copy)
     if isinstance(copy, SEQUENCES + SETS) and isinstance(value, SEQUENCES + SETS):
@@ -127,11 +131,13 @@ def _in_collections(value: Any, copy: Any) -> list[ValueDifference]:
         return [ValueDifference((), value, copy if copy and type(copy) is type(value) else ABSENT)]
     if SCALARS.issuperset(map(type, copy)) and is_equal(value, copy):
         return []
+
     found: list[ValueDifference] = []
     items = _in_order_of(value, copy) if isinstance(copy, SETS) else copy
     for index, (written, read) in enumerate(zip(value, items, strict=True)):
         if inner := differences(written, read):
             found += _below(copy, index, inner)
+
     if found and Counter(map(contents_of, value)) == Counter(map(contents_of, copy)):
         return [ValueDifference((), list(value), list(copy))]  # only the order differs
     return found

@@ -40,6 +40,7 @@ def places_read(kind: Any, path: tuple[PathStep, ...], items: Any, array: Any) -
                     del copies[place]
                 left = {index: item for index, item in enumerate(items) if index not in places}
                 places |= _equal(left, copies, random)
+
             if places:
                 return places
     return {}

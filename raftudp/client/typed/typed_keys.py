@@ -69,6 +69,7 @@ class TypedKeys(Generic[T]):
             unknown = None if data is None else UnknownFields(self._form, old, data)
         except ValueError as error:  # the decoder skips an unknown field without checking it
             raise self._invalid("the value of", key, error) from error
+
         before = _copy_of(old)
         new = function(old)
         if new is None and data is not None:
@@ -82,6 +83,7 @@ class TypedKeys(Generic[T]):
             warn_of_none(function)
         if new is None or isinstance(new, Deletion):
             return None
+
         data = self.encode(key, new, unknown)
         if unknown and unknown.are_dropped and repr(self._form.kind) not in _LOGGED_TYPES:
             _LOGGED_TYPES.add(repr(self._form.kind))

@@ -72,6 +72,7 @@ class UnknownFields:
         """Whether the update may have lost unknown fields, because a collection's items were
         replaced or could not be matched with their JSON. The caller then logs a warning.
         """
+
         may_have_some = form.is_json and type(value) not in SCALARS
         with suppress(TypeError, ValueError):
             may_have_some = may_have_some and plain_json(value) != data
@@ -81,6 +82,7 @@ class UnknownFields:
         """Return `data`, the JSON of the new `value`, with the old value's unknown fields added."""
         if self._whole is None:
             return data
+
         copy = self._form.read(data)
         # First try the stored JSON of unchanged collections. That fails if their items have got
         # random defaults. Then carry the fields item by item.
@@ -90,6 +92,7 @@ class UnknownFields:
             self._carry(self._whole, value, parsed, (), keeps_arrays=keeps_arrays)
             if self._add(list(self._additions), parsed, copy):
                 return msgspec.json.encode(parsed)
+
         # A validator reads one of these fields, such as a former name. So the type knows that one.
         for field in self._additions:
             self._add([field], parsed, copy)
@@ -117,6 +120,7 @@ class UnknownFields:
             return self._collect(value.root, parsed, (*path, PathStep(value, "root")))
         if (nested := _nested_parts(value, parsed)) is None:
             return None
+
         old = self._by_identity[id(value)] = _OldPart(value, parsed, {}, {}, has_unknown=False)
         places: dict[Any, Any] = {}
         if isinstance(parsed, list) and _is_collection(value):
@@ -128,6 +132,7 @@ class UnknownFields:
             places = places_in_json(value, parsed) if nested else {}
             old.unknown = _unknown(value, parsed)
             old.has_unknown = bool(old.unknown)
+
         for name, part in nested:
             if name not in places:
                 old.has_unknown |= old.items is not None and fields_of(part) is not None
@@ -154,6 +159,7 @@ class UnknownFields:
             value = value.root
         if (nested := _nested_parts(value, parsed)) is None:
             return
+
         old = self._by_identity.get(id(value), old)  # an object keeps its fields if it moves
         inner = {}
         if isinstance(parsed, list) and _is_collection(value):
@@ -177,6 +183,7 @@ class UnknownFields:
                         is_missing = key not in parsed
                     if is_missing:
                         self._additions[type(value), key].append((parsed, unknown))
+
         for name, part in nested:
             if name in places:
                 below = (*path, PathStep(value, name))
@@ -210,8 +217,10 @@ class UnknownFields:
         for index, one in reversed(old.inner.items()):
             if id(one.value) not in present:
                 gone[old.items[index]].append(one)
+
         new = [index for index, one in identities.items() if one not in self._by_identity]
         found = {index: equal.pop() for index in new if (equal := gone.get(items[index]))}
+
         if len(found) < len(new) and old.has_unknown:
             self.are_dropped |= len(old.inner) < len(old.items) or any(
                 one.has_unknown for equal in gone.values() for one in equal

@@ -51,9 +51,11 @@ class ValueFormat:
         self.name: Final = kind.__name__ if isinstance(kind, type) else repr(kind)
         self.kind = kind
         self._is_text = self._has_complete_equality = False
+
         if is_model(kind):
             self._from_json = kind.__pydantic_validator__.validate_json
             return
+
         try:
             self._from_json = msgspec.json.Decoder(kind, dec_hook=_nested_model).decode
             described = inspect.type_info(kind)
@@ -61,6 +63,7 @@ class ValueFormat:
             raise InvalidRequest(f"{self.name} can't be stored: {error}. {_TYPES}") from None
         if isinstance(described, inspect.CustomType) and not is_model(described.cls):
             raise InvalidRequest(f"{self.name} can't be stored. {_TYPES}")
+
         self._is_text = _is_text(described)
         self._has_complete_equality = has_complete_equality(described)
 
@@ -79,6 +82,7 @@ class ValueFormat:
             if isinstance(value, str):
                 raise TypeError("it is text. Encode it, or use a view of str")
             return bytes(memoryview(value))
+
         refusals: list[tuple[float, Exception]] = []
         adjusted: list[bytes] = []
         # A model may be readable only with the aliases of its fields, or only with their names.
@@ -89,6 +93,7 @@ class ValueFormat:
             except ValueError as error:
                 refusals.append((math.inf, error))
                 continue
+
             if changes and (shorter := _without_defaults(value, data, changes)):
                 remaining = self.changes(value, shorter)
                 if len(remaining) < len(changes) and not any(map(_may_have_moved, remaining)):
@@ -96,6 +101,7 @@ class ValueFormat:
                     changes = remaining
             if not changes:
                 return data
+
             losses = [one for one in changes if not _is_set_by_class(one)]
             if not losses:
                 # A class that changes the value at each reading would never return what is stored.
@@ -107,6 +113,7 @@ class ValueFormat:
                 refusals.append((len(losses), ValueError(_explanation(losses[0]))))
             else:
                 adjusted.append(data)
+
         if adjusted:
             return adjusted[0]
         raise min(refusals, key=lambda refusal: refusal[0])[1]
@@ -181,13 +188,16 @@ def _is_set_by_class(difference: ValueDifference) -> bool:
     path, written, read = difference
     if read is ABSENT or hasattr(written, "get_secret_value"):
         return False
+
     for owner, name, _ in path:
         is_private = hasattr(owner, "__attrs_attrs__") and name.startswith("_")
         if is_private or name not in getattr(owner, "model_fields_set", [name]):
             return False  # the reader has not got this field
+
     hooks = ("__post_init__", "__attrs_attrs__", "__pydantic_validator__")
     if not any(hasattr(step.owner, hook) for step in path for hook in hooks):
         return False
+
     if type(written) is type(read) or written is None or written is ABSENT:
         return True
     if isinstance(written, float) and not math.isfinite(written):
@@ -230,6 +240,7 @@ def _without_defaults(value: Any, data: bytes, changes: list[ValueDifference]) -
     """
     if not any(change.path for change in changes):
         return None
+
     whole = parse_exactly(data)
     is_shorter = False
     known: dict[int, tuple[Any, dict[Any, Any], dict[Any, Any]]] = {}
@@ -240,11 +251,13 @@ def _without_defaults(value: Any, data: bytes, changes: list[ValueDifference]) -
             if is_root_model(part):
                 part = part.root
                 continue
+
             if id(parsed) not in known:
                 known[id(parsed)] = parsed, places_in_json(part, parsed), dict(parts_of(part) or ())
             _, places, parts = known[id(parsed)]
             if (place := places.get(step.name)) is None:
                 break
+
             field = (fields_of(part) or {}).get(step.name)
             part = parts[step.name]
             if field and isinstance(parsed, dict) and not differences(part, field.default):
@@ -252,6 +265,7 @@ def _without_defaults(value: Any, data: bytes, changes: list[ValueDifference]) -
                 is_shorter = True
                 break
             parsed = parsed[place]
+
     return msgspec.json.encode(whole) if is_shorter else None
 
 
@@ -278,6 +292,7 @@ def _explanation(difference: ValueDifference) -> str:
     path, written, read = difference
     place = f"`{path_text(path)}`"
     kind = type(written).__name__
+
     if path and hasattr(path[-1].owner, "__attrs_attrs__") and path[-1].name.startswith("_"):
         return (
             f"{place} is a private attribute, which is not stored. Rename it, or declare it with"

@@ -122,6 +122,7 @@ class TaskMirror(MirrorState[AsyncWatch, K, V]):
     async def __aenter__(self) -> Self:
         if self._is_abandoned:
             self._restart()
+
         if self._task is not None:
             if self._is_restarting and self._waits:
                 await self._has_tried.wait()

@@ -68,11 +68,13 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
     ) -> None:
         if not (on_change is None or callable(on_change)):
             raise InvalidRequest(f"on_change is a function, not {on_change!r}")
+
         self._form = form
         self._has_warned = False
         self._on_change = on_change
         self._start_watch = start_watch
         self._waits = wait
+
         self._is_restarting = False
         """Whether the mirror is reloading its contents, for example after a fork. Reads then wait
         (or raise an error, with asyncio), so that they don't see an empty mirror.
@@ -90,6 +92,7 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
         self._watch = self._start_watch()
         self._is_closed = threading.Event()
         self._lock = threading.Lock()
+
         self._items: dict[K, V] = {}
         self._source: WatchState | None = None
         """The watch that delivered the current contents. None until the mirror has contents."""
@@ -211,10 +214,12 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
     async def _sync(self, timeout_s: float) -> None:
         """Wait until the mirror shows the leader's current revision."""
         end_s = monotonic_s() + timeout_s
+
         # The mirror's own watch may wait at a replica, which does not answer for other prefixes.
         probe = self._start_watch()
         probe._timeout_s = timeout_s
         wanted = await _current_position(probe)
+
         behind: Position | None = None
         while True:
             self._require_syncable()
@@ -227,6 +232,7 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
                 if is_complete:
                     return
                 behind = None if is_complete is None else shown
+
             if monotonic_s() >= end_s:
                 why = self._failure or "`on_change` is slow, or the mirror's replica is behind"
                 message = f"no answer: the mirror has not caught up within {timeout_s:g} s: {why}"
@@ -302,6 +308,7 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
         """
         if watch.is_starting:
             return False
+
         is_new = watch is not self._source
         changes = self._form.convert(watch.take_all(), is_new)
         with self._lock:
@@ -373,11 +380,13 @@ class ThreadMirror(MirrorState[Watch, K, V]):
         """Start the mirror. With `wait`, read the contents. Raises ClientError if that fails."""
         if inspect.iscoroutinefunction(on_change):
             raise InvalidRequest("an `async def` function needs `AsyncClient.mirror`")
+
         super().__init__(form, start_watch, on_change, wait=wait)
         self._restarts: dict[int, threading.Lock] = {}
         """One thread lock per process, by `fork_count`, held while the mirror's thread is
         started.
         """
+
         if followed := self._watch._client._raftudp_pytest:
             followed.add_mirror(self)
         self._is_deferred = uwsgi_will_fork()
@@ -388,6 +397,7 @@ class ThreadMirror(MirrorState[Watch, K, V]):
         """The monotonic time from which a read reloads the contents itself, while the start of the
         mirror's thread is deferred.
         """
+
         if wait:
             run_blocking(self._read_contents)
             self._next_load_s = monotonic_s() + RETRY_S
@@ -419,6 +429,7 @@ class ThreadMirror(MirrorState[Watch, K, V]):
         with self._restarts.setdefault(fork_count(), threading.Lock()):
             if not (self._is_deferred or self._is_forked):
                 return
+
             if self._is_closed.is_set():
                 self._close_copy()
             elif uwsgi_will_fork():
