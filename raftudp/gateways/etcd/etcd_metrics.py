@@ -43,7 +43,8 @@ class EtcdMetrics(Collector):
             return
         address = max(leaders, key=lambda each: statuses[each].term)
         leader = statuses[address].cluster, statuses[address].term
-        self._leader_changes += leader != self._leader
+        if leader != self._leader:
+            self._leader_changes += 1
         self._leader = leader
         diagnoses = await self._gateway.client.ask_diagnosis([address])
         self._use = data_use(diagnoses.get(address)) or self._use

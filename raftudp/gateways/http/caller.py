@@ -400,7 +400,8 @@ class Caller(KnownCaller):
         # and has the gateway's whole timeout.
         timeout_s = wait_s if wait_s >= self._gateway.settings.timeout_s else 0
         while True:
-            claims.append(lock := new_lock(timeout=timeout_s))
+            lock = new_lock(timeout=timeout_s)
+            claims.append(lock)
             try:
                 held = await lock.take()
             except ClientError as error:

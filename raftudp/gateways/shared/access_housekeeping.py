@@ -57,8 +57,10 @@ async def _keep_marks(gateway: Gateway, *, is_etcd: bool) -> None:
             authenticator.limited.save_again()
         try:
             if is_etcd or authenticator.has_users_file:
-                before, revision = revision, await _follow_restores(gateway, revision)
-                checked = checked if revision == before else None
+                before = revision
+                revision = await _follow_restores(gateway, before)
+                if revision != before:
+                    checked = None
             if is_etcd:
                 await authenticator.limited.load()
             if needs_tokens and (users := authenticator.users.by_name) is not checked:

@@ -94,7 +94,8 @@ class Certificate:
             # A renewed authority replaces the one with the same name.
             expiries = _expiries(context.authorities, path)
             found["authority"] = list({each.subject: each for each in expiries}.values())
-        self.context, self._parsed_authorities = context, _parsed(context.authorities)
+        self._parsed_authorities = _parsed(context.authorities)
+        self.context = context
         self.loads += 1
         self.expiries = {file: min(each) for file, each in found.items() if each}
 

@@ -317,12 +317,14 @@ class ChangeFeed:
             key_ranges, tests = self._index.find(change.key)
             if key_ranges:
                 encodings: Encodings = {}
-                reading.size_bytes += (size_bytes := bytes_of(change))
+                size_bytes = bytes_of(change)
+                reading.size_bytes += size_bytes
                 for key_range in key_ranges:
                     if key_range not in batches:
                         batches[key_range] = Batch(read.revision, reading)
                     batches[key_range].add(change, encodings, size_bytes)
-            if (work := work + 1 + tests // 4) >= PIECE_WORK:
+            work += 1 + tests // 4
+            if work >= PIECE_WORK:
                 await self._share.take(work)
                 work = 0
         takers = (

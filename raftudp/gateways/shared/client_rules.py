@@ -66,7 +66,8 @@ def first_revoked(
         issuers = [each.issuer for each in sent]
         seen = set()
         while issuers and not found:
-            seen.add(name := issuers.pop())
+            name = issuers.pop()
+            seen.add(name)
             named = [each for each in authorities if each.subject == name]
             if all(each.serial_number in revoked.get(each.issuer, ()) for each in named):
                 found = named

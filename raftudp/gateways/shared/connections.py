@@ -102,7 +102,8 @@ class Connections:
                 connection.transport.abort()
                 address = (connection.common_scope["client"] or ("",))[0]
                 gateway.tls_refusals.note(refusal, address, time.monotonic())
-                count += refusal.reason is TlsReason.UNKNOWN_AUTHORITY
+                if refusal.reason is TlsReason.UNKNOWN_AUTHORITY:
+                    count += 1
         if count:
             message = "An authority was removed. The connections of its clients were closed."
             gateway.log.info("authority_removed", message=message, closed=count)
@@ -392,7 +393,10 @@ class Connection(asyncio.Protocol):
         is_wanted = self._parser is None or len(waiting) <= HTTP_SMALL_BYTES
         if is_wanted != self._is_reading and not self.transport.is_closing():
             self._is_reading = is_wanted
-            (self.transport.resume_reading if is_wanted else self.transport.pause_reading)()
+            if is_wanted:
+                self.transport.resume_reading()
+            else:
+                self.transport.pause_reading()
 
     # -- the start and the end of requests --------------------------------------------------------
 

@@ -64,7 +64,8 @@ class GatewayLog:
         An urgent request (a sign-in or the renewal of a lock) waits only if more than
         `URGENT_BYTES_MAXIMUM` are unwritten, because readers and lock holders depend on it.
         """
-        return self._has_info and self._backlog.size_bytes > is_urgent * URGENT_BYTES_MAXIMUM
+        allowed_bytes = URGENT_BYTES_MAXIMUM if is_urgent else 0
+        return self._has_info and self._backlog.size_bytes > allowed_bytes
 
     def is_stalled(self, timeout_s: float) -> bool:
         """Whether the backlog blocks write requests, and its oldest line is older than

@@ -129,7 +129,8 @@ class KnownCaller:
             keys, size_bytes = executed
         else:
             outcome = NOT_DONE
-        self.may_have_changed |= outcome != NOT_DONE
+        if outcome != NOT_DONE:
+            self.may_have_changed = True
         if outcome == DONE:
             written = gateway.written_bytes
             if name not in written and len(written) >= WRITERS_MAXIMUM:

@@ -72,7 +72,8 @@ class LoginRecords:
         copy = self._copies[name]
         now_s = self._clock()
         if copy.exchange is None and now_s - copy.began_s >= age_s:
-            copy.began_s, copy.exchange = now_s, self._start_task(self._run(name, copy))
+            copy.exchange = self._start_task(self._run(name, copy))
+            copy.began_s = now_s
 
     async def refresh(self, name: str, age_s: float = 0.0) -> None:
         """Wait for a login record to be synchronised with the cluster, unless a successful

@@ -141,7 +141,10 @@ class Memory:
     def _set(self, claim: _Claim, size: int) -> None:
         self.used += size - claim.size
         claim.size = size
-        (self._holders.add if size else self._holders.discard)(claim)
+        if size:
+            self._holders.add(claim)
+        else:
+            self._holders.discard(claim)
 
     def _admit(self) -> None:
         while self._waiting:

@@ -56,7 +56,8 @@ def as_path(blocks: Iterable[pem.PemBlock]) -> Iterator[str]:
             pipe.write(data)
 
     with os.fdopen(read_end, "rb") as pipe:
-        (writer := Thread(target=write)).start()
+        writer = Thread(target=write)
+        writer.start()
         try:
             yield f"/dev/fd/{read_end}"
         finally:

@@ -226,7 +226,8 @@ class UnaryCall:
         if self._change is not None:
             self.caller.known.audit_change(*self._change, error)
         self._stop_running()
-        self._limits.open_calls -= self._is_open
+        if self._is_open:
+            self._limits.open_calls -= 1
         self.caller.release_memory()
         self.stream.end(ClientDisconnect() if isinstance(error, asyncio.CancelledError) else error)
 

@@ -39,5 +39,6 @@ async def warn_of_all_rights(gateway: Gateway, settings: EtcdSettings) -> None:
         if (cluster := gateway.cluster) != reported_in or clock() >= renewal_s:
             with suppress(ClientError):
                 await gateway.client.put(key, b"", ttl=ANNOUNCED_S)
-                reported_in, renewal_s = cluster, clock() + RENEWAL_S
+                reported_in = cluster
+                renewal_s = clock() + RENEWAL_S
         await asyncio.sleep(INTERVAL_S)

@@ -80,7 +80,8 @@ class LatestRevision:
         return self._is_recent and self._cluster_id == self._gateway.client.cluster_id
 
     async def _read(self) -> None:
-        self._failure, before = None, self.revision
+        self._failure = None
+        before = self.revision
         fallback = asyncio.create_task(self._read_without_leader())
         try:
             found = await self._gateway.keyspace.revision()

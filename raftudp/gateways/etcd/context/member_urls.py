@@ -88,7 +88,8 @@ class MemberUrls:
             return [used_url]
         try:
             used = urlsplit(used_url)
-            host, port = used.hostname or "", used.port
+            host = used.hostname or ""
+            port = used.port
         except ValueError:
             return [used_url]
         ips = await self._ips_of(host)
@@ -117,7 +118,8 @@ class MemberUrls:
         if (ip := ip_address_in(host)) is not None:
             return [str(ip)]
         if (now_s := asyncio.get_running_loop().time()) >= self._look_ups_end_s:
-            self._look_ups, self._look_ups_end_s = {}, now_s + NAMES_S
+            self._look_ups = {}
+            self._look_ups_end_s = now_s + NAMES_S
         if host not in self._look_ups:
             if len(self._look_ups) >= NAMES_MAXIMUM:
                 return []
@@ -142,7 +144,8 @@ class MemberUrls:
             if led is not None and (led != announced_in or clock() >= renewal_s):
                 with suppress(ClientError):
                     await self._announce(listen, led.cluster_id.hex())
-                    announced_in, renewal_s = led, clock() + RENEWAL_S
+                    announced_in = led
+                    renewal_s = clock() + RENEWAL_S
             if statuses:
                 with suppress(ClientError):  # the last list stays in use
                     await self._read(stale=led is None)

@@ -80,7 +80,8 @@ async def status(caller: EtcdCaller, _request: Proto) -> Proto:
     if replica.is_full:
         response.errors.append(f"memberID:{MEMBER_ID} alarm:NOSPACE ")
     if may_see:
-        response.raftTerm, response.raftIndex = response.header.raft_term, leader.commit_index
+        response.raftTerm = response.header.raft_term
+        response.raftIndex = leader.commit_index
         response.raftAppliedIndex = leader.last_applied
     return response
 
@@ -109,7 +110,8 @@ async def hash_keys(caller: EtcdCaller, request: Proto) -> Proto:
     caller.may_read(b"", NO_END)
     found, current = await caller.shared.key_hashes.at(max(request.revision, 0))
     response = caller.response(pb.HashKVResponse, current)
-    response.hash, response.hash_revision = found.value, found.revision
+    response.hash = found.value
+    response.hash_revision = found.revision
     response.compact_revision = -1
     return response
 

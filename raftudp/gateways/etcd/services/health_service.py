@@ -34,7 +34,8 @@ async def watch(caller: EtcdCaller, stream: MessageStream) -> None:
             if status == sent:
                 await caller.gateway.readiness_checked.wait()
             else:
-                await stream.send(pb.HealthCheckResponse(status=(sent := status)))
+                sent = status
+                await stream.send(pb.HealthCheckResponse(status=status))
 
     async def end_at_stop() -> None:
         await caller.gateway.stopping.wait()

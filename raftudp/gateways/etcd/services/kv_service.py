@@ -297,7 +297,7 @@ def _count_parts(request: Proto, room: int) -> int:
     success = request.success
     failure = request.failure
     lengths = len(request.compare), len(success), len(failure)
-    room = room - max(lengths)
+    room -= max(lengths)
     count = sum(lengths)
     if room < 0:
         raise EtcdError(*failures.TOO_MANY_OPERATIONS)

@@ -230,4 +230,6 @@ def _memory_of(items: list[KeyValue]) -> int:
 
 def keys_for(answer: LargeAnswer, field: Field, wanted: Range) -> AnswerKeys:
     """Create the object that collects and encodes the pages of a range, sorting them if needed."""
-    return (SortedKeys if ranges.needs_all(wanted) else AnswerKeys)(answer, field, wanted)
+    if ranges.needs_all(wanted):
+        return SortedKeys(answer, field, wanted)
+    return AnswerKeys(answer, field, wanted)

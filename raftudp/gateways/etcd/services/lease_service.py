@@ -163,9 +163,8 @@ class _KeepAlive:
         kind = pb.LeaseKeepAliveResponse
         # A new leader renews leases before it has applied all that this gateway has seen.
         seen = caller.shared.streams.latest.revision
-        header = caller.response(
-            kind, max(seen, *[one.revision for one in renewed.values()])
-        ).header
+        revision = max(seen, *[one.revision for one in renewed.values()])
+        header = caller.response(kind, revision).header
         async with self._sending:
             for piece, work in pieces([one for one in leases if one in renewed], lambda _: 1):
                 await self._share.take(work)
@@ -200,7 +199,9 @@ async def time_to_live(caller: EtcdCaller, request: Proto) -> Proto:
             first = keys[-1] + b"\0"
             lease, more = await caller.space.lease_page(request.ID, first, since=lease.revision)
         response = caller.response(kind, lease.revision)
-        response.ID, response.TTL, response.grantedTTL = request.ID, int(lease.left_s), lease.ttl
+        response.ID = request.ID
+        response.TTL = int(lease.left_s)
+        response.grantedTTL = lease.ttl
         return answer.format.whole(response, _KEYS, elements)
 
     try:

@@ -89,8 +89,10 @@ async def _wait_to_lead(caller: EtcdCaller, name: bytes, entering: asyncio.Task[
     item, _ = await _wait_until_first(caller, name, entering)
     response = caller.response(pb.CampaignResponse, item.mod_revision)
     leader = response.leader
-    leader.name, leader.key = name, item.key
-    leader.rev, leader.lease = item.create_revision, item.lease
+    leader.name = name
+    leader.key = item.key
+    leader.rev = item.create_revision
+    leader.lease = item.lease
     return response
 
 
@@ -144,7 +146,8 @@ async def observe(caller: EtcdCaller, stream: MessageStream) -> None:
     async def send_all() -> None:
         latest = caller.shared.streams.latest
         await latest.refresh(requires_leader=caller.origin.requires_leader)
-        start, sent = latest.revision, (b"", 0)  # the queue may be behind this revision
+        start = latest.revision  # the queue may be behind this revision
+        sent = (b"", 0)
         with caller.shared.lock_queues.use(prefix) as queue, queue.observe() as observer:
             while True:
                 first, revision = await observer.next()
@@ -328,7 +331,8 @@ def _check_key(caller: EtcdCaller, key: bytes) -> None:
 def _leader_test(caller: EtcdCaller, request: Proto) -> Compare:
     if not request.HasField("leader"):
         raise EtcdError(*failures.NO_LEADER_FIELD)
-    _check_key(caller, key := request.leader.key)
+    key = request.leader.key
+    _check_key(caller, key)
     caller.may_read(key, b"")
     return Compare(key, b"", Target.CREATE, Relation.EQUAL, request.leader.rev)
 

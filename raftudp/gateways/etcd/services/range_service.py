@@ -64,7 +64,12 @@ def range_of(request: Proto) -> Range:
     key = key_of(request)
     end = request.range_end
     limit = request.limit
-    if len(request.ListFields()) == 1 + bool(end) + bool(limit):  # reading the others takes longer
+    known_fields = 1  # the key
+    if end:
+        known_fields += 1
+    if limit:
+        known_fields += 1
+    if len(request.ListFields()) == known_fields:  # reading the others takes longer
         return Range(key, end, max(limit, 0))
     if not (0 <= request.sort_order <= 2 and 0 <= request.sort_target <= 4):
         raise EtcdError(*failures.INVALID_SORT)

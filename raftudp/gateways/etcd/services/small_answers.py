@@ -31,11 +31,14 @@ def small_response(
         found.append(list(map(key_value_of, page.keys, page.records)))
     steps = _ResponseBuilder(receipt, iter(found))
     if type(request) is pb.TxnRequest:
-        steps.txn(response := caller.response(pb.TxnResponse, receipt.revision), request)
+        response = caller.response(pb.TxnResponse, receipt.revision)
+        steps.txn(response, request)
     elif type(request) is pb.PutRequest:
-        steps.put(response := caller.response(pb.PutResponse, receipt.revision), request)
+        response = caller.response(pb.PutResponse, receipt.revision)
+        steps.put(response, request)
     else:
-        steps.delete(response := caller.response(pb.DeleteRangeResponse, receipt.revision), request)
+        response = caller.response(pb.DeleteRangeResponse, receipt.revision)
+        steps.delete(response, request)
     return response
 
 

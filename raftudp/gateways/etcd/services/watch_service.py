@@ -158,7 +158,8 @@ class _Outbox:
         """Queue events for one watch, and charge their memory to the stream and its connection."""
         batch = delivery.batch
         if batch.reading is not self._reading:
-            self._reading, self._uncounted_bytes = batch.reading, batch.reading.size_bytes
+            self._reading = batch.reading
+            self._uncounted_bytes = batch.reading.size_bytes
         size = min(batch.size_bytes, self._uncounted_bytes)
         if size:
             self._uncounted_bytes -= size
@@ -213,14 +214,15 @@ class _Outbox:
         freed_bytes = event_bytes = counted = 0
         while count and event_bytes < RESPONSES_BYTES:
             unsent, size = self._unsent.popleft()
-            freed_bytes = freed_bytes + size
-            count = count - 1
+            freed_bytes += size
+            count -= 1
             if not isinstance(unsent, _Delivery):
                 responses.append(unsent)
                 continue
             running, batch, after = unsent
             batches.append(batch)
-            counted += size > OVERHEAD_BYTES
+            if size > OVERHEAD_BYTES:
+                counted += 1
             fragments = await events_of(batch, after, running.form, caller.share)
             for events in fragments:
                 response = _response(caller, running.id, batch.revision)
@@ -336,7 +338,7 @@ class _Watches:
             while self._next_id in self._running:
                 self._next_id += 1
             watch_id = self._next_id
-            self._next_id = self._next_id + 1
+            self._next_id += 1
         new = self._running[watch_id] = _Watch(self, watch_id, key_range, request, current)
         self.outbox.room_bytes += UNSENT_BYTES_PER_WATCH
         if new.is_new or not new.join(current):
@@ -354,7 +356,8 @@ class _Watches:
         try:
             self.caller.may_read(key, end)
             # A range can begin or end just after the longest key.
-            if max(len(key), len(end)) > KEY_BYTES_MAXIMUM + bool(end):
+            bytes_maximum = KEY_BYTES_MAXIMUM + 1 if end else KEY_BYTES_MAXIMUM
+            if max(len(key), len(end)) > bytes_maximum:
                 return EtcdError(*failures.TOO_LARGE).cancel_reason
             if end not in (b"", NO_END) and end <= key:
                 return "mvcc: watcher range is empty"

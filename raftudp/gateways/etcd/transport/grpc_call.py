@@ -326,7 +326,7 @@ class GrpcCall(StreamCall):
                 break
             parts.append(part)
             data = inflater.unconsumed_tail
-            size_bytes = size_bytes + len(part)
+            size_bytes += len(part)
             if size_bytes > maximum:
                 text = f"grpc: received message after decompression larger than max {maximum}"
                 raise EtcdError(Code.RESOURCE_EXHAUSTED, text)

@@ -260,7 +260,10 @@ class Http2Socket:
         is_wanted = self.http2.unparsed_bytes <= HTTP_SMALL_BYTES
         if is_wanted != self._is_reading and not self._transport.is_closing():
             self._is_reading = is_wanted
-            (self._transport.resume_reading if is_wanted else self._transport.pause_reading)()
+            if is_wanted:
+                self._transport.resume_reading()
+            else:
+                self._transport.pause_reading()
 
     # -- calls ------------------------------------------------------------------------------------
 
@@ -306,7 +309,8 @@ class Http2Socket:
     def remove(self, stream: Stream) -> None:
         """Remove the call of a stream, when that call has ended."""
         if (call := self.calls.pop(stream, None)) is not None:
-            self.lasting_calls -= call.is_lasting
+            if call.is_lasting:
+                self.lasting_calls -= 1
             self.flush_soon()
 
     # -- writing ----------------------------------------------------------------------------------

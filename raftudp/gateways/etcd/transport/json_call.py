@@ -171,7 +171,10 @@ class JsonCall:
         """Send responses. In a stream, this waits while the caller does not read."""
         for response in responses:
             if type(response) is JsonParts:
-                await (self._send_result if self._is_stream else self._send_whole)(response.parts)
+                if self._is_stream:
+                    await self._send_result(response.parts)
+                else:
+                    await self._send_whole(response.parts)
                 continue
             message = response
             if type(response) is Encoded:

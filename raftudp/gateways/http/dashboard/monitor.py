@@ -92,5 +92,6 @@ class Monitor:
                 self._recorder.note(*controls.done.popleft())
         self._recorder.observe(evidence, status_us, history_us)
         if evidence.leader is not None or answering != self._answering:
-            self._election_us, self._answering = status_us, answering
+            self._election_us = status_us
+            self._answering = answering
         return replace(evidence, has_waited=status_us - self._election_us > ELECTION_S * 1e6)

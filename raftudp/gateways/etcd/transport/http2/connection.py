@@ -122,7 +122,8 @@ class Http2Connection:
     def receive(self, data: bytes) -> None:
         """Buffer bytes from the socket for `parse`."""
         if not self.is_closed:
-            self._input, self._at = self._input[self._at :] + data, 0
+            self._input = self._input[self._at :] + data
+            self._at = 0
 
     @property
     def unparsed_bytes(self) -> int:
@@ -136,7 +137,8 @@ class Http2Connection:
 
     def parse(self, now_s: float) -> int:
         """Parse some of the frames that have arrived. Returns the units of work used."""
-        self._now_s, self._work = now_s, 0
+        self._now_s = now_s
+        self._work = 0
         try:
             if not self._has_preface:
                 self._read_preface()
@@ -144,7 +146,8 @@ class Http2Connection:
         except ProtocolViolation as violation:
             self.close(violation.reason, str(violation))
         if self._at == len(self._input):
-            self._input, self._at = b"", 0
+            self._input = b""
+            self._at = 0
         return self._work
 
     def take_changed(self) -> list[Stream]:
@@ -239,7 +242,9 @@ class Http2Connection:
         payload = self._last_stream_id.to_bytes(4) + reason.to_bytes(4) + text.encode()
         self.sender.add(frames.GOAWAY, 0, 0, payload)
         self.closed_for = reason, text
-        self.is_closed, self._input, self._at = True, b"", 0
+        self.is_closed = True
+        self._input = b""
+        self._at = 0
 
     def _forget(self, stream: Stream) -> None:
         stream.is_closed = True
@@ -261,7 +266,8 @@ class Http2Connection:
     def _read_preface(self) -> None:
         if not self._input.startswith(PREFACE):
             raise ProtocolViolation(Reason.PROTOCOL_ERROR, "this is not the preface of HTTP/2")
-        self._has_preface, self._at = True, len(PREFACE)
+        self._has_preface = True
+        self._at = len(PREFACE)
         self._credit.begin(self._now_s)
 
     def _read_frames(self) -> None:
