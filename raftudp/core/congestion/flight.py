@@ -74,10 +74,12 @@ class Flight:
         """
         self._quiet_since_us = 0
         """The latest time when a datagram was sent or acknowledged, or a timeout passed."""
-        self._probe_key, self._probe_serial = -1, 0
-        """The key of the datagram that the latest timeout chose to resend (-1 before the first
-        timeout), and its original serial number.
+        self._probe_key = -1
+        """The key of the datagram that the latest timeout chose to resend; -1 before the first
+        timeout.
         """
+        self._probe_serial = 0
+        """The original serial number of the datagram with `_probe_key`."""
 
     def __bool__(self) -> bool:
         return bool(self._by_key)
@@ -160,7 +162,8 @@ class Flight:
         if self._by_key and not lost and now_us >= self._quiet_since_us + self.path.timeout_us:
             run = self._in_order[-1]
             if (key := run.end - 1) != self._probe_key:
-                self._probe_key, self._probe_serial = key, run.serial + key - run.first
+                self._probe_key = key
+                self._probe_serial = run.serial + key - run.first
             lost.append(single(key))
             self.forget(lost[0])
             self.path.timed_out()

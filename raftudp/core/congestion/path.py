@@ -318,7 +318,8 @@ class Path:
         rtt_us = min(rtt_us, RTT_US_MAXIMUM) or 1
         smoothed_us = self.rtt_us
         if not smoothed_us:
-            self.rtt_us, self._variation_us = rtt_us, rtt_us // 2
+            self.rtt_us = rtt_us
+            self._variation_us = rtt_us // 2
             return
         self._variation_us += (abs(smoothed_us - rtt_us) - self._variation_us) >> 2
         self.rtt_us = smoothed_us + ((rtt_us - smoothed_us) >> 3)

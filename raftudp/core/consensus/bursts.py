@@ -57,7 +57,7 @@ def _burst_at(state: State, inputs: Sequence[Input], start: int) -> tuple[Input,
         if message[:5] != expected:
             break
         entries += more
-        count = count + 1
+        count += 1
         last_term = more[-1].term
     if not count:
         return inputs[start], 1

@@ -153,11 +153,10 @@ def _record_address(state: State, sender: ServerId, address: str) -> None:
         and member.instance_id == sender.instance_id
         and address not in ("", state.address_of(sender))
     ):
-        filled = state.membership.is_filled_by
         state.discovery.reported_addresses = {
             server: told
             for server, told in state.discovery.reported_addresses.items()
-            if filled(server)
+            if state.membership.is_filled_by(server)
         }
         state.discovery.reported_addresses[sender] = (member.address, address)
         state.note(Action.MOVED, sender, address)
@@ -175,12 +174,13 @@ def removal_of(
     """
     log = state.log
     place = Removed(log.term_at(state.commit_index), state.commit_index)
+    sender_place = (membership_position.membership_term, membership_position.membership_index)
     _, _, committed = log.committed_membership(state.commit_index)
     if (
         committed.is_filled_by(sender)
         or state.membership.is_filled_by(sender)
         # This server is behind the sender, which may have become a member in the meantime.
-        or place < (membership_position.membership_term, membership_position.membership_index)
+        or place < sender_place
     ):
         return None
     member = committed.member(sender.name)
@@ -192,11 +192,7 @@ def removal_of(
         # The discovery message may be old. Only a server that still lacks that membership can't
         # know.
         before = Removed(base.membership_term, base.membership_index - 1)
-        return (
-            before
-            if before >= (membership_position.membership_term, membership_position.membership_index)
-            else place
-        )
+        return before if before >= sender_place else place
     return None
 
 
@@ -251,15 +247,15 @@ def is_quorum_lost(state: State, now_us: int) -> bool:
         return False
     horizon_us = now_us - FRESH_INTERVALS * state.configuration.discovery_interval_us
     membership = state.membership
-    if not state.is_member and (
-        state.quorum_loss.reported_us >= horizon_us or not membership.members
-    ):
-        return state.quorum_loss.reported_us >= horizon_us
+    is_reported = state.quorum_loss.reported_us >= horizon_us
+    if not state.is_member and (is_reported or not membership.members):
+        return is_reported
     left = 0
     for member in membership.members:
         replacement = state.quorum_loss.replaced_members.get(member.name)
         is_gone = replacement is not None and replacement[1] >= horizon_us
-        left += member.instance_id is not None and not is_gone
+        if member.instance_id is not None and not is_gone:
+            left += 1
     return left < quorum_size(membership)
 
 

@@ -116,7 +116,8 @@ class Log:
         as already written.
         """
         assert self.last_index == 0
-        self.base, self.last_index = base, base.index
+        self.base = base
+        self.last_index = base.index
         self.append(entries)
         self._written = self.last_index
 
@@ -209,7 +210,7 @@ class Log:
     def append(self, entries: Sequence[Entry]) -> None:
         """Add entries after the last one, and note their sizes and any membership among them."""
         ends = self._ends
-        end_bytes = self._ends[-1]
+        end_bytes = ends[-1]
         for index, entry in enumerate(entries, self.last_index + 1):
             term, _, data = entry
             if isinstance(data, bytes):

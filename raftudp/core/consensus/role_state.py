@@ -233,7 +233,9 @@ class OwnSnapshot(NamedTuple):
     def pieces(self, piece_bytes: int) -> int:
         """How many pieces of this size are ready. Only the snapshot's last one may be shorter."""
         whole, rest_bytes = divmod(self.size_bytes, piece_bytes)
-        return whole + (self.is_complete and rest_bytes > 0)
+        if self.is_complete and rest_bytes > 0:
+            return whole + 1
+        return whole
 
 
 class LeadershipTransfer(NamedTuple):

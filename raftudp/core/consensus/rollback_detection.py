@@ -56,9 +56,10 @@ def record(state: State, member: ServerId, news: ObservedState) -> None:
         )
     state.rollback.observed_states[member] = news
     if len(state.rollback.observed_states) > 2 * MEMBERS_MAXIMUM:
-        filled = state.membership.is_filled_by
         state.rollback.observed_states = {
-            i: seen for i, seen in state.rollback.observed_states.items() if filled(i)
+            server: seen
+            for server, seen in state.rollback.observed_states.items()
+            if state.membership.is_filled_by(server)
         }
 
 
@@ -132,9 +133,9 @@ def may_take_part(state: State, now_us: int) -> bool:
     membership = state.membership
     others = {other.name for other in state.others()}
     timeout_us = state.configuration.election_timeout_us_maximum
-    answered = (
-        len({member.name for member in membership.members} & check.answered) + state.is_member
-    )
+    answered = len({member.name for member in membership.members} & check.answered)
+    if state.is_member:
+        answered += 1
     if (
         others <= check.answered
         or (now_us >= check.began_us + timeout_us and answered >= quorum_size(membership))

@@ -176,7 +176,8 @@ class Server:
         before = invariants.before_step(state)
         outputs = self._outputs = Outputs()
         may_have_burst = len(inputs) > 1 and state.role is not Role.LEADER
-        for event in bursts.joined(state, inputs) if may_have_burst else inputs:
+        events = bursts.joined(state, inputs) if may_have_burst else inputs
+        for event in events:
             if isinstance(event, AddressedMessage):
                 self._receive_message(event, now_us)
             else:
@@ -255,25 +256,27 @@ class Server:
         state = self._state
         leadership = state.leadership
         last_index = state.log.last_index
-        followers = tuple(
-            FollowerStatus(
-                name=identity.name,
-                match_index=progress.match_index,
-                lag_entries=last_index - progress.estimated_last_index,
-                rtt_us=progress.rtt_us and max(progress.rtt_us, progress.delay_us),
-                last_heard_us=None
-                if progress.last_heard_us is None
-                else now_us - progress.last_heard_us,
-                smoothed_rtt_us=progress.path.rtt_us,
-                loss=progress.path.loss,
-                lag_bytes=replication.lag_bytes(state, progress),
-                is_left_behind=state.is_left_behind(identity),
-                is_stopping=state.wants_to_stop(identity),
-                arrived_count=progress.path.arrived_count,
-                lost_count=progress.path.lost_count,
+        followers: tuple[FollowerStatus, ...] = ()
+        if leadership is not None:
+            followers = tuple(
+                FollowerStatus(
+                    name=identity.name,
+                    match_index=progress.match_index,
+                    lag_entries=last_index - progress.estimated_last_index,
+                    rtt_us=progress.rtt_us and max(progress.rtt_us, progress.delay_us),
+                    last_heard_us=None
+                    if progress.last_heard_us is None
+                    else now_us - progress.last_heard_us,
+                    smoothed_rtt_us=progress.path.rtt_us,
+                    loss=progress.path.loss,
+                    lag_bytes=replication.lag_bytes(state, progress),
+                    is_left_behind=state.is_left_behind(identity),
+                    is_stopping=state.wants_to_stop(identity),
+                    arrived_count=progress.path.arrived_count,
+                    lost_count=progress.path.lost_count,
+                )
+                for identity, progress in leadership.progress.items()
             )
-            for identity, progress in (() if leadership is None else leadership.progress.items())
-        )
         return ServerStatus(
             identity=state.identity,
             cluster=state.cluster,
@@ -585,7 +588,7 @@ class Server:
 
     def _on_left_behind(self, leader: ServerId, message: LeftBehind, now_us: int) -> None:
         state = self._state
-        supported = self._state.configuration.level
+        supported = state.configuration.level
         # The message may be meant for an earlier process, so this one compares the levels.
         if message.level > supported and state.levels.left_behind_in != state.cluster:
             state.levels.left_behind_in = state.cluster

@@ -99,7 +99,7 @@ def adopt_epoch(state: State, cluster: Cluster, member: Member, now_us: int) -> 
     assert (member.name, member.instance_id) == state.identity
     become_follower(state, now_us)
     state.cluster = cluster
-    state.current_term = state.current_term + 1
+    state.current_term += 1
     state.voted_for = None
     _renew_stop_request(state, now_us)
     state.leader = None

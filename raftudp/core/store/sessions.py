@@ -94,8 +94,9 @@ class Sessions:
         """Return a copy that is not frozen. A shallow one shares each session until `unshare`."""
         copied = Sessions()
         copied.by_client = self.by_client.copy()
-        for client_id in () if is_shallow else self.by_client:
-            copied.unshare(client_id)
+        if not is_shallow:
+            for client_id in self.by_client:
+                copied.unshare(client_id)
         copied.results_count = self.results_count
         copied.call_results = self.call_results.copy()
         copied._call_results_bytes = self._call_results_bytes

@@ -88,7 +88,8 @@ def _has_large_field(part: object) -> bool:
     else:
         keys = [getattr(part, name, b"") for name in ("key", "end", "prefix")]
         values = [getattr(part, name, b"") for name in ("value", "expected", "operand")]
-        key_maximum += hasattr(part, "end")  # a range may begin or end just above the longest key
+        if hasattr(part, "end"):
+            key_maximum += 1  # a range may begin or end just above the longest key
     if type(part) is PutWithTtl and part.token_minimum is not None:
         if len(part.value) + TOKEN_BYTES_MAXIMUM > value_maximum:
             return True

@@ -94,7 +94,9 @@ class Block:
         passed = PASSED_PER_KEY
         if len(keys) - max(first, indexed) > UNSORTED_MAXIMUM:
             order = sorted([*self._order, *range(indexed, len(keys))], key=keys.__getitem__)
-            self._order, self._sorted_keys = array("I", order), tuple([keys[at] for at in order])
+            sorted_keys = tuple([keys[at] for at in order])
+            self._order = array("I", order)
+            self._sorted_keys = sorted_keys
             indexed = len(keys)
             passed += 2 * indexed
         found: list[int] = []
@@ -134,8 +136,10 @@ class ChangeLog:
         self, bytes_maximum: int, block_changes: int, block_bytes: int, begins_after: int
     ) -> None:
         self.bytes_maximum = bytes_maximum
-        self.block_changes, self.block_bytes = block_changes, block_bytes
-        """The number of changes and the size in bytes, either of which completes a block."""
+        self.block_changes = block_changes
+        """The number of changes that completes a block."""
+        self.block_bytes = block_bytes
+        """The size in bytes that completes a block, even if it has fewer changes."""
         self.begins_after = begins_after
         """The log index after which this `ChangeLog` has all changes."""
         self.blocks: Final[list[Block]] = []
@@ -188,8 +192,10 @@ class ChangeLog:
         """
         block = self._open
         blocks = self.blocks
-        block.keys, block.records = tuple(self.keys), tuple(self.records)
-        block.previous, block.previous_bytes = tuple(self.previous), sum(map(len, self.previous))
+        block.keys = tuple(self.keys)
+        block.records = tuple(self.records)
+        block.previous = tuple(self.previous)
+        block.previous_bytes = sum(map(len, self.previous))
         block.size_bytes = self.open_bytes - block.previous_bytes
         block.size_bytes += CHANGE_OVERHEAD_BYTES * len(self.keys)
         block.last_revision = index_of(self.records[-1])
@@ -246,7 +252,9 @@ class ChangeLog:
         """Share the latest changes of `other` without copying them: its incomplete block, and up to
         `bytes_maximum` of complete blocks. Neither log may grow afterwards.
         """
-        self._open, self.keys, self.begins_after = other._open, other.keys, other.begins_after
+        self._open = other._open
+        self.keys = other.keys
+        self.begins_after = other.begins_after
         for block in reversed(other.blocks):
             bytes_maximum -= block.size_bytes + block.previous_bytes
             if bytes_maximum < 0:

@@ -50,7 +50,7 @@ def read_events(
     """
     history = store.history
     last = store.changed_at
-    end = store.history.changes.end
+    end = history.changes.end
     if place.after >= last:
         return [], place  # this replica may be behind the one that was asked before
     if all(_is_one_old_key(store, interval, place.after) for interval in intervals):
@@ -145,7 +145,8 @@ class _Events:
                 if block.first + at >= end:
                     break
                 after_key = place.key if block.first + at == first else None
-                work += SEEK_WORK * (block.keys[at] is RANGE_KEY)
+                if block.keys[at] is RANGE_KEY:
+                    work += SEEK_WORK
                 for key, record, previous in self._changes(block, at, after_key):
                     revision = index_of(record)
                     kept = previous if with_previous else b""
@@ -179,8 +180,9 @@ class _Events:
             if key is RANGE_KEY:
                 start = first if after_key is None else max(first, after_key + b"\0")
                 deleted = self._history.deleted_between(record, start, end, self._with_previous)
-                for each, previous in () if deleted is None else deleted.items_between(start, end):
-                    yield each, record[:REVISION_BYTES], previous
+                if deleted is not None:
+                    for each, previous in deleted.items_between(start, end):
+                        yield each, record[:REVISION_BYTES], previous
             elif first <= key < end:
                 yield key, record, None if block.previous is None else block.previous[at]
 
@@ -216,7 +218,8 @@ def _skip_forgotten(
     until = store.changed_at
     for interval in intervals:
         changed_at = yield from _next_change(history.changes, history.begins_after, interval, True)
-        until = min(until, until if changed_at is None else changed_at - 1)
+        if changed_at is not None:
+            until = min(until, changed_at - 1)
     missing = ChangesMissing(history.begins_after)
     if place != Place(place.after) or until < history.begins_after:
         raise missing

@@ -317,7 +317,8 @@ class KeyspaceExecutor:
                 work += min(count, COMPARED_KEYS_MAXIMUM)
             elif isinstance(element, DeleteRange) and element.end:
                 work += self._work_of_deletion(USER_KEYS.of_range(*element))
-            if (work := work + CHANGE_WORK) > COMPARED_KEYS_MAXIMUM:
+            work += CHANGE_WORK
+            if work > COMPARED_KEYS_MAXIMUM:
                 break  # that is long enough for all decisions
         return work
 
@@ -406,7 +407,7 @@ class KeyspaceExecutor:
     def _transact(self, txn: Txn, index: int) -> Stepwise[Receipt]:
         """Execute a transaction completely, or not at all."""
         store = self.store
-        before = self.store.revision
+        before = store.revision
         comparisons = _Comparisons(store)
         steps = yield from comparisons.steps_of(txn)
         if failure := self._failure_of(steps):
@@ -496,9 +497,8 @@ class KeyspaceExecutor:
         store = self.store
         match operation:
             case DeletePrefix(prefix):
-                return Failure.NONE, (
-                    yield from self._delete_intervals(deletable_intervals(prefix), index)
-                )
+                deleted = yield from self._delete_intervals(deletable_intervals(prefix), index)
+                return Failure.NONE, deleted
             case GrantLease(lease, ttl_ms):
                 if store.leases.get(lease) is not None:
                     return Failure.LEASE_EXISTS, 0
@@ -541,7 +541,8 @@ class KeyspaceExecutor:
         elif has_own_time:
             return Failure.DIFFERENT, 0
         elif record is None:
-            if store.leases.get(lease := new_lease) is not None:
+            lease = new_lease
+            if store.leases.get(lease) is not None:
                 return Failure.LEASE_EXISTS, 0
             store.leases.times.begin(lease_name(lease), index, ttl_ms)
         store.put(key, b"%d" % number, index, lease, keeps_ttl=True)

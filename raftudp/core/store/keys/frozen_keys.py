@@ -127,7 +127,8 @@ class FrozenKeys:
                 break
             items = list(islice(deleted.items_between(max(start, first), stop), room))
             merged.update(items)
-            if not (room := room - len(items)):
+            room -= len(items)
+            if not room:
                 end = items[-1][0] if end is None else min(end, items[-1][0])
                 break
         merged.update(zip(saved_keys, saved_records, strict=True))

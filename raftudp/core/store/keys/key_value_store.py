@@ -304,8 +304,9 @@ class KeyValueStore:
         self.records.append(loaded.keys, loaded.records)
         if long_count := count_long(loaded.records):
             self.long_heads_bytes += (LONG_HEAD_BYTES - REVISION_BYTES) * long_count
-            for key, lease in leased_keys(*loaded) if may_have_leases else ():
-                self.leases.attach(lease, key)
+            if may_have_leases:
+                for key, lease in leased_keys(*loaded):
+                    self.leases.attach(lease, key)
 
     def adopt(self, key: bytes, record: bytes) -> None:
         """Store a key's record unchanged while the store is being loaded, replacing any existing

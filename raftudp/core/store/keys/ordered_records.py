@@ -196,7 +196,8 @@ class OrderedRecords:
         shared dict, but each may replace one in its own list.
         """
         copy = OrderedRecords(self.block_keys)
-        copy.blocks, copy.lower_bounds = self.blocks[:], self.lower_bounds[:]
+        copy.blocks = self.blocks[:]
+        copy.lower_bounds = self.lower_bounds[:]
         copy.key_count = self.key_count
         return copy
 

@@ -86,7 +86,8 @@ def read_page(
             if fetch.keys_only:
                 more_records = [record[: head_bytes(record)] for record in more_records]
             count, room = _fitting(more_keys, more_records, room)
-            count = max(count, is_alone and not keys)
+            if is_alone and not keys:
+                count = max(count, 1)
             keys += more_keys[:count]
             records += more_records[:count]
         if start < end and counts:
@@ -149,7 +150,8 @@ def window_at(
         except ChangesMissing:
             if not (yield from _was_unchanged(store, start, end, place, items)):
                 raise
-            earlier, work = {}, len(items) // PASSED_PER_KEY
+            earlier = {}
+            work = len(items) // PASSED_PER_KEY
         if earlier:
             merged = dict(live.items_between(start, end)) | earlier
             items = sorted([item for item in merged.items() if item[1]])
@@ -239,12 +241,17 @@ def _count_at(store: KeyValueStore, start: bytes, end: bytes, place: Place) -> S
             single = [at for at in entries if block.keys[at] is not RANGE_KEY]
         if single:
             previous = _previous(block, single[0])
-            lost += sum([(records[at][0] >> 7) - (not previous[at]) for at in single])
+            for at in single:
+                if records[at][0] & 0x80:  # the change deleted the key
+                    lost += 1
+                if not previous[at]:  # the change created the key
+                    lost -= 1
         work += 2 * len(entries) // PASSED_PER_KEY
-        for at in sorted(set(entries).difference(single)) if block.ranges else ():
-            if (deleted := history.deleted_between(records[at], start, end)) is not None:
-                lost += deleted.count(start, end)
-                yield 2 * SEEK_WORK
+        if block.ranges:
+            for at in sorted(set(entries).difference(single)):
+                if (deleted := history.deleted_between(records[at], start, end)) is not None:
+                    lost += deleted.count(start, end)
+                    yield 2 * SEEK_WORK
     count = store.records.count(start, end) + lost
     yield work + 2 * SEEK_WORK
     return count
