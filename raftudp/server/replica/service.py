@@ -187,7 +187,6 @@ class ClientService:
         )
         self.switch_renewals = SwitchRenewals(
             state_machine,
-            latest_entries,
             unapplied,
             keyspace=self._keyspace,
             reads=self.reads,

@@ -3,6 +3,11 @@
 A read normally waits until the store has applied its read index. If no command up to that index
 concerns it, the store has the right answer already. So renewals, and the reads of tokens before
 them, need not wait for a long command. The log is searched only while such a read waits.
+
+The *switch* of a restore, the command `SwitchRestore`, replaces the whole store. So an unapplied
+switch may change any lease or token. While the leader applies a switch, it *looks ahead*: a
+`SwitchLookahead` tells which leases the switch keeps, and predicts the results and revisions of the
+commands after it. The kept leases can then be renewed before the switch ends.
 """
 
 from __future__ import annotations
@@ -13,7 +18,7 @@ from contextlib import suppress
 from typing import Final, TypeAlias
 
 from raftudp.core.consensus.vocabulary import Entry, EntryKind, Index
-from raftudp.core.store.commands import Operation, RenewTtl, changed_keys, decoding_work
+from raftudp.core.store.commands import CommandKey, Operation, RenewTtl, changed_keys, decoding_work
 from raftudp.core.store.keys.commands import (
     DeletePrefix,
     ExpireLease,
@@ -30,13 +35,18 @@ from raftudp.core.store.work import COMMAND_WORK, work_of
 from raftudp.errors import DecodeError
 from raftudp.formats.encoding.records import decode_command, operation_type
 from raftudp.limits import RIGHTS_PREFIXES, SYSTEM_PREFIX
-from raftudp.server.replica.expiry.switch_lookahead import SwitchLookahead
+from raftudp.server.replica.expiry.switch_lookahead import EarlyResult, SwitchLookahead
 
 LatestEntries: TypeAlias = Callable[[Index, int], tuple[Index, list[Entry]]]
 """The type of `Server.latest_entries`, which reads entries from the log."""
+_Change: TypeAlias = tuple[int, bytes]
+"""Something that a command may do. (`_GRANT`, name) creates the lease with this `lease_name`,
+(`_END`, name) ends it, and (`_TOKEN`, key) changes the token or the rights under this key.
+"""
 _ALWAYS_DECODED: Final = frozenset({GrantLease, Increment, RevokeLease, ExpireLease, DeletePrefix})
 _GRANT, _END, _TOKEN = range(3)
 _ANY_TOKEN: Final = (_TOKEN, b"")
+"""The change that stands for a deleted prefix, which may cover any token."""
 
 
 class UnappliedCommands:
@@ -49,21 +59,15 @@ class UnappliedCommands:
         self._state_machine = state_machine
         self._latest_entries = latest_entries
         self._searched: Index = 0
+        self._changes: OrderedDict[_Change, Index] = OrderedDict()
+        """The log index of the last command that may make each change, oldest first."""
         self._switch: Index = 0
-        """The log index of the last `SwitchRestore` that the search has found; 0 if there is none.
-        That command replaces the store, so it may make any change, unless `lookahead` knows more.
-        """
-        self.lookahead: SwitchLookahead | None = None
-        """The predicted effects of the entries after the `SwitchRestore` that the leader is
-        applying; None at other times. The caller keeps it current.
-        """
-        self.early_revision = 0
-        """The latest revision that `lookahead` has predicted, which clients may have been told; 0
-        if there is none. The store reaches it after the `SwitchRestore`.
-        """
-        self._changes: OrderedDict[tuple[int, bytes], Index] = OrderedDict()
-        """The log index of the last command that may make each change, oldest first. A change is
-        (`_GRANT` or `_END`, name of a lease) or (`_TOKEN`, key).
+        """The log index of the last switch that the search has found; 0 if there is none."""
+        self._lookahead: SwitchLookahead | None = None
+        """The predictions for the switch that the leader is applying; None at other times."""
+        self._predicted_revision = 0
+        """The latest revision that a lookahead has predicted; 0 if there is none. Clients may have
+        been told it, so it outlives the lookahead until the store has caught up.
         """
 
     @property
@@ -74,12 +78,12 @@ class UnappliedCommands:
     @property
     def revision(self) -> int:
         """The highest revision that this replica may have reported to a client."""
-        return max(self.early_revision, self._state_machine.store.revision)
+        return max(self._predicted_revision, self._state_machine.store.revision)
 
     def knows_revision(self, index: Index) -> bool:
         """Whether `revision` is known to cover all writes up to `index`, the index of an entry
         from an earlier leader."""
-        lookahead = self.lookahead
+        lookahead = self._lookahead
         if lookahead is not None and lookahead.index >= index:
             return lookahead.knows_revision
         return self._state_machine.last_applied >= index
@@ -91,6 +95,7 @@ class UnappliedCommands:
         count = min(committed - start, allowance)
         first, entries = self._latest_entries(start + count, count)
         assert first == start + 1 and entries, "the log has all entries that are not applied"
+
         for index, (_, kind, data) in enumerate(entries, first):
             self._searched = index
             work += 1
@@ -105,11 +110,11 @@ class UnappliedCommands:
         """Whether a command that is not applied yet might create the lease with this
         `lease_name`.
         """
-        return self._is_pending((_GRANT, name))
+        return self._may_happen((_GRANT, name))
 
     def may_end(self, name: bytes) -> bool:
         """Whether a command that is not applied yet might revoke this lease, or let it expire."""
-        return self._is_pending((_END, name))
+        return self._may_happen((_END, name))
 
     def may_change_token(self, key: bytes) -> bool:
         """Whether a command that is not applied yet might write or delete `key`, or end its lease.
@@ -118,26 +123,69 @@ class UnappliedCommands:
         record = self._state_machine.store.records.get(key)
         if record and (lease := lease_of(record)) and self.may_end(lease_name(lease)):
             return True
-        return self._is_pending((_TOKEN, key)) or self._is_pending(_ANY_TOKEN)
+        return self._may_happen((_TOKEN, key)) or self._may_happen(_ANY_TOKEN)
 
-    def _is_pending(self, change: tuple[int, bytes]) -> bool:
+    def look_ahead(
+        self, committed: Index, inherited_index: Index, allowance: int
+    ) -> tuple[SwitchLookahead, dict[CommandKey, EarlyResult]]:
+        """Begin or continue to look ahead, up to a committed index, while this leader applies a
+        switch. `inherited_index` is the last log index at the time when it became the leader.
+        Returns the lookahead, and the results that it has newly predicted, by command.
+        """
+        lookahead = self._lookahead
+        if lookahead is None or lookahead.switch != self._state_machine.last_applied + 1:
+            lookahead = self._lookahead = SwitchLookahead(self._state_machine)
+        lookahead.inherited_index = inherited_index
+
+        results: dict[CommandKey, EarlyResult] = {}
+        count = min(committed - lookahead.index, allowance)
+        if count > 0 and not lookahead.is_stopped:
+            _, entries = self._latest_entries(lookahead.index + count, count)
+            results = lookahead.follow(entries, allowance)
+
+        self._predicted_revision = max(self._predicted_revision, lookahead.copies.revision)
+        return lookahead, results
+
+    def stop_looking_ahead(self) -> None:
+        """Drop the lookahead, because the switch has ended or this replica no longer serves."""
+        self._lookahead = None
+
+    def forget_predicted_revision(self) -> None:
+        """Drop the predicted revision, because the store has applied all predicted entries."""
+        self._predicted_revision = 0
+
+    def _may_happen(self, change: _Change) -> bool:
+        """Whether a command that is not applied yet may make this change: either a command that
+        names the lease or token, or a switch.
+        """
+        applied = self._state_machine.last_applied
+        if self._changes.get(change, 0) > applied:
+            return True
+        return self._switch > applied and not self._switch_rules_out(change)
+
+    def _switch_rules_out(self, change: _Change) -> bool:
+        """Whether the unapplied switch is known not to make this change. That is known only for the
+        leases that it keeps, and only while the leader looks ahead.
+        """
         kind, name = change
-        switch = self._switch
-        lookahead = self.lookahead
-        if (
-            lookahead
-            and switch <= max(lookahead.switch, lookahead.index)  # a second one has no restore
-            and kind != _TOKEN
-            and lookahead.keeps_lease(name)
-        ):
-            switch = 0
-        return max(self._changes.get(change, 0), switch) > self._state_machine.last_applied
+        lookahead = self._lookahead
+        if lookahead is None or kind == _TOKEN:
+            return False
+
+        # A second switch that the lookahead has passed does nothing, because the first one ends the
+        # restore. A switch further on in the log may belong to another restore.
+        is_predicted = self._switch <= max(lookahead.switch, lookahead.index)
+        return is_predicted and lookahead.keeps_lease(name)
 
     def _search_command(self, data: bytes) -> int:
+        """Record what the command at the index `_searched` may change. Returns the units of work
+        used.
+        """
         kind = operation_type(data)
         work = work_of(0, len(data))
         if kind is SwitchRestore:
             self._switch = self._searched
+
         # A Txn can't reach the keys of the system. A block changes no key.
         if kind in _ALWAYS_DECODED or (kind not in (Txn, RestoreBlock) and SYSTEM_PREFIX in data):
             with suppress(DecodeError):  # such a command changes nothing
@@ -147,15 +195,18 @@ class UnappliedCommands:
                 work += COMMAND_WORK + 2 * decoding_work(operation)
         return work
 
-    def _note(self, change: tuple[int, bytes]) -> None:
+    def _note(self, change: _Change) -> None:
+        """Record that the command at the index `_searched` may make this change."""
         changes = self._changes
-        if changes and not self._is_pending(next(iter(changes))):
-            changes.popitem(last=False)  # so it never has more than were pending at one time
+        # Dropping the oldest change keeps their number within the most that were unapplied at once.
+        if changes and not self._may_happen(next(iter(changes))):
+            changes.popitem(last=False)
+
         changes[change] = self._searched
         changes.move_to_end(change)
 
 
-def _changes_of(operation: Operation) -> list[tuple[int, bytes]]:
+def _changes_of(operation: Operation) -> list[_Change]:
     match operation:
         case GrantLease(lease):
             return [(_GRANT, lease_name(lease))]
